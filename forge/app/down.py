@@ -33,7 +33,7 @@ from forge.state import registry
 from forge.state.lock import sweep as sweep_directory
 from forge.state.model import State
 from forge.state.overrides import OVERRIDES_FILE
-from forge.state.store import StateStore
+from forge.state.store import CAPTURES, StateStore
 
 _GENERATED_FILES = (
     "cache/wish.*",
@@ -41,6 +41,7 @@ _GENERATED_FILES = (
     "evidence/*.tmp",
     "evidence/*.json",
     "secrets/_forge/*/.*.tmp",  # left by a kill during a resource's first write, before it can be observed
+    CAPTURES,
     OVERRIDES_FILE,
 )
 """Forge's files outside `runtime`, including an earlier release's cache. The state directory may hold the

@@ -84,11 +84,12 @@ def _collect(lab: Lab, tail: int) -> LogBundle:
         found = status(lab, lambda _: None)
         bundle.files["status.json"], rows = status_json(found), found.rows
     recorded = bundle.files["state.json"] = to_json(state)
-    for record in recorded["resources"].values():  # a step can capture a Secret's value
+    for record in recorded["resources"].values():  # any captured value may be confidential
         record.pop("captures", None)
     with bundle.part("all logs, because their secrets are unknown"):
         loaded = lab.load()
         bundle.known = _lab_values(loaded, adapters.files.within(loaded.environment.spec.root))
+        bundle.known.secret.update(value.encode() for value in state.secret_captures)
         bundle.files["config.json"] = config(loaded)
         with bundle.part("services"):
             if rows is not None:

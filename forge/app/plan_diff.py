@@ -48,6 +48,7 @@ def plan_diff(prepared: PreparedPlan) -> list[ObjectDiff]:
 def _known_secrets(prepared: PreparedPlan, lab: LabAdapters) -> Iterator[str]:
     spec = prepared.desired_state.spec.spec
     yield from prepared.desired_state.loaded.private_inputs.values()
+    yield from prepared.state.secret_captures if prepared.state else ()
     for secret in spec.secrets:
         with suppress(ForgeError):
             yield lab.material.read_secret(secret.name).decode("utf-8", "replace").strip()

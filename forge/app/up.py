@@ -339,7 +339,7 @@ def _run(
         prepared.restarts.after(step.change.key, journal.state.resources, progress)
 
     work = SchedulerCallbacks(act, executor.await_gate, listener.event, time.monotonic)
-    work = masked(work, desired_state.loaded)
+    work = masked(work, desired_state.loaded, plan.desired, journal)
     outcome = apply(plan.steps, desired_state.resources, work, parallel=request.parallel, cancel=cancel)
     _clear_restored_faults(journal, prepared, outcome)
     if not no_op:
@@ -397,6 +397,7 @@ def _repair_records(journal: Journal, prepared: PreparedPlan) -> None:
     kept = {c.key for c in prepared.plan.kept} | {
         s.change.key for s in prepared.plan.steps if s.change.verb is Verb.WAIT
     }
+    journal.hide_captures(wanted)
     for key in kept & wanted.keys():
         instance, record = prepared.observed.get(key), journal.state.resources.get(key)
         is_stale = record is None or record.phase is not RecordPhase.CREATED

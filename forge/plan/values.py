@@ -174,7 +174,8 @@ class Recorded:
 
     For in-cluster resources, `id` is the cluster's id, and `objects` and `releases` list what it created or
     was about to create (objects without a UID), as `outputs` does for a step's files and DNS zones.
-    pending: the step must run again even if nothing changes.
+    pending: the step must run again even if nothing changes. secret: its captures are stored apart from
+    the state.
     """
 
     key: Key
@@ -191,6 +192,11 @@ class Recorded:
     expires_at: float | None = None
     outputs: tuple[StepOutput, ...] = ()
     pending: bool = False
+    secret: bool = False
+
+    @property
+    def secret_captures(self) -> Mapping[str, str]:
+        return self.captures if self.secret else {}
 
     @property
     def all_outputs(self) -> tuple[StepOutput, ...]:

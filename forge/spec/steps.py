@@ -179,6 +179,12 @@ class CaptureStep(BaseStep):
     timeout: Duration = Field(description="How long to wait for a value that is not empty.")
     interval: Duration = Field(description="Polling interval.")
 
+    @property
+    def is_secret(self) -> bool:
+        """Whether it reads a Secret, or may because its kind is a template."""
+        kind = self.resource.partition("/")[0].lower()
+        return "{{" in kind or kind.partition(".")[0] in ("secret", "secrets")
+
 
 class TemplateManifestStep(BaseStep):
     """Renders a manifest file and applies it."""

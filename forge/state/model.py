@@ -5,7 +5,9 @@ The state holds what resource labels cannot: actions in progress, address alloca
 
 from __future__ import annotations
 
+from base64 import b64decode
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address, ip_network
 from typing import Any
@@ -76,6 +78,15 @@ class State:
             if record.key.cluster is not None:
                 found.setdefault(record.key.cluster, {}).update(record.captures)
         return found
+
+    @property
+    def secret_captures(self) -> set[str]:
+        """The values captured from Secrets, also decoded if they are base64."""
+        values = {value for record in self.resources.values() for value in record.secret_captures.values()}
+        for value in tuple(values):
+            with suppress(ValueError):
+                values.add(b64decode(value, validate=True).decode())
+        return values
 
 
 def to_json(state: State) -> dict[str, Any]:
@@ -157,7 +168,8 @@ def record_json(record: Recorded) -> dict[str, Any]:
         "at": record.at,
         "ready": record.ready,
         "stopped": record.stopped,
-        **({"captures": dict(record.captures)} if record.captures else {}),
+        **({"captures": dict(record.captures)} if record.captures and not record.secret else {}),
+        **({"secretCaptures": sorted(record.captures)} if record.secret else {}),
         **({"objects": [_object_json(ref) for ref in record.objects]} if record.objects else {}),
         **({"releases": [[r.namespace, r.name] for r in record.releases]} if record.releases else {}),
         **({"expiresAt": record.expires_at} if record.expires_at is not None else {}),
@@ -221,6 +233,7 @@ def _record(key: str, value: Mapping[str, Any]) -> Recorded:
         ready=bool(value["ready"]),
         stopped=bool(value["stopped"]),
         captures=_texts(value.get("captures", {})),
+        secret="secretCaptures" in value,
         objects=_objects(value),
         releases=tuple(
             HelmRelease(str(namespace), str(name), index in value.get("defaultedReleases", ()))

@@ -26,6 +26,8 @@ FILE = "state.json"
 BACKUP = "state.json.1"
 LOG = "state.log"
 KEY = "fingerprint.key"
+CAPTURES = "secrets/_captures.json"
+"""The values captured from Secrets, by step. The state has only their names."""
 _IGNORE_ALL = "*\n"
 _RECORDS_PER_LOG_ENTRY = 8
 """The log grows to one entry for this many records, which keeps the average cost of a write constant."""
@@ -46,6 +48,7 @@ class StateStore:
         self.key_path = directory / KEY
         self._saved: State | None = None
         self._log_entries = 0
+        self._captures: object = None
 
     def read(self) -> State | None:
         """Return the state, or None if there is none. Raises OperationFailed FG0201 for a damaged file."""
@@ -60,9 +63,32 @@ class StateStore:
         except (OSError, UnicodeDecodeError) as error:
             raise self._damaged(str(error)) from error
         try:
-            return from_json(_replay(json.loads(text), log), str(self.path)).with_key(self._key())
+            document = _replay(json.loads(text), log)
+            with suppress(AttributeError):  # not our format; decoding says so
+                self._add_captures(document)
+            return from_json(document, str(self.path)).with_key(self._key())
         except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
             raise self._damaged(_describe_damage(text, error)) from error
+
+    def _add_captures(self, document: Any) -> None:
+        """Put the secret captures into their records. A step whose values are lost must run again."""
+        for key, record in document.get("resources", {}).items():
+            if names := record.get("secretCaptures"):
+                try:
+                    saved = json.loads((self.directory / CAPTURES).read_bytes())[key]
+                    record["captures"] = {name: saved[name] for name in names}
+                except (OSError, ValueError, KeyError, TypeError):
+                    record["pending"] = True
+
+    def _save_captures(self, state: State) -> None:
+        values = {str(key): dict(r.captures) for key, r in state.resources.items() if r.secret_captures}
+        path, temporary = self.directory / CAPTURES, self.directory / f"{FILE}.tmp"
+        if values and values != self._captures:
+            self.prepare()
+            path.parent.mkdir(mode=0o700, exist_ok=True)
+            _write_synced(temporary, json.dumps(values).encode(), os.O_TRUNC)
+            temporary.replace(path)
+            self._captures = values
 
     def _key(self) -> bytes:
         """Return the saved key, or a new one that the next write saves."""
@@ -95,6 +121,8 @@ class StateStore:
         written = replace(state, generation=state.generation + 1)
         saved, self._saved = self._saved, None  # never append after a failed write
         try:
+            if only is None or (only in state.resources and state.resources[only].secret):
+                self._save_captures(state)
             if only and saved and saved.generation == state.generation and self._log_has_room(state):
                 self._append(written, only)
             else:

@@ -1,5 +1,6 @@
 """No output of Forge has a secret, a part of one or a hash that confirms one."""
 
+import base64
 import json
 import random
 import re
@@ -41,6 +42,8 @@ spec:
     app:
       steps:
         - {type: secret, name: db, data: {a: <data>, b: "{{ cluster.properties.login }}"}}
+        - {type: capture, resource: secret/db, jsonpath: "{.data.a}", key: a, timeout: 9s, interval: 1s}
+        - {type: exec, command: [echo, "{{ captures.east.a }}"]}
         - {type: configmap, name: settings, data: {a: "${env:MAPPED}", b: "${env:COLOR}"}}
         - {type: manifest, path: pod.yaml}
         - {type: wait, resource: pod/web, condition: Ready, timeout: 60s}
@@ -87,10 +90,12 @@ spec:
     app:
       steps:
         - {type: secret, name: db, data: {password: "${env:PASSWORD}"}}
-        - {type: exec, command: [sh, -c, "echo ran >>runs"]}
+        - {type: capture, resource: secret/db, jsonpath: "{.data.password}", key: a, timeout: 9s, interval: 1s}
+        - {type: exec, command: [sh, -c, "echo {{ captures.east.a }} >>runs"]}
   services:
     - {name: api, image: app, args: ["exec sleep 600"], env: {PASSWORD: "${env:PASSWORD}"}}
 """
+CAPTURED = base64.b64encode(b"summer2026").decode()
 
 
 @pytest.fixture
@@ -207,23 +212,27 @@ def test_a_released_lab_gets_keyed_fingerprints_and_nothing_runs_again(forge, ve
     forge("export", "logs", "bundle")
     assert forge.data("up")["plan"]["changes"] == forge.data("plan")["changes"] == []
     assert live_ids(forge) | {"secret": ""} == before | {"secret": ""}
-    assert (forge.folder / "runs").read_text() == "ran\n"
+    assert (forge.folder / "runs").read_text() == f"{CAPTURED}\n"
     for path in [*forge.folder.glob(".forge/state*"), *forge.folder.glob("bundle/*.json")]:
-        assert not [value for value in plain if value in path.read_text()], path
+        assert not [value for value in (*plain, CAPTURED) if value in path.read_text()], path
 
 
-def test_a_lost_key_changes_every_hash_and_deletes_no_data(forge):
+def test_a_lost_key_or_capture_is_replaced_and_deletes_no_data(forge):
     document, state = small(forge), forge.folder / ".forge"
     forge("up")
     first, before = hashes(state / "state.json"), live_ids(forge)
     (state / "volumes/rows/table").write_text("row")
-    assert (state / "fingerprint.key").stat().st_mode & 0o777 == 0o600
+    for name in ("fingerprint.key", "secrets/_captures.json"):
+        assert (state / name).stat().st_mode & 0o777 == 0o600
     (state / "fingerprint.key").unlink()
     assert "was lost" in forge("up").stderr
     assert first.isdisjoint(hashes(state / "state.json"))
     assert live_ids(forge)["cluster"] == before["cluster"]
     assert (state / "volumes/rows/table").read_text() == "row"
     assert "was lost" not in forge("plan", "--detailed-exitcode").stderr
+    (state / "secrets/_captures.json").unlink()
+    forge("up")
+    assert (forge.folder / "runs").read_text().split() == [CAPTURED] * 3
     document["spec"]["runtime"]["clusterPrefix"] = "other"
     (forge.folder / "forge.yaml").write_text(yaml.safe_dump(document))
     assert "deletes all data in the cluster" in forge("plan").stdout

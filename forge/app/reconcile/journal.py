@@ -14,7 +14,10 @@ from forge.errors import OperationFailed
 from forge.plan.faults import Fault, with_fault, without_fault
 from forge.plan.interfaces.resource_kind import ApplyIntent, ApplyResult
 from forge.plan.objects import HelmRelease, ObjectRef
+from forge.plan.resources import StepResource
 from forge.plan.values import Allocation, Desired, Key, Recorded, RecordPhase
+from forge.spec.steps import CaptureStep
+from forge.stack.expand import leaf_steps
 from forge.state.model import Operation, State
 from forge.state.store import StateStore
 
@@ -64,6 +67,7 @@ class Journal:
             objects=before.objects,
             releases=before.releases,
             outputs=before.all_outputs,
+            secret=before.secret,
         )
         self._put(record)
 
@@ -110,6 +114,7 @@ class Journal:
             outputs=(*made.outputs, *left.outputs),
             pending=made.leftovers is not None,
             expires_at=made.expires_at,
+            secret=_captures_secrets(desired),
         )
         self._put(record)
 
@@ -131,6 +136,12 @@ class Journal:
         records = self.state.resources
         if marked := {key: replace(records[key], pending=True) for key in keys if key in records}:
             self._write(lambda state: replace(state, resources={**state.resources, **marked}))
+
+    def hide_captures(self, desired: Mapping[Key, Desired]) -> None:
+        """Move the secret captures that an earlier release left in the state."""
+        for key, record in self.state.resources.items():
+            if record.captures and not record.secret and key in desired and _captures_secrets(desired[key]):
+                self._put(replace(record, secret=True))
 
     def mark_ready(self, key: Key) -> None:
         self._change(key, lambda record: replace(record, ready=True, at=self._now()))
@@ -182,6 +193,11 @@ class Journal:
                 if self._required:
                     raise
                 self.state = changed
+
+
+def _captures_secrets(desired: Desired) -> bool:
+    steps = leaf_steps(desired.resource.step) if isinstance(desired.resource, StepResource) else ()
+    return any(isinstance(step, CaptureStep) and step.is_secret for step in steps)
 
 
 def _take_over_releases(state: State, key: Key, releases: tuple[HelmRelease, ...]) -> State:

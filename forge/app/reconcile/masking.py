@@ -1,14 +1,16 @@
-"""Mask a lab's inputs in the progress and errors of a run, which quote tools, API servers and logs."""
+"""Mask secrets in the progress and errors of a run, which quote tools, API servers and logs."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 
+from forge.app.reconcile.journal import Journal
 from forge.errors import ForgeError
 from forge.plan.interfaces.progress import Progress
-from forge.plan.values import Condition, Key, Step
+from forge.plan.resources import StepResource
+from forge.plan.values import Condition, Desired, Key, Step
 from forge.scheduler import SchedulerCallbacks
 from forge.spec.load import Loaded
 from forge.spec.redaction.origins import known_inputs, known_values
@@ -17,27 +19,34 @@ _MAX_PROGRESS = 400
 """Characters. A line is cut only after masking, because half a secret is not recognized."""
 
 
-def masked(work: SchedulerCallbacks, loaded: Loaded) -> SchedulerCallbacks:
+def masked(
+    work: SchedulerCallbacks, loaded: Loaded, desired: Mapping[Key, Desired], journal: Journal
+) -> SchedulerCallbacks:
     """Wrap the callbacks. An error's own sentences keep unclassified inputs, such as a port in use."""
-    inputs = known_inputs(loaded).redactor()
+    inputs = known_inputs(loaded)
 
     @contextmanager
-    def masking(progress: Progress) -> Iterator[Progress]:
+    def masking(key: Key, progress: Progress) -> Iterator[Progress]:
+        resource = desired[key].resource if key in desired else None
+        reads_none = isinstance(resource, StepResource) and not resource.reads
+        captured = set() if reads_none else {value.encode() for value in journal.state.secret_captures}
+        redactor = replace(inputs, secret=inputs.secret | captured).redactor()
         try:
-            yield lambda text: progress(inputs.text(text)[:_MAX_PROGRESS])
+            yield lambda text: progress(redactor.text(text)[:_MAX_PROGRESS])
         except ForgeError as error:
             known = known_values(loaded)
+            known.secret |= captured
             sentences = error.what, error.why, error.hint
             error.what, error.why, error.hint = map(known.redactor(only_secret=True).text, sentences)
             error.detail = tuple(map(known.redactor().text, error.detail))
             raise
 
     def act(step: Step, progress: Progress) -> None:
-        with masking(progress) as report:
+        with masking(step.change.key, progress) as report:
             work.act(step, report)
 
     def gate(key: Key, condition: Condition, progress: Progress) -> None:
-        with masking(progress) as report:
+        with masking(key, progress) as report:
             work.await_gate(key, condition, report)
 
     return replace(work, act=act, await_gate=gate)

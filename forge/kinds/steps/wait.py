@@ -17,6 +17,7 @@ from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import Object
 from forge.plan.resources import StepResource
 from forge.spec.fields import seconds
+from forge.spec.redaction.excerpts import MASK
 from forge.spec.steps import CaptureStep, HttpWaitStep, WaitStep
 from forge.stack.conditions import (
     InvalidCondition,
@@ -170,7 +171,7 @@ def capture(task: StepTask, step: CaptureStep) -> StepResult:
             hint="check resource, namespace and jsonpath, or give it a longer timeout",
             changed=True,
         )
-    task.context.progress(f"{step.key} = {found[0][:100]}")
+    task.context.progress(f"{step.key} = {MASK if step.is_secret else found[0]}")
     return StepResult(captures={step.key: found[0]})
 
 
