@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from forge.errors import NotOurs
+from forge.plan.data import is_named_volume
 from forge.plan.resources import ServiceResource
 from forge.plan.restarts import RestartTrigger, with_causes, with_restarts
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase, Verb
@@ -144,7 +145,8 @@ def _change(desired: Desired, found: Observed | None, recorded: Recorded | None)
     if not desired.fingerprint:
         return Change(Verb.UPDATE, key, "depends on values known only during `up`")
     if found.fingerprint != desired.fingerprint:
-        return Change(_fix_verb(desired), key, "configuration differs")
+        is_reused = key.kind == "volume" and found.fingerprint is None
+        return Change(_fix_verb(desired), key, "reuses its data" if is_reused else "configuration differs")
     if recorded is not None and recorded.phase is RecordPhase.REMOVING:
         return Change(_fix_verb(desired), key, "its removal was interrupted")
     if found.phase is Phase.BROKEN:
@@ -247,13 +249,14 @@ def _note_swapped_volumes(
     wanted: Mapping[Key, Desired], observed: Mapping[Key, Observed], changes: dict[Key, Change]
 ) -> None:
     """Say so when a service will find other data at a path where it has a volume now."""
+    named = {live.id for key, live in observed.items() if is_named_volume(key)}
     for key, desired in wanted.items():
         if isinstance(desired.resource, ServiceResource) and key in observed:
-            now, change = observed[key].volumes, changes[key]
-            for mount in desired.resource.mounts:
-                if (old := now.get(posixpath.normpath(mount.target), mount.source)) != mount.source:
-                    note = f"the data now at {mount.target} is not copied, and stays in volume {old}"
-                    change = changes[key] = replace(change, cause=f"{change.cause}; {note}")
+            sources = {posixpath.normpath(mount.target): mount.source for mount in desired.resource.mounts}
+            for target, old in observed[key].volumes.items():
+                if old not in sources.values() and (target in sources or old in named):
+                    note = f"the data now at {target} is not copied, and stays in volume {old}"
+                    changes[key] = replace(changes[key], cause=f"{changes[key].cause}; {note}")
 
 
 def _is_changing(change: Change | None) -> bool:

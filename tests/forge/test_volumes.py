@@ -3,6 +3,7 @@
 import itertools
 import json
 import secrets
+import shutil
 
 import pytest
 
@@ -89,6 +90,8 @@ def test_an_images_volume_survives_every_replacement_until_down(lab, docker):
     lab.write("d", keep=False)
     assert "the data now at /data is not copied" in lab("plan").stdout
     assert lab.rows() == ["d"]
+    lab.write("e")
+    assert f"stays in volume {lab.folder.name}_rows" in lab("plan").stdout
     assert lab.losses() == ["volume/db/data", "volume/rows"]
 
 
@@ -105,6 +108,15 @@ def test_a_released_container_keeps_its_anonymous_volume(lab, version, tmp_path)
     assert lab.rows() == ["a", "b"]
     lab.write("c")
     assert lab.rows() == ["a", "b", "c"]
+
+
+@on_docker
+def test_gc_deletes_an_images_volume_and_no_named_one(lab, docker):
+    lab.write("a", keep=False, volumes=[{"name": "rows", "target": "/other"}])
+    lab("up")
+    shutil.rmtree(lab.folder / ".forge")
+    lab("gc")
+    docker.run("volume", "rm", f"{lab.folder.name}_rows")  # the fixture checks that nothing else is left
 
 
 @pytest.mark.parametrize("lab", ["embedded"], indirect=True)
@@ -127,6 +139,7 @@ def test_a_named_volume_outlives_down_only_if_kept(lab):
     assert lab.losses() == ["volume/rows"]
     lab.write("b", keep=True)  # counts even without an `up`
     assert "keeping volume/rows" in lab("down").stderr
+    assert "reuses its data" in lab("plan").stdout
     assert lab.rows() == ["a", "b"]
     (lab.folder / "forge.yaml").unlink()
     lab("down")

@@ -51,8 +51,8 @@ class LogRedactor:
         self._words = {word for word in words if len(word) >= _MIN_LENGTH and word.encode() not in values}
         values |= {word.encode() for word in self._words}
         lines = {line.strip() for value in values for line in value.decode("utf-8", "replace").splitlines()}
-        self._plain = {line: _longest_word(line) for line in lines if len(line) >= _MIN_LENGTH}
-        self._encoded = {form: _longest_word(form) for value in values for form in _encodings(value)}
+        self._plain = {line: _words(line) for line in lines if len(line) >= _MIN_LENGTH}
+        self._encoded = {form: _words(form) for value in values for form in _encodings(value)}
         self._names = set(names)
 
     def text(self, text: str, *, patterns: bool = True) -> str:
@@ -107,17 +107,17 @@ def credentials_in(text: str) -> Iterator[str]:
             yield match[1].split(":", 1)[-1] if match[0].startswith("://") else match[1]
 
 
-def _find(values: Mapping[str, str], text: str) -> Iterator[tuple[str, Span]]:
-    """Find each value, however it is escaped. It maps to a word that no escaping changes, for speed."""
-    for value, word in values.items():
-        match = _pattern(value).search(text) if word in text else None
+def _find(values: Mapping[str, list[str]], text: str) -> Iterator[tuple[str, Span]]:
+    """Find each value, however it is escaped. Its words never change, so they rule out most texts fast."""
+    for value, words in values.items():
+        match = _pattern(value).search(text) if all(word in text for word in words) else None
         while match:
             yield value, match.span()
             match = match.re.search(text, match.start() + 1)  # it may overlap itself
 
 
-def _longest_word(value: str) -> str:
-    return max(re.findall(r"[A-Za-z0-9]+", value), key=len, default="")
+def _words(value: str) -> list[str]:
+    return sorted(set(re.findall(r"[A-Za-z0-9]+", value)), key=len, reverse=True)
 
 
 @lru_cache(maxsize=1024)

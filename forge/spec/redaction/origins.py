@@ -25,6 +25,8 @@ _SETTING_NAME = re.compile(
     re.IGNORECASE,
 )
 _SETTING_VALUE = re.compile(r"[\w./-]+")
+_REFERENCES = ("FILE", "PATH", "DIR", "NAME", "NAMESPACE")
+"""Endings of variables that only say where a secret is."""
 _PROPERTY = re.compile(r"cluster\.properties\.([\w-]+)")
 
 
@@ -45,7 +47,7 @@ class KnownValues:
     def add_credentials(self, name: str, value: str) -> None:
         """Add only what is evidently secret: all of the value, or a part such as a URL's password."""
         if value not in self.public:
-            parts = [value] if _is_secret(name) and not name.upper().endswith(("FILE", "PATH")) else []
+            parts = [value] if _is_secret(name) and not name.upper().endswith(_REFERENCES) else []
             parts += (form for part in credentials_in(value) for form in (part, unquote(part)))
             self.secret.update(_encode(part) for part in parts if "{{" not in part)
 
