@@ -21,7 +21,8 @@ spec:
     dnsZone: lab.test
     subnet: 172.30.0.0/16
     loadBalancer: {type: metallb, manifest: {url: "https://x/y", sha256: "@SHA@"}, poolSize: 10}
-  inputs: [{name: TAG, default: dev, description: what to run}]
+  inputs: [{name: TAG, default: dev, secret: false, description: what to run}]
+  volumes: [{name: rows, keep: true}]
   secrets: [{name: key, bytes: 16, encoding: base64}]
   certificates:
     enabled: true
@@ -56,7 +57,7 @@ spec:
       network: environment
       dependsOn: [api, {name: init, condition: completed}]
       ports: [{bindAddress: 127.0.0.1, host: 8080, container: 80, protocol: tcp}]
-      volumes: [{source: .forge/runtime/web, target: /etc/web, readOnly: true, restartOnChange: true}]
+      volumes: [{source: .forge/runtime/web, target: /etc/web, readOnly: true, restartOnChange: true}, {name: rows, target: /rows}]
       env: {EMPTY: "", CLUSTER: "{{ cluster.name }}"}
       args: ["--listen={{ services.web.address }}"]
       restart: on-failure
