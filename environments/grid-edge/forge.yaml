@@ -13,10 +13,10 @@ spec:
     loadBalancer: {type: metallb, poolSize: 16}
 
   inputs:
-    - {name: GRID_BASE, default: "python:3.12-slim"}
-    - {name: PRAXIS_COMPILE, default: auto}  # 0 builds faster, with an interpreted gateway
-    - {name: US_PORT, default: "8443"}  # the edges' host ports; 0 picks a free one
-    - {name: EU_PORT, default: "8444"}
+    - {name: GRID_BASE, default: "python:3.12-slim", secret: false}
+    - {name: PRAXIS_COMPILE, default: auto, secret: false}  # 0 builds faster, with an interpreted gateway
+    - {name: US_PORT, default: "8443", secret: false}  # the edges' host ports; 0 picks a free one
+    - {name: EU_PORT, default: "8444", secret: false}
   images:
     # One image holds every entry point. The embedded runtime runs the commands directly.
     - name: praxis-grid/praxis:dev

@@ -13,12 +13,12 @@ spec:
     loadBalancer: {type: metallb, poolSize: 16}
 
   inputs:
-    - {name: GRID_BASE, default: "python:3.12-slim"}
-    - {name: PRAXIS_COMPILE, default: auto}  # 0 builds faster, with an interpreted gateway
-    - {name: PORT, default: "9443"}  # the traffic manager's host port; 0 picks a free one
-    - {name: US_PORT, default: "9444"}  # each edge on its own
-    - {name: EU_PORT, default: "9445"}
-    - {name: PROMETHEUS_PORT, default: "9490"}
+    - {name: GRID_BASE, default: "python:3.12-slim", secret: false}
+    - {name: PRAXIS_COMPILE, default: auto, secret: false}  # 0 builds faster, with an interpreted gateway
+    - {name: PORT, default: "9443", secret: false}  # the traffic manager's host port; 0 picks a free one
+    - {name: US_PORT, default: "9444", secret: false}  # each edge on its own
+    - {name: EU_PORT, default: "9445", secret: false}
+    - {name: PROMETHEUS_PORT, default: "9490", secret: false}
   images:
     # One image holds every entry point. The embedded runtime runs the commands directly.
     - name: praxis-grid/praxis:dev

@@ -9,7 +9,7 @@ spec:
     provider: docker
     clusterPrefix: helm
   inputs:
-    - {name: WEB_IMAGE, default: "python:3.12-slim"}
+    - {name: WEB_IMAGE, default: "python:3.12-slim", secret: false}
   network:
     loadBalancer: {type: none}
   images:

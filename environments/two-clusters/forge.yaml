@@ -9,7 +9,7 @@ spec:
     provider: auto
     clusterPrefix: two
   inputs:
-    - {name: ECHO_BASE, default: "python:3.12-slim"}
+    - {name: ECHO_BASE, default: "python:3.12-slim", secret: false}
   network:
     crossCluster: true
     loadBalancer: {type: metallb, poolSize: 8}
