@@ -42,6 +42,7 @@ class UsageReader(BodyObserver):
     tokens: as last reported. The prompt includes `cache_read` and `cache_write`.
     unreported: the estimated output since the last report; None if the body's text could not be read.
     is_object, has_failed: the body is a JSON object; the stream had an error event.
+    batch_output: with `is_batch`, the estimated text of a body, or the number of text pieces of a stream.
     estimated: what a quota charged on top of `tokens`.
     """
 
@@ -50,7 +51,8 @@ class UsageReader(BodyObserver):
         self.tokens: Tokens | None = None
         self.cache_read = self.cache_write = 0
         self.unreported: int | None = None
-        self.has_failed = False
+        self.has_failed = self.is_batch = False
+        self.batch_output = 0
         self.estimated: Tokens = (0, 0)
         self._reported: Usage | None = None
         self._pieces: list[bytes] = []
@@ -98,11 +100,12 @@ class UsageReader(BodyObserver):
 
     def _read_object(self, text: bytes) -> None:
         self._report(read_body(text))
-        if self.bytes_per_token and self.tokens is None:
+        if self.bytes_per_token and (self.tokens is None or self.is_batch):
             try:
                 self.unreported = body_tokens(read_json(text), self.bytes_per_token)
             except INVALID:
                 self.unreported = None
+            self.batch_output = self.unreported or 0
 
     def _read_lines(self, data: bytes) -> bytes:
         """Read the complete lines, and return the rest."""
@@ -123,7 +126,10 @@ class UsageReader(BodyObserver):
     def _read_event(self, text: bytes) -> None:
         event = read_event(text)
         if self.bytes_per_token:
-            self.unreported = (self.unreported or 0) + event_tokens(event, self.bytes_per_token)
+            tokens = event_tokens(event, self.bytes_per_token)
+            self.unreported = (self.unreported or 0) + tokens
+            if tokens and self.is_batch:
+                self.batch_output += 1
         if event.choices is None:
             self.has_failed = self.has_failed or event.error is not None or event.type in _FAILURES
             self._report(usage_of(event))

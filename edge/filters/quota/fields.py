@@ -11,22 +11,27 @@ from edge.telemetry.model_text import text_tokens
 from edge.telemetry.usage_fields import INVALID, read_json
 
 _LIMITS: Final = ("max_tokens", "max_completion_tokens", "max_output_tokens")
+_CHOICES: Final = ("n", "n_cmpl")  # the second is llama.cpp's own name
 _TRUE: Final = ("true", "1", "1.0", "yes", "on", "t", "y")  # as pydantic, and so vLLM, reads a boolean
 _MAX_CONTAINERS: Final = 100_000  # decoding more would stall the other requests
 _MAX_COMMAS: Final = 500_000
 
 
-def read_request(body: bytes | bytearray, bytes_per_token: int) -> tuple[bool, int, int, int]:
-    """Return whether a request streams, its estimated prompt, its output limit or 0, and its choices."""
+def read_request(body: bytes | bytearray, bytes_per_token: int) -> tuple[bool, int, int, int, int]:
+    """Return whether a request streams, its estimated input, output limit or 0, prompts and choices."""
     request = None if _is_dense(body) else _decoded(body)
     if isinstance(request, dict):
-        prompt = text_tokens(request, bytes_per_token)
+        prompt, given = text_tokens(request, bytes_per_token), request.get("prompt")
+        is_batch = isinstance(given, list) and len(given) > 1 and not isinstance(given[0], int)
+        prompts = len(request["prompt"]) if is_batch else 1
     else:
         members, prompt = _members(body), -(-len(body) // bytes_per_token)
-        request = {name: _decoded(bytes(members.get(name, b"0"))[:32]) for name in ("stream", "n", *_LIMITS)}
+        names = ("stream", *_CHOICES, *_LIMITS)
+        request = {name: _decoded(bytes(members.get(name, b"0"))[:32]) for name in names}
+        prompts = 2 if bytes(members.get("prompt", b""))[:1] == b"[" else 1  # too many to count
     stream, limit = request.get("stream"), max([_count(request.get(name)) for name in _LIMITS])
     streams = stream is True or (isinstance(stream, str | int | float) and str(stream).lower() in _TRUE)
-    return streams, prompt, limit, _count(request.get("n")) or 1
+    return streams, prompt, limit, prompts, max([_count(request.get(name)) for name in _CHOICES]) or 1
 
 
 def with_usage(body: bytes | bytearray) -> bytes | None:

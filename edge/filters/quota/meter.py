@@ -11,6 +11,7 @@ from edge.telemetry.model_calls import MODEL_APIS, api_path
 from edge.telemetry.token_usage import Tokens, UsageReader
 
 _MAX_OUTPUT: Final = 10_000_000
+_ESTIMATE_ERROR: Final = 1.5  # how far a text's estimate may exceed its true count
 _JSON: Final = b"application/json"
 _NO_TEXT_OUTPUT: Final = (
     b"/embeddings",
@@ -37,11 +38,12 @@ class TokenMeter(UsageReader):
         self.is_counted = self.is_priced = False
         content_type, path = request.fields.get(b"content-type", _JSON), api_path(request)
         is_upload = content_type != _JSON and is_multipart(content_type)
-        streams, prompt, limit, choices = (
-            (False, 0, 0, 1) if is_upload else read_request(request.body, bytes_per_token)
+        streams, prompt, limit, prompts, choices = (
+            (False, 0, 0, 1, 1) if is_upload else read_request(request.body, bytes_per_token)
         )
-        self._prompt = prompt
-        self._output = min(_MAX_OUTPUT, (limit or default_output) * choices)
+        self._prompt, self._has_prompts = prompt, prompts > 1
+        self.is_batch = prompts * choices > 1
+        self._output = min(_MAX_OUTPUT, (limit or default_output) * prompts * choices)
         if path.endswith(_NO_TEXT_OUTPUT):
             self._output = 0
         self._streams = streams
@@ -54,6 +56,8 @@ class TokenMeter(UsageReader):
         tokens, output = self.tokens, self.unreported
         if tokens is not None:
             self.estimated = 0 if tokens[0] else self._prompt, output or 0
+            if self.is_batch:
+                self.estimated = self._rest_of_batch(tokens)
             return tokens[0] + self.estimated[0], tokens[1] + self.estimated[1]
         if exchange.status is None:
             if exchange.is_forwarded:  # the client hung up while the model had its prompt
@@ -61,6 +65,13 @@ class TokenMeter(UsageReader):
         elif exchange.observer is not None and (output or not self.has_failed):
             self.estimated = self._prompt, self._unseen_output(exchange) if output is None else output
         return self.estimated
+
+    def _rest_of_batch(self, tokens: Tokens) -> Tokens:
+        """Estimate the rest if a report covers only one prompt or choice, as llama.cpp's does."""
+        prompt = _excess(self._prompt, tokens[0]) if self._has_prompts or not tokens[0] else 0
+        if self.is_object:
+            return prompt, _excess(self.batch_output, tokens[1])
+        return prompt, max(0, self.batch_output - tokens[1])
 
     def _unseen_output(self, exchange: Exchange) -> int:
         """Estimate a response without readable text: cut short, queued, or in a server's own format."""
@@ -71,3 +82,7 @@ class TokenMeter(UsageReader):
             if self._is_known_api
             else max(self._output, exchange.sent_bytes // self.bytes_per_token)
         )
+
+
+def _excess(estimate: int, reported: int) -> int:
+    return estimate - reported if estimate > _ESTIMATE_ERROR * reported else 0

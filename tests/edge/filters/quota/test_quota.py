@@ -120,6 +120,39 @@ async def test_hanging_up_is_charged_for_the_prompt_and_what_was_sent(tmp_path) 
         assert await gateway.statuses(1) == [429]
 
 
+def choices(count, reported):
+    usage = {"prompt_tokens": 10, "completion_tokens": reported}
+    return json_reply({"choices": [{"text": "word" * 9}] * count, "usage": usage})
+
+
+def events(content):
+    async def answer(_, wire):
+        await wire.send(SSE + content + DONE)
+        wire.finish()
+
+    return answer
+
+
+@pytest.mark.parametrize(
+    ("asked", "answer", "expected"),
+    [
+        pytest.param({"n": 3}, choices(3, 9), (19, 18), id="a body that reports one choice"),
+        pytest.param({"n_cmpl": 3}, choices(3, 9), (19, 18), id="llama.cpp's name for n"),
+        pytest.param({"n": 3}, choices(3, 20), (30, 0), id="a body that reports all, below the estimate"),
+        pytest.param({}, choices(1, 2), (12, 0), id="a single choice is never second-guessed"),
+        pytest.param({"prompt": ["word" * 10] * 3}, choices(3, 9), (19, PROMPT + 20 + 18), id="one of three prompts"),
+        pytest.param({"prompt": list(range(40))}, choices(1, 9), (19, 0), id="token ids are one prompt"),
+        pytest.param({"n": 3, "stream": True}, events(WORD * 27 + USAGE * 3), (16, 18), id="a report for each choice"),
+        pytest.param({"n": 3, "stream": True}, events((WORD * 9 + USAGE) * 3), (16, 18), id="choices in turn"),
+        pytest.param({"n": 3, "stream": True}, events(WORD * 6 + USAGE), (16, 0), id="a stream that reports all"),
+    ],
+)  # fmt: skip
+async def test_every_choice_and_prompt_of_a_batch_is_charged(tmp_path, asked, answer, expected) -> None:
+    async with backend(answer) as models, front(tmp_path, quota_config(models.port, default=MANY)) as gateway:
+        await gateway.ask(**asked)
+        assert await charged(gateway) == expected
+
+
 async def test_a_running_request_holds_its_tokens_and_pays_its_prompt_if_it_hangs_up(tmp_path) -> None:
     async with (
         backend(lambda _, wire: wire.until_closed()) as models,
