@@ -168,10 +168,13 @@ def _read(context: FilterContext, file: str) -> list[ApiKey]:
     try:
         return KeyFile.model_validate(json.loads(context.files.read(file, "file", limit=MAX_FILE_BYTES))).keys
     except ValidationError as error:
-        places = ", ".join(
-            ".".join(map(str, e["loc"])) or "the top level" for e in error.errors(include_input=False)[:8]
-        )
-        raise FilterConfigError(f"{file} is not a list of keys: see {places}", "file") from None
+        # An unknown name at the top level may be a key.
+        paths = (e["loc"] if e["loc"][:1] == ("keys",) else () for e in error.errors(include_input=False)[:8])
+        places = ", ".join(dict.fromkeys(".".join(map(str, path)) or "the top level" for path in paths))
+        shape = '{"keys": [{"sha256": "HASH", "tenant": "NAME"}]}'
+        raise FilterConfigError(
+            f"{file} is invalid: see {places}; it must look like {shape}", "file"
+        ) from None
     except json.JSONDecodeError as error:
         raise FilterConfigError(
             f"{file} is not JSON: see line {error.lineno}, column {error.colno}", "file"

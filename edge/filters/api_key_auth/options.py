@@ -9,6 +9,7 @@ from pydantic import BaseModel, ConfigDict, Field, field_validator, model_valida
 
 from edge.config.expand import FilePath
 from edge.config.headers import HeaderName
+from edge.config.problems import nearest
 from edge.config.strict import StrictModel
 
 MAX_FILE_BYTES = 8 * 1024 * 1024
@@ -22,6 +23,14 @@ class ApiKey(StrictModel):
 
     sha256: str
     tenant: Annotated[str, Field(pattern=r"^[A-Za-z0-9._-]{1,128}$")]
+
+    @model_validator(mode="before")
+    @classmethod
+    def _has_no_key_as_name(cls, given: object) -> object:
+        """Reject `{KEY: tenant}` here, because the error for an unknown field would quote its name."""
+        if isinstance(given, dict) and not all(nearest(str(name), ("sha256", "tenant")) for name in given):
+            raise ValueError("may have only sha256 and tenant")
+        return given
 
     @field_validator("sha256")
     @classmethod

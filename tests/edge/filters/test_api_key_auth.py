@@ -8,10 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from edge.config.problems import ConfigRejected
 from edge.filters.api_key_auth.filter import ApiKeyAuth
 from edge.filters.context import FilterConfigError
 from edge.wire.handler import Peer
+from tests.kit.edges import built, write
 from tests.kit.filter_bench import FilterHarness, field_of, status_of
+from tests.kit.stores import quota_config
 
 
 def digest(key: str) -> str:
@@ -94,6 +97,9 @@ def test_keys_come_from_a_file_too(tmp_path: Path) -> None:
         pytest.param("{", "is not JSON", id="not JSON"),
         pytest.param('{"keys": [{"sha256": "canary", "tenant": "a"}]}', "see keys.0.sha256", id="not a hash"),
         pytest.param("{}", "see keys", id="no list"),
+        pytest.param('{"canary": "a"}', "see keys, the top level;", id="a map from keys to tenants"),
+        pytest.param('{"keys": [{"canary": "a"}]}', "see keys.0;", id="a list of such maps"),
+        pytest.param('{"keys": [{"sha256": "", "tennant": "a"}]}', "keys.0.tennant", id="a typo"),
         pytest.param(
             json.dumps({"keys": [KEYS[0], {"sha256": digest("key-a"), "tenant": "canary"}]}),
             "two tenants",
@@ -141,3 +147,13 @@ def test_wrong_keys_are_limited_per_address(block_address, valid_key_status):
     assert status("wrong", "192.0.2.8") == 401
     harness.clock.at += 1
     assert [status("right"), status("wrong"), status("wrong")] == [None, 401, 429]
+
+
+def test_a_key_written_as_a_field_name_is_not_quoted(tmp_path: Path) -> None:
+    config = json.loads(quota_config(1))
+    filters = config["filter_chains"][0]["filters"]
+    next(each for each in filters if each["filter"] == "api_key_auth")["keys"] = [{"sk-canary": "acme"}]
+    with pytest.raises(ConfigRejected) as rejected:
+        built(write(tmp_path, json.dumps(config)))
+    assert "may have only sha256 and tenant" in str(rejected.value)
+    assert "canary" not in str(rejected.value)
