@@ -205,3 +205,11 @@ def test_every_attempt_passes_both_gates_and_none_is_left_out(seed):
     ]
     expected.sort(key=lambda each: (not each["fresh"], each["name"] != "big", each["rank"]))
     assert tried == [each["stable_id"] for each in expected]
+
+
+def test_denying_egress_needs_every_static_candidate_classified():
+    one = {"name": "m", "site": "home", "cluster": "c", "region": "us"}
+    given = {"local_site": "home", "candidates": [one | {"external": False}, one]}
+    assert Options.model_validate(given).restrictions() is None
+    with pytest.raises(ValueError, match=r"candidates\[1\]: set external"):
+        Options.model_validate(given | {"tenant_external_egress": {"bank": "deny"}})

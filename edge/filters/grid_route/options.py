@@ -25,6 +25,11 @@ Seconds = Annotated[float, Field(gt=0, le=1e9)]
 
 
 class StaticCandidate(StrictModel):
+    """A provider of a gateway without an overlay.
+
+    external: whether it is a third party's API. Required if a tenant is denied external egress.
+    """
+
     kind: Literal["inference_model", "mcp_tool"] = "inference_model"
     name: Text
     site: Text
@@ -236,6 +241,16 @@ class Options(StrictModel):
             for model in logical.models:
                 if model in self.logical_models and model not in self.logical_models[model].models:
                     raise ValueError(f"logical model {name!r}: replace the alias {model!r} with its models")
+        return self
+
+    @model_validator(mode="after")
+    def _egress_is_stated(self) -> Options:
+        if "deny" in (self.default_external_egress, *self.tenant_external_egress.values()):
+            for index, each in enumerate(self.candidates):
+                if each.external is None:
+                    raise ValueError(
+                        f"candidates[{index}]: set external to true or false, so that deny can apply"
+                    )
         return self
 
     @model_validator(mode="after")
