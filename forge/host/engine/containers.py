@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import math
 import os
+import stat
 import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
+from itertools import chain
 from pathlib import Path
 
 from python_on_whales import DockerClient, utils
@@ -48,6 +50,8 @@ def create(
         force_remove(engine, leftover.id, with_volumes=False)
     for mount in service.mounts:
         _prepare_mount(mount, service, host_user)
+    if service.user is None and not _needs_host_user(service):
+        host_user = HostUser(None, host_user.group)
     args = container_args(
         replace(service, mounts=(*service.mounts, *volumes.for_image(engine, service, owner))),
         resource_labels(key, owner, fingerprint),
@@ -171,6 +175,26 @@ def _retry(engine: Engine, action: Callable[[DockerClient], None], within_s: flo
             if time.monotonic() >= deadline:
                 raise
             time.sleep(_POLL_S)
+
+
+def _needs_host_user(service: ServiceResource) -> bool:
+    """Whether the image's user could not read the mounted files, or would write some that we do not own."""
+    binds = [mount for mount in service.mounts if not mount.volume]
+    return service.inherit_host_group or any(
+        mount.create or not mount.read_only or not _is_public(Path(mount.source)) for mount in binds
+    )
+
+
+def _is_public(source: Path) -> bool:
+    """Whether every user can read a file or a whole directory."""
+    try:
+        for path in chain([source], source.rglob("*")):
+            wanted = stat.S_IROTH | stat.S_IXOTH if path.is_dir() else stat.S_IROTH
+            if path.stat().st_mode & wanted != wanted:
+                return False
+    except OSError:
+        return False
+    return True
 
 
 def _prepare_mount(mount: Mount, service: ServiceResource, host_user: HostUser) -> None:

@@ -367,6 +367,29 @@ def test_a_non_root_caller_passes_its_own_user(
     eventually(lambda: lab.texts(lab.look(web)), lambda texts: texts == ["1234 1235 [1235, 4242]"])
 
 
+@pytest.mark.parametrize(
+    ("mount", "mode", "user"),
+    [
+        pytest.param(None, 0o644, "", id="no mount"),
+        pytest.param({"read_only": True}, 0o644, "", id="files that everyone can read"),
+        pytest.param({"read_only": True}, 0o600, "1234:1235", id="a private file"),
+        pytest.param({"read_only": False}, 0o644, "1234:1235", id="a writable folder"),
+        pytest.param({"read_only": True, "create": True}, 0o644, "1234:1235", id="the lab's state"),
+    ],
+)
+def test_the_images_user_is_kept_unless_the_files_need_the_callers(
+    lab, docker, make_service, tmp_path, mount, mode, user
+):
+    (source := tmp_path / "files").mkdir()
+    (source / "file").touch()
+    (source / "file").chmod(mode)
+    source.chmod(0o755)
+    mounts = () if mount is None else (Mount(str(source), "/files", **mount),)
+    web = make_service("web", ("python3", "-c", ""), mounts=mounts)
+    made = containers.create(docker, WEB, web, lab.owner, "f", HostUser("1234:1235", 4242), threading.Event())
+    assert docker.get(f"/containers/{made}/json")["Config"]["User"] == user
+
+
 def test_an_images_volume_outlives_its_container_until_it_is_removed(
     lab: Lab, docker: DockerApi, make_service: MakeService, program: Programs
 ) -> None:
