@@ -27,6 +27,7 @@ _SETTING_NAME = re.compile(
 _SETTING_VALUE = re.compile(r"[\w./-]+")
 _REFERENCES = ("FILE", "PATH", "DIR", "NAME", "NAMESPACE")
 """Endings of variables that only say where a secret is."""
+_URL_DELIMITER = re.compile(r"[@:/?#&%]")
 _PROPERTY = re.compile(r"cluster\.properties\.([\w-]+)")
 
 
@@ -47,7 +48,7 @@ class KnownValues:
     def add_credentials(self, name: str, value: str) -> None:
         """Add only what is evidently secret: all of the value, or a part such as a URL's password."""
         if value not in self.public:
-            parts = [value] if _is_secret(name) and not name.upper().endswith(_REFERENCES) else []
+            parts = _with_pieces(value) if _is_secret(name) and not name.upper().endswith(_REFERENCES) else []
             parts += (form for part in credentials_in(value) for form in (part, unquote(part)))
             self.secret.update(_encode(part) for part in parts if "{{" not in part)
 
@@ -69,7 +70,7 @@ def known_inputs(loaded: Loaded) -> KnownValues:
     for name, value in private.items():
         known.add(name, value)
         if name in marked:
-            known.secret.add(_encode(value))
+            known.secret.update(map(_encode, _with_pieces(value)))
     return known
 
 
@@ -99,6 +100,12 @@ def _strings(key: str, value: object, shown: object) -> Iterator[tuple[str, str,
             yield from _strings(key, *pair)
     else:
         yield key, str(value), shown == MASK or (_is_secret(key) and "{{" in str(value))
+
+
+def _with_pieces(secret: str) -> list[str]:
+    """Add the pieces that a client may quote as a host or path, if the secret is put in a URL unescaped."""
+    is_password = "://" not in secret and "\n" not in secret and "{{" not in secret
+    return [secret, *_URL_DELIMITER.split(secret)] if is_password else [secret]
 
 
 def _is_secret(name: str) -> bool:

@@ -4,7 +4,10 @@ import base64
 
 import pytest
 
+from forge.spec.load import load_text
 from forge.spec.redaction.logs import LogRedactor
+from forge.spec.redaction.origins import known_values
+from tests.forge.spec.reading import HEAD
 
 
 @pytest.mark.parametrize(
@@ -49,3 +52,12 @@ def test_overlaps_words_and_names(secret, line, masked):
 def test_wrapped_base64_is_masked_on_every_line():
     secret = bytes(range(130))
     assert LogRedactor([secret]).text(base64.encodebytes(secret).decode()) == "***\n" * 3
+
+
+@pytest.mark.parametrize(("name", "mark"), [("X", ", secret: true"), ("DB_PASSWORD", "")])
+def test_the_pieces_of_a_password_that_breaks_a_url_are_masked(name, mark):
+    service = f"{{name: a, image: i, env: {{URL: 'postgres://me:${{env:{name}}}@db/shop'}}}}"
+    text = f"{HEAD}  inputs: [{{name: {name}{mark}}}]\n  services: [{service}]\n"
+    loaded = load_text(text, environ={name: "Zq7x@Kw9vMj3t#R5"})
+    masked = known_values(loaded).redactor().text('no host "Kw9vMj3t", user me, password "Zq7x"')
+    assert masked == 'no host "***", user me, password "***"'
