@@ -70,7 +70,7 @@ def down(
         plan, _ = _plan(lab, state, factories)
         listener.plan(plan)
         _note_kept(plan, listener)
-        return replace(plan, steps=()), RunOutcome((), {}, {}, {})
+        return plan, RunOutcome((), {}, {}, {})
     with lab.locked(state.owner.environment, "praxis-forge down", listener.note, cancel.is_set):
         state = lab.store.read()
         if state is None:

@@ -32,6 +32,7 @@ def run_plan(
     *,
     if_nothing: str = "Nothing to do.",
     cancel: SignalCancel | None = None,
+    dry_run: bool = False,
 ) -> None:
     """Run *call* and print its outcome, or *if_nothing* if it returns None. Raises Exit on failure."""
     started, progress = time.monotonic(), ProgressDisplay(console)
@@ -50,7 +51,7 @@ def run_plan(
         console.result((console.hint(if_nothing),), {"plan": None})
         return
     plan, outcome = ended
-    if plan.is_empty and outcome.is_complete:
+    if dry_run or (plan.is_empty and outcome.is_complete):
         console.result((), {"plan": plan_json(plan)})
         return
     _print_outcome(verb, plan, outcome, time.monotonic() - started, console, stop.signal_number)

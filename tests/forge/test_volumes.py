@@ -44,7 +44,10 @@ class Lab(ForkedForge):
 
     def losses(self):
         lines = self("down", "--dry-run").stdout.splitlines()
-        return [line.split()[1] for line in lines if "deletes its data" in line]
+        lost = [line.split()[1] for line in lines if "deletes its data" in line]
+        changes = self.data("down", "--dry-run")["plan"]["changes"]
+        assert ["{kind}/{name}".format(**each) for each in changes if each.get("dataLoss")] == lost
+        return lost
 
 
 @pytest.fixture

@@ -129,6 +129,7 @@ def down(flags: GlobalFlags, *, parallel: Parallel = PARALLEL, _force: Force = F
                 lab, listener, cancel, parallel=parallel, dry_run=flags.dry_run
             ),
             if_nothing=f"The lab is not up: there is no state in {lab.state_dir}. See `praxis-forge ls`.",
+            dry_run=flags.dry_run,
         )
         if not flags.dry_run:
             use_case.sweep(lab)
