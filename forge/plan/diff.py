@@ -109,11 +109,14 @@ def _refuse_foreign(owner: Owner, wanted: Mapping[Key, Desired], observed: Mappi
         return
     key, live = foreign[0]
     rest = [f"{k}: {_describe_owner(t, owner)}" for k, t in foreign[1:]]
+    hint = "rename it in forge.yaml, or remove the existing one yourself"
+    if key.kind == "volume" and live.owner is not None and live.owner.environment == owner.environment:
+        hint = f"set `keep: true` on it to reuse its data; to start empty, delete {wanted[key].name} yourself"
     raise NotOurs(
         "FG0417",
         f"cannot manage {key}",
         why=f"{wanted[key].name!r} exists and {_describe_owner(live, owner)}",
-        hint="rename it in forge.yaml, or remove the existing one yourself",
+        hint=hint,
         changed=False,
         detail=tuple(rest),
     )
@@ -129,7 +132,7 @@ def _describe_owner(live: Observed, owner: Owner) -> str:
     if live.owner.environment == owner.environment:
         return (
             f"belongs to another environment called {owner.environment!r} "
-            f"(id {live.owner.environment_id}; this one is {owner.environment_id})"
+            f"(id {live.owner.environment_id}; this one is {owner.environment_id or 'new'})"
         )
     return f"belongs to environment {live.owner.environment!r}"
 

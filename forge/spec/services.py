@@ -35,6 +35,7 @@ from forge.spec.fields import (
 Condition = Literal["started", "healthy", "completed"]
 
 
+_SHORT_VOLUME = re.compile(r"([^:]+):([^:]+)(?::(ro|rw))?")
 _SHORT_PORT = re.compile(r"(?:(?:\[?(.+?)\]?:)?([0-9]{0,9}):)?([0-9]{1,9})(?:/(\w+))?")
 
 
@@ -136,6 +137,21 @@ class Volume(SpecModel):
         default=False,
         description="Whether `up` replaces the service when these files changed after it started.",
     )
+
+    @model_validator(mode="before")
+    @classmethod
+    def _from_string(cls, value: Any) -> Any:
+        if not isinstance(value, str):
+            return value
+        if (match := _SHORT_VOLUME.fullmatch(value)) is None:
+            raise field_error("FG0104", "invalid mount", 'write "NAME:/target" or "./path:/target:ro"')
+        origin, target, mode = match.groups()
+        is_path = origin.startswith(".") or "/" in origin
+        return {"source" if is_path else "name": origin, "target": target, "readOnly": mode == "ro"}
+
+    @classmethod
+    def __get_pydantic_json_schema__(cls, core: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
+        return _or_string(handler(core), handler, "NAME:TARGET[:ro] or ./PATH:TARGET[:ro]")
 
     @model_validator(mode="after")
     def _has_one_source(self) -> Self:

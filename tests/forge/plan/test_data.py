@@ -52,8 +52,9 @@ def test_a_lab_that_would_delete_a_kept_volume_cannot_adopt_it(lab):
     lab.up()
     lab.down()
     lab.write(DB % "false")
-    with pytest.raises(NotOurs, match="volume/rows"):
+    with pytest.raises(NotOurs, match="volume/rows") as refused:
         lab.up()
+    assert refused.value.hint.startswith("set `keep: true`")
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from tests.forge.spec.reading import HEAD, problems
 
 
 def config(fields, top=""):
-    return f"{top}\n{HEAD}  inputs: [{{name: V, default: '2.50'}}]\n  services: [{{name: a, image: i, {fields}}}]\n"
+    return f"{top}\n{HEAD}  inputs: [{{name: V, default: '2.50'}}]\n  volumes: [{{name: rows}}]\n  services: [{{name: a, image: i, {fields}}}]\n"
 
 
 @pytest.mark.parametrize(
@@ -21,6 +21,8 @@ def config(fields, top=""):
         ("env: {<<: *two, A: own}", "env: {A: own, B: two}"),
         ("env: {A: *input}", "env: {A: '2.50'}"),
         ("x-note: [1], <<: {restart: always}", "restart: always"),
+        ("volumes: ['./conf:/etc/a:ro']", "volumes: [{source: ./conf, target: /etc/a, readOnly: true}]"),
+        ("volumes: ['rows:/data']", "volumes: [{name: rows, target: /data}]"),
         ("ports: ['8080:80']", "ports: [{host: 8080, container: 80}]"),
         ("ports: ['127.0.0.1:1:2/tcp']", "ports: [{bindAddress: 127.0.0.1, host: 1, container: 2}]"),
         ("ports: ['[::1]:1:2']", "ports: [{bindAddress: '::1', host: 1, container: 2}]"),
@@ -35,6 +37,11 @@ def test_the_short_form_equals_the_full_one(short, full):
 @pytest.mark.parametrize(
     ("fields", "message"),
     [
+        ("volumes: [/data]", "invalid mount"),
+        ("volumes: ['rows:/data:z']", "invalid mount"),
+        ("volumes: ['row:/data']", 'no volume "row"'),
+        ("volumes: ['rows:data']", "absolute"),
+        ("volumes: ['../up:/data']", "outside"),
         ("ports: ['80:']", "invalid port mapping"),
         ("ports: ['1-3:1-3']", "invalid port mapping"),
         ("ports: ['70000:80']", "at most 65535"),
