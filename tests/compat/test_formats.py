@@ -1,0 +1,39 @@
+"""The gateways of each release accept the overlays and topologies that the current operator writes."""
+
+import subprocess
+import sys
+
+import msgspec
+import pytest
+
+from grid.contract.topology import parse_topology, write_topology
+from tests.kit import release
+from tests.kit.capabilities import announce
+
+READ_OVERLAY = """
+import sys
+from grid.contract.parse import parse
+print(sorted(candidate.site for candidate in parse(sys.argv[1].encode()).candidates))
+"""
+READ_TOPOLOGY = """
+import sys
+from grid.contract.topology import parse_topology
+print([route.model for route in parse_topology(sys.argv[1].encode()).routes])
+"""
+
+
+def run(version, folder, script, text):
+    argv = [sys.executable, "-c", script, text]
+    return subprocess.check_output(argv, cwd=release.unpack(folder, version), text=True).strip()
+
+
+@pytest.mark.parametrize("version", release.COMMITS)
+def test_an_overlay_with_an_external_candidate(version, tmp_path):
+    overlay = announce(backendKind="api_provider")[2].stored[0].text
+    assert '"external":true' in overlay
+    assert run(version, tmp_path, READ_OVERLAY, overlay) == "['provider-east']"
+
+
+def test_a_topology_with_a_grid_id(tmp_path):
+    topology = msgspec.structs.replace(parse_topology(announce()[0].encode()), grid_id="production")
+    assert run("0.2.0", tmp_path, READ_TOPOLOGY, write_topology(topology)) == "['shared-model']"
