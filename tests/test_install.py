@@ -36,7 +36,7 @@ def test_a_running_labs_keys_stay_out_of_the_wheel(tmp_path):
     assert list(_bundled_files(tmp_path, ["labs"]).values()) == ["forge/_project/labs/forge.yaml"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.needs("curl")
 def test_the_first_lab_guide():
     """tests/e2e/test_grid_edge_kind.py follows it on KIND."""

@@ -51,6 +51,7 @@ def test_scenario_passes_again(lab, scenario):
     assert record.outcome.ok, transcript(record)
 
 
+@pytest.mark.long
 def test_a_two_minute_soak_passes(lab, tmp_path):
     flags = ["--seed=1", "--minutes=2", "--rate=20", f"--config={lab.config}", f"--out={tmp_path}"]
     done = subprocess.run(

@@ -14,12 +14,12 @@ SLOWEST_FIRST: Final = (
     "tests/e2e/test_grid_fleet.py",
     "tests/e2e/test_grid_edge.py",
     "tests/edge/proof/test_grid.py",
-    "tests/grid/test_three_clusters.py",
     "tests/forge/test_embedded_lab.py",
     "tests/forge/test_two_clusters.py",
     "tests/forge/embedded/node/test_kubectl_session.py",
     "tests/forge/test_cluster_commands.py",
     "tests/grid/reconcile/test_operator.py",
+    "tests/grid/test_three_clusters.py",  # by now the fleet has left it some CPU
     "tests/edge/proof/",
     "tests/forge/cli/test_streams.py",
     "tests/grid/test_simulation.py",
