@@ -30,7 +30,11 @@ _UNREACHABLE = re.compile(
     r"(docker: |Got )?(cannot|failed to|permission denied while trying to) connect to (the docker|podman)",
     re.IGNORECASE,
 )
-_CONNECTION_LOST = re.compile(r"(docker: )?(error during connect|unexpected EOF|read (unix|tcp) )")
+# A client whose ping came just before the engine was back has negotiated no version, and sends its newest.
+_CONNECTION_LOST = re.compile(
+    r"(docker: )?(error during connect|unexpected EOF|read (unix|tcp) "
+    r"|Error response from daemon: client version \S+ is too new)"
+)
 _TRANSIENT = re.compile(r"Bad Gateway|Service Unavailable|Gateway Time-?out")
 
 

@@ -74,10 +74,13 @@ def test_ctrl_c_in_the_client_is_an_interruption(scripted):
         scripted("exit 130").networks()
 
 
-def test_a_query_is_repeated_after_a_lost_connection(scripted):
+@pytest.mark.parametrize(
+    "error", ["error during connect: EOF", "Error response from daemon: client version 1.50 is too new."]
+)
+def test_a_query_is_repeated_after_a_lost_connection(scripted, error):
     engine = scripted("exit 0")
     engine.networks()
-    scripted('[ -e "$0.ran" ] && exit; : >"$0.ran"; echo error during connect: EOF >&2; exit 1')
+    scripted(f'[ -e "$0.ran" ] && exit; : >"$0.ran"; echo {error} >&2; exit 1')
     assert engine.networks() == []
 
 
