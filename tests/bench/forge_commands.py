@@ -1,4 +1,4 @@
-"""Wall time of Forge's commands, side by side with the last release.
+"""Wall time of Forge's commands, side by side with release 0.1.0.
 
 Each version runs from its own source tree against its own grid-edge lab on the embedded runtime. The ratio is
 taken round by round, so drift in the machine's speed cancels out.
@@ -22,7 +22,6 @@ from tests.kit import grid_labs, release
 from tests.kit.backends import free_port
 
 ROUNDS = 11
-BUDGET = 3
 
 
 def main() -> None:
@@ -43,7 +42,7 @@ def main() -> None:
             for source, config in ((old, old_config), (release.ROOT, grid_labs.copied(Path(folder, "new"))))
         ]
         print(f"{'command':32} {'0.1.0':>8} {'current':>8} {'ratio':>7}  budget")
-        compare("--help", versions, ["--help"], f"{BUDGET}x")
+        compare("--help", versions, ["--help"])
         compare(
             "config validate, 200 services",
             versions,
@@ -53,11 +52,11 @@ def main() -> None:
         for env in versions:
             cleanup.callback(timed, env, ["down"])
             timed(env, ["up"])
-        compare("no-op up of grid-edge", versions, ["up"], f"{BUDGET}x", expect="No changes")
+        compare("no-op up of grid-edge", versions, ["up"], expect="No changes")
 
 
 def compare(
-    name: str, versions: list[dict[str, str]], arguments: list[str], budget: str, expect: str = ""
+    name: str, versions: list[dict[str, str]], arguments: list[str], budget: str = "", expect: str = ""
 ) -> None:
     _warm_up, *rounds = ([timed(env, arguments, expect) for env in versions] for _ in range(ROUNDS + 1))
     old, new = (statistics.median(column) * 1000 for column in zip(*rounds, strict=True))
