@@ -14,6 +14,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 _LONG_AGO = datetime(2020, 1, 1, tzinfo=UTC)
+# Python 3.13 and later verify strictly, which needs this and the key identifiers.
+_SIGNS_CERTIFICATES = x509.KeyUsage(
+    *[False] * 5, key_cert_sign=True, crl_sign=True, encipher_only=False, decipher_only=False
+)
 
 
 @dataclass(frozen=True)
@@ -36,6 +40,8 @@ class Authority:
         certificate = (
             _builder(self._name, self._name, self._key, days=20_000)
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+            .add_extension(_SIGNS_CERTIFICATES, critical=True)
+            .add_extension(x509.SubjectKeyIdentifier.from_public_key(self._key.public_key()), critical=False)
             .sign(self._key, hashes.SHA256())
         )
         self.path.write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
@@ -56,10 +62,12 @@ class Authority:
         subject += [x509.NameAttribute(NameOID.ORGANIZATION_NAME, o) for o in organizations]
         alternatives = [*map(_general, (name, *names)), *map(x509.UniformResourceIdentifier, uris)]
         usage = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
+        issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
         certificate = (
             _builder(x509.Name(subject), self._name, key, days=1 if expired else 20_000)
             .add_extension(x509.SubjectAlternativeName(alternatives), critical=False)
             .add_extension(usage, critical=False)
+            .add_extension(issuer, critical=False)
             .sign(self._key, hashes.SHA256())
         )
         stem = file or name.replace("*", "wild")

@@ -58,14 +58,14 @@ def guarded() -> Iterator[None]:
     if not _state["installed"]:
         sys.addaudithook(_audit)  # cannot be removed; inactive outside this block
         _state["installed"] = True
-    start = threading._start_new_thread  # type: ignore[attr-defined]  # what Thread.start calls
-    threading._start_new_thread = _no_thread  # type: ignore[attr-defined]
+    start = threading.Thread.start
+    threading.Thread.start = _no_thread
     _state["armed"] = True
     try:
         yield
     finally:
         _state["armed"] = False
-        threading._start_new_thread = start  # type: ignore[attr-defined]
+        threading.Thread.start = start
 
 
 def test_the_guard_would_notice(tmp_path: Path) -> None:

@@ -72,9 +72,10 @@ def test_a_tally_is_scraped_as_if_each_value_had_been_observed(values: list[floa
         if len(tally.values) >= length:
             tally.fold()
     found = scraped(metrics)
-    assert {name[1:]: v for name, v in found.items() if name[0] == "a"} == {
-        name[1:]: v for name, v in found.items() if name[0] == "b"
-    }
+    assert {name[1:]: v for name, v in found.items() if name[0] == "a"} == pytest.approx(
+        {name[1:]: v for name, v in found.items() if name[0] == "b"},
+        rel=1e-12,  # sum() rounds less since 3.12
+    )
 
 
 def test_a_gauge_may_be_read_at_the_scrape() -> None:
