@@ -10,7 +10,14 @@ from collections.abc import Callable, Hashable, Iterable
 
 from grid.contract import fields
 from grid.contract.digest import stable_id
-from grid.contract.overlay import FULL_PERCENT, MAX_CANDIDATES, MAX_WEIGHT, Admission, Candidate
+from grid.contract.overlay import (
+    FULL_PERCENT,
+    MAX_CANDIDATES,
+    MAX_CONCURRENCY,
+    MAX_WEIGHT,
+    Admission,
+    Candidate,
+)
 from grid.contract.reasons import OverlayRejected, RejectReason
 
 ReadCandidate = Callable[[fields.Json, int], Candidate]
@@ -47,6 +54,10 @@ def strict(item: fields.Json, _place: int) -> Candidate:
         ramp_percent=fields.bounded(item, "ramp_percent", FULL_PERCENT, FULL_PERCENT),
         region=fields.optional_identifier(item, "region"),
         external=fields.optional_flag(item, "external"),
+        load_percent=fields.bounded(item, "load_percent", FULL_PERCENT, FULL_PERCENT),
+        max_concurrency=fields.bounded(item, "max_concurrency", 0, MAX_CONCURRENCY),
+        learned_concurrency=fields.bounded(item, "learned_concurrency", 0, MAX_CONCURRENCY),
+        overflow=fields.flag(item, "overflow", default=False),
     )
     if found.stable_id != stable_id(*found.identity):
         raise OverlayRejected(RejectReason.STABLE_ID_MISMATCH)

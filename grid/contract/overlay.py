@@ -18,6 +18,7 @@ _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 CLOCK_SKEW_S = 30.0
 MAX_WEIGHT = 1_000
 FULL_PERCENT = 100
+MAX_CONCURRENCY = 1_000_000
 
 
 class Format(StrEnum):
@@ -83,6 +84,10 @@ class Candidate:
     ramp_percent: the percentage of new work for which it is eligible while it ramps up.
     region: where its requests are served; empty if unknown.
     external: it leads outside the grid; None if the document does not say.
+    load_percent: the percentage of `weight` that its recent load leaves it.
+    max_concurrency: the requests that its provider runs at once, as declared; 0 if unknown.
+    learned_concurrency: the same, estimated from the provider's metrics; 0 if unknown.
+    overflow: only load closed it, so it may take new work for which no open candidate has room.
     """
 
     kind: str
@@ -100,6 +105,10 @@ class Candidate:
     ramp_percent: int = FULL_PERCENT
     region: str = ""
     external: bool | None = None
+    load_percent: int = FULL_PERCENT
+    max_concurrency: int = 0
+    learned_concurrency: int = 0
+    overflow: bool = False
 
     @property
     def identity(self) -> tuple[str, str, str, str]:

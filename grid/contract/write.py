@@ -28,13 +28,27 @@ def routed_text(candidate: Candidate) -> str:
     )
     tier = "" if candidate.tier is None else f'"selection_tier":"{candidate.tier}",'
     ramp = "" if candidate.ramp_percent == FULL_PERCENT else f'"ramp_percent":{candidate.ramp_percent},'
+    overflow = '"overflow":true,' if candidate.overflow else ""
     region = f'"region":{quoted(candidate.region)},' if candidate.region else ""
     weight = "" if candidate.weight == 1 else f',"traffic_weight":{candidate.weight}'
     return (
         f'{{"admission_state":"{candidate.admission}","cluster":{quoted(candidate.cluster)},{credential}'
         f'{external}"fresh":{"true" if candidate.fresh else "false"},"kind":{quoted(candidate.kind)},'
-        f'"name":{quoted(candidate.name)},{ramp}"rank":{candidate.rank},{region}{tier}'
-        f'"site":{quoted(candidate.site)},"stable_id":{quoted(candidate.stable_id)}{weight}}}'
+        f'{_load(candidate)}"name":{quoted(candidate.name)},{overflow}{ramp}"rank":{candidate.rank},'
+        f'{region}{tier}"site":{quoted(candidate.site)},"stable_id":{quoted(candidate.stable_id)}{weight}}}'
+    )
+
+
+def _load(candidate: Candidate) -> str:
+    learned, percent, ceiling = (
+        candidate.learned_concurrency,
+        candidate.load_percent,
+        candidate.max_concurrency,
+    )
+    return (
+        (f'"learned_concurrency":{learned},' if learned else "")
+        + ("" if percent == FULL_PERCENT else f'"load_percent":{percent},')
+        + (f'"max_concurrency":{ceiling},' if ceiling else "")
     )
 
 
