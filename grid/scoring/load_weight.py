@@ -1,0 +1,75 @@
+"""Turn a provider's load into `load_percent`, a bounded and damped factor of its weight.
+
+    excess, in bursts              load_percent
+    8 or more, once                10
+    2 or more, twice in a row      10
+    1.5 or more, twice in a row    at most 50
+    1 or less, for 20 s            one step up: 10, 25, 50, 100
+
+The excess is the backlog beyond twice that of the least loaded equal. A burst is the queue that chance
+alone causes. Gateways count their own requests and scrapes are old, so only gross differences count.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+
+from grid.contract.overlay import FULL_PERCENT
+from grid.scoring.signals import Signals, Weights
+
+STEPS = (10, 25, 50, FULL_PERCENT)
+RECOVERY_STEP_S = 20.0
+_SWAMPED, _STANDING, _RAISED, _CALM = 8.0, 2.0, 1.5, 1.0
+_PEER_FACTOR = 2
+_SMALLEST_BURST = 4.0
+# The waiting requests that a full queue stands for when only its ratio is known.
+_FULL_QUEUE = 50
+# Each percent of the KV cache above this share stands for one waiting request.
+_KV_WELL_USED = 0.85
+
+
+@dataclass(frozen=True, slots=True)
+class LoadWeight:
+    """A provider's `load_percent`, its last excess, and since when it has been calm at this step."""
+
+    percent: int = FULL_PERCENT
+    excess: float = 0.0
+    calm_since: float | None = None
+
+
+UNLOADED = LoadWeight()
+
+
+def backlog(signals: Signals, waiting: int | None, weights: Weights) -> float:
+    """Return the load that *weights* score, in waiting requests.
+
+    A full KV cache shows as a queue, so it counts only in place of one. Gateways see latency themselves.
+    """
+    if weights.queue_depth and waiting is not None:
+        return waiting
+    if weights.queue_depth and signals.queue is not None:
+        return _FULL_QUEUE * min(1.0, signals.queue) ** 2
+    if weights.kv_cache and signals.kv_cache is not None:
+        return 100 * max(0.0, min(1.0, signals.kv_cache) - _KV_WELL_USED)
+    return 0.0
+
+
+def weigh(before: LoadWeight, own: float, least: float, running: int, now: float) -> LoadWeight:
+    """Advance by one scrape.
+
+    own, least: the `backlog` of the provider, and of the least loaded one that serves the same model.
+    running: its running requests, or 0 if unknown. A larger server has larger bursts.
+    """
+    excess = (own - _PEER_FACTOR * least) / max(_SMALLEST_BURST, 2 * math.sqrt(running))
+    if excess > _CALM:
+        lasting = min(excess, before.excess)
+        if excess >= _SWAMPED or lasting >= _STANDING:
+            return LoadWeight(STEPS[0], excess)
+        return LoadWeight(min(before.percent, STEPS[-2]) if lasting >= _RAISED else before.percent, excess)
+    if before.percent == FULL_PERCENT:
+        return UNLOADED
+    calm_since = now if before.calm_since is None else before.calm_since
+    if now - calm_since < RECOVERY_STEP_S:
+        return LoadWeight(before.percent, calm_since=calm_since)
+    return LoadWeight(next(step for step in STEPS if step > before.percent), calm_since=now)
