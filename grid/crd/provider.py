@@ -7,7 +7,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
-from grid.contract.overlay import MAX_WEIGHT
+from grid.contract.overlay import MAX_CONCURRENCY, MAX_WEIGHT
 from grid.crd.base import (
     Condition,
     Count,
@@ -69,7 +69,10 @@ class HealthCheck(ResourceModel):
 
 
 class SignalNames(ResourceModel):
-    """Prometheus metric names that override the built-in names for known engines."""
+    """Prometheus metric names that override the built-in names for known engines.
+
+    running_requests: a gauge of the requests being served, from which Grid learns the concurrency.
+    """
 
     queue_depth: str | None = None
     kv_cache_utilization: str | None = None
@@ -77,6 +80,7 @@ class SignalNames(ResourceModel):
     latency_p99_ms: str | None = Field(default=None, alias="latencyP99Ms")
     error_rate: str | None = None
     healthy: str | None = None
+    running_requests: str | None = None
 
 
 class MetricsConfig(ResourceModel):
@@ -133,6 +137,8 @@ class ProviderSpec(ResourceModel):
     region, sovereignty_zone: where a provider outside the grid runs. Each counts only if its site, which
     relays the requests, has the same.
     capacity_weight: its share of new traffic relative to equal providers; 1 if unset.
+    max_concurrency: the requests that it serves at once, over all its models. Gateways with
+    `spread: least_request` send no more. If unset, Grid learns a soft limit from its metrics.
     tools: MCP tools served at `/mcp`. agents: announced to other sites, but not routed.
     """
 
@@ -152,6 +158,7 @@ class ProviderSpec(ResourceModel):
     metrics_config: MetricsConfig | None = None
     traffic_policy: TrafficPolicy | None = None
     capacity_weight: Annotated[int, Field(ge=1, le=MAX_WEIGHT)] | None = None
+    max_concurrency: Annotated[int, Field(ge=1, le=MAX_CONCURRENCY)] | None = None
     tools: tuple[NamedCapability, ...] | None = None
     agents: tuple[NamedCapability, ...] | None = None
 

@@ -285,6 +285,7 @@ def _without_metrics(capacity: ProviderCapacity) -> tuple[object, ...]:
         capacity.tools,
         capacity.agents,
         capacity.weight,
+        capacity.max_concurrency,
         capacity.cluster,
         capacity.category,
         capacity.phase,

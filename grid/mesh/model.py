@@ -33,6 +33,8 @@ class ProviderCapacity:
     signals: the latest sample, plus cost.
     region, sovereignty_zone: where an external provider says that it runs.
     scopes_routes: its operator keeps the routes of networks apart, as those up to 0.2.0 do not.
+    max_concurrency, learned_concurrency: the requests that it runs at once, declared or estimated; or 0.
+    waiting, running: the latest sample's request counts; None and 0 if unknown.
     age_s: the report's age when received at `at`. It is stale once its total age exceeds `fresh_for_s`.
     """
 
@@ -58,6 +60,10 @@ class ProviderCapacity:
     region: str = ""
     sovereignty_zone: str = ""
     scopes_routes: bool = True
+    max_concurrency: int = 0
+    learned_concurrency: int = 0
+    waiting: int | None = None
+    running: int = 0
 
     @property
     def external(self) -> bool:

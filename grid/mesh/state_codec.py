@@ -15,7 +15,7 @@ from typing import Annotated
 import msgspec
 
 from grid.contract.names import GROUP
-from grid.contract.overlay import MAX_WEIGHT, is_identifier
+from grid.contract.overlay import MAX_CONCURRENCY, MAX_WEIGHT, is_identifier
 from grid.mesh.lanes import MAX_RECORD
 from grid.mesh.model import FRESH_FOR_S, Drain, ProviderCapacity
 from grid.scoring.health import ProviderPhase
@@ -27,10 +27,11 @@ MAX_RECORDS = 1024
 # Leaves room for the signature and the lanes that it covers.
 MAX_STATE = MAX_PAYLOAD - 8 * 1024
 # An upper bound on a record's metrics, revision and framing.
-_RECORD_OVERHEAD = 80
+_RECORD_OVERHEAD = 92
 _Names = Annotated[list[str], msgspec.Meta(max_length=256)]
 _Place = Annotated[str, msgspec.Meta(max_length=256)]
 _Measure = Annotated[float, msgspec.Meta(ge=0)] | None
+_Requests = Annotated[int, msgspec.Meta(ge=0, le=MAX_CONCURRENCY)]
 # Two decimals are enough for ranking and make updates less frequent.
 _DIGITS = 2
 # An access label for operators that lack the residency gate of external providers. Decoding drops it.
@@ -60,6 +61,10 @@ class _Record(msgspec.Struct, array_like=True, frozen=True):
     region: _Place = ""
     sovereignty_zone: _Place = ""
     scopes_routes: bool = False
+    max_concurrency: _Requests = 0
+    learned_concurrency: _Requests = 0
+    waiting: _Requests | None = None
+    running: _Requests = 0
 
 
 _Records = Annotated[list[_Record], msgspec.Meta(max_length=MAX_RECORDS)]
@@ -91,7 +96,8 @@ def oversized_providers(capacities: Iterable[ProviderCapacity], now: float) -> f
     sizes = []
     for each in capacities:
         # Measure without metrics, so that the selection does not change with load.
-        if record := encode_record(replace(each, reading=None, signals=Signals()), now):
+        idle = replace(each, reading=None, signals=Signals(), learned_concurrency=0, waiting=None, running=0)
+        if record := encode_record(idle, now):
             size = len(record) + len((each.provider + each.site).encode()) + _RECORD_OVERHEAD
             sizes.append((size, each.provider))
     sizes.sort()
@@ -138,6 +144,10 @@ def _record(capacity: ProviderCapacity, now: float) -> _Record:
         capacity.region,
         capacity.sovereignty_zone,
         capacity.scopes_routes,
+        capacity.max_concurrency,
+        capacity.learned_concurrency,
+        capacity.waiting,
+        capacity.running,
     )
 
 
@@ -178,4 +188,8 @@ def _capacity(record: _Record, network: str, site: str, age_s: float, now: float
         region=record.region,
         sovereignty_zone=record.sovereignty_zone,
         scopes_routes=record.scopes_routes,
+        max_concurrency=record.max_concurrency,
+        learned_concurrency=record.learned_concurrency,
+        waiting=record.waiting,
+        running=record.running,
     )

@@ -240,6 +240,10 @@ def _candidate(scored: ScoredOffer, place: int) -> Candidate:
         ramp_percent=offer.ramp_percent,
         region=region,
         external=None if is_implied else offer.external,
+        load_percent=offer.load_percent,
+        max_concurrency=offer.max_concurrency,
+        learned_concurrency=offer.learned_concurrency,
+        overflow=offer.overflow,
     )
 
 

@@ -31,11 +31,17 @@ UNTRUSTED: Final = "untrusted"
 
 @dataclass(frozen=True, slots=True)
 class MetricsSample:
-    """One scrape's signals, with a per-provider sequence number and the sample time."""
+    """One scrape's signals, with a per-provider sequence number and the sample time.
+
+    waiting, running, learned_concurrency: as in ProviderCapacity.
+    """
 
     number: int
     at: float
     signals: Signals
+    waiting: int | None = None
+    running: int = 0
+    learned_concurrency: int = 0
 
 
 class ScrapeReason(StrEnum):

@@ -10,11 +10,13 @@ These are the defaults of `admissionPolicy`. Recovery needs pressure <= 0.70 aft
 otherwise, so a single outlier changes nothing.
 
 A limit (drained, unhealthy, expired) applies immediately. When it ends, the provider passes through
-existing_only and the hold-down before it gets new sessions.
+existing_only and the hold-down before it gets new sessions. If only load keeps it closed after the
+hold-down, it counts as overloaded.
 """
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
@@ -104,6 +106,7 @@ class AdmissionState:
     bad, absent, good: consecutive samples that were overloaded or empty, empty, and healthy.
     good_since: when the healthy streak began.
     sample: the last sample's number, or None.
+    released_at: when the last limit ended.
     """
 
     state: Admission
@@ -114,6 +117,7 @@ class AdmissionState:
     good: int = 0
     good_since: float = 0.0
     sample: int | None = None
+    released_at: float = -math.inf
 
 
 def initial_admission(now: float) -> AdmissionState:
@@ -135,11 +139,17 @@ def admit(
         return _apply_limit(admitted, limit, now)
     if admitted.reason is _AWAITING:
         return admitted if sample is None else _apply_first_sample(admitted, sample, policy, now)
+    if admitted.reason is not _OPEN and admitted.reason not in _CLOSED_BY_SAMPLES:
+        admitted = replace(admitted, released_at=now)
     if admitted.absent >= policy.failures:
         return _transition(admitted, policy.missing, AdmissionReason.METRICS_MISSING, now)
     if admitted.state is _NEW_AND_EXISTING:
         return _close_if_overloaded(admitted, policy, now)
-    return _reopen_if_recovered(_start_recovery(admitted, now), policy, now)
+    admitted = _start_recovery(admitted, now)
+    is_busy = admitted.bad >= policy.failures and not admitted.absent
+    if is_busy and now - admitted.released_at >= policy.hold_down_s:
+        return _transition(admitted, _EXISTING_ONLY, _OVERLOADED, now)
+    return _reopen_if_recovered(admitted, policy, now)
 
 
 def _count_sample(
@@ -155,8 +165,9 @@ def _count_sample(
         bad = admitted.bad + 1
     elif sample.pressure <= recovered:
         good, good_since = admitted.good + 1, good_since if admitted.good else now
+    state, reason, since = admitted.state, admitted.reason, admitted.since
     return AdmissionState(
-        admitted.state, admitted.reason, admitted.since, bad, absent, good, good_since, sample.number
+        state, reason, since, bad, absent, good, good_since, sample.number, admitted.released_at
     )
 
 
@@ -211,4 +222,6 @@ def _transition(
 ) -> AdmissionState:
     if admitted.state is state:
         return admitted if admitted.reason is reason else replace(admitted, reason=reason)
-    return AdmissionState(state, reason, now, 0, admitted.absent, 0, admitted.good_since, admitted.sample)
+    return AdmissionState(
+        state, reason, now, 0, admitted.absent, 0, admitted.good_since, admitted.sample, admitted.released_at
+    )

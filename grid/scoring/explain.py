@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from grid.contract.overlay import FULL_PERCENT, Admission
+from grid.scoring.admission import AdmissionReason
+from grid.scoring.offer import Offer
 from grid.scoring.rank import Ranking, RankingPolicy, ScoredOffer
 from grid.scoring.signals import Score, score
 
@@ -20,7 +23,7 @@ def explain(ranking: Ranking, preference: RankingPolicy) -> Iterator[str]:
         yield (
             f"{place}  {_candidate_name(scored.offer.place.site, scored.offer.cluster)}: {scored.admission} "
             f"({scored.offer.reason}), {scored.tier}, {freshness}, score {scored.score:.2f} = "
-            f"{_sum(parts(scored, preference))}"
+            f"{_sum(parts(scored, preference))}{''.join(_load_notes(scored.offer))}"
         )
     for offer, refusal in ranking.refused:
         yield f"-  {_candidate_name(offer.place.site, offer.cluster)}: refused, {refusal}"
@@ -31,6 +34,19 @@ def explain(ranking: Ranking, preference: RankingPolicy) -> Iterator[str]:
 
 def _candidate_name(site: str, cluster: str) -> str:
     return f"{site} by {cluster}"
+
+
+def _load_notes(offer: Offer) -> Iterator[str]:
+    if offer.load_percent != FULL_PERCENT:
+        yield f"; load leaves {offer.load_percent}% of its weight"
+    if offer.max_concurrency:
+        yield f"; max concurrency {offer.max_concurrency}"
+    if offer.learned_concurrency:
+        yield f"; learned concurrency {offer.learned_concurrency}"
+    if offer.overflow:
+        yield "; takes overflow"
+    elif offer.reason is AdmissionReason.OVERLOADED and offer.admission is Admission.NEW_AND_EXISTING:
+        yield "; open because no other provider is"
 
 
 def _sum(found: Score) -> str:

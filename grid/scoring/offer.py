@@ -40,6 +40,8 @@ class Offer:
     base: the score without locality.
     external: it leads outside the grid; None for a stored candidate that does not say.
     residence: where its requests stay, if that is not `place`.
+    load_percent, max_concurrency, learned_concurrency, overflow: as in a Candidate.
+    older_site: its site's operator is of 0.2.0 or before.
     """
 
     kind: str
@@ -62,6 +64,11 @@ class Offer:
     ramp_percent: int = FULL_PERCENT
     external: bool | None = False
     residence: SiteLocation | None = None
+    load_percent: int = FULL_PERCENT
+    max_concurrency: int = 0
+    learned_concurrency: int = 0
+    overflow: bool = False
+    older_site: bool = False
 
     @property
     def runs_at(self) -> SiteLocation:

@@ -5,12 +5,14 @@
 
 Stable ids make the order total. Candidates whose scores are within the dead band keep their previous order,
 so metric noise causes no new revision.
+
+Load chooses between providers: if no fresh offer is open, those that only load closed are ranked as open.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from operator import attrgetter
 from typing import NamedTuple
@@ -103,7 +105,7 @@ class Ranking:
         return self.context.score(self.offers[place])
 
 
-_FRESH = Freshness.FRESH
+_FRESH, _OPEN = Freshness.FRESH, Admission.NEW_AND_EXISTING
 # A third-party API does not run at the site that declares it, so it gets the last tier.
 _API = BackendKind.API_PROVIDER
 _BY_IDENTITY = attrgetter("stable_id", "provider")
@@ -136,14 +138,28 @@ def rank(
                 (twin, offer), key=lambda each: _duplicate_key(each, view)
             )
             duplicates.append(left_out)
+    passed |= _last_resorts(passed, view)
     refused.sort(key=lambda item: _BY_IDENTITY(item.offer))
     duplicates.sort(key=_BY_IDENTITY)
     ordered = _sort(_rows(passed, context), preference, previous or {})
     return Ranking(context, tuple([row[5] for row in ordered]), tuple(refused), tuple(duplicates))
 
 
-def _duplicate_key(offer: Offer, view: GatewayView) -> tuple[int, bool, str]:
-    return ADMISSION_ORDER[admitted(offer, view)], offer.freshness is not _FRESH, offer.provider
+def _last_resorts(passed: Mapping[str, Offer], view: GatewayView) -> dict[str, Offer]:
+    """Open the offers that only load closed, unless a fresh one is open."""
+    for offer in passed.values():
+        if offer.freshness is _FRESH and admitted(offer, view) is _OPEN:
+            return {}
+    return {
+        stable_id: replace(offer, admission=_OPEN, overflow=False)
+        for stable_id, offer in passed.items()
+        if offer.overflow
+    }
+
+
+def _duplicate_key(offer: Offer, view: GatewayView) -> tuple[int, bool, bool, str]:
+    admission = ADMISSION_ORDER[admitted(offer, view)]
+    return admission, offer.freshness is not _FRESH, not offer.overflow, offer.provider
 
 
 def _rows(passed: Mapping[str, Offer], context: RankingContext) -> list[Row]:

@@ -56,7 +56,9 @@ spec:
               backendKind: local, remote, cloud_managed or api_provider. All but the first two are outside the grid.
               region, sovereigntyZone: where a provider outside the grid runs. Each counts only if its site, which
               relays the requests, has the same. capacityWeight: its share of new traffic relative to equal providers;
-              1 if unset. tools: MCP tools served at `/mcp`. agents: announced to other sites, but not routed.'
+              1 if unset. maxConcurrency: the requests that it serves at once, over all its models. Gateways with
+              `spread: least_request` send no more. If unset, Grid learns a soft limit from its metrics. tools:
+              MCP tools served at `/mcp`. agents: announced to other sites, but not routed.'
             type: object
             required:
             - gridNetworkRef
@@ -302,7 +304,8 @@ spec:
                     maximum: 4294967295
                     nullable: true
                   signalNames:
-                    description: Prometheus metric names that override the built-in names for known engines.
+                    description: 'Prometheus metric names that override the built-in names for known engines. runningRequests:
+                      a gauge of the requests being served, from which Grid learns the concurrency.'
                     type: object
                     properties:
                       queueDepth:
@@ -321,6 +324,9 @@ spec:
                         type: string
                         nullable: true
                       healthy:
+                        type: string
+                        nullable: true
+                      runningRequests:
                         type: string
                         nullable: true
                   staleMetricsSeconds:
@@ -395,6 +401,11 @@ spec:
                 type: integer
                 minimum: 1
                 maximum: 1000
+                nullable: true
+              maxConcurrency:
+                type: integer
+                minimum: 1
+                maximum: 1000000
                 nullable: true
               tools:
                 type: array

@@ -8,6 +8,7 @@ from dataclasses import replace
 from grid.contract.overlay import ADMISSION_ORDER, Admission
 from grid.mesh.model import FRESH_FOR_S, Membership, ProviderCapacity, SiteMember
 from grid.reconcile.decide.failback import ramp_providers
+from grid.reconcile.decide.load_weights import weigh_providers
 from grid.reconcile.decide.networks import NetworkContext
 from grid.reconcile.decide.offers import (
     AdmissionRules,
@@ -29,6 +30,7 @@ def admit_providers(
     """Return the admission and offers of a network's local and remote providers."""
     from_overlays = _overlay_admissions(context) if context.grace or context.awaited or not previous else {}
     from_statuses = {} if previous else _status_admissions(context.observed)
+    overloaded = _stored_overloads(context) if context.grace or context.awaited or not previous else set()
     rules = _reuse_rules(context, previous)
     admissions: dict[ProviderKey, ProviderAdmission] = {}
     sites: dict[tuple[str, bool, bool], SiteContext] = {}
@@ -48,11 +50,13 @@ def admit_providers(
                 sites[capacity.site, remote, grace] = site
             if last is not None:
                 state = last.admitted
+            elif overloaded and _was_overloaded(capacity, overloaded):
+                state = AdmissionState(Admission.EXISTING_ONLY, AdmissionReason.OVERLOADED, now)
             else:
                 fallback = None if remote else from_statuses.get(capacity.provider)
                 state = _resume(from_overlays.get(route, fallback), now)
             admissions[key] = admit_provider(capacity, site, state, last, rules, now)
-    return ramp_providers(context, admissions, previous, now)
+    return ramp_providers(context, weigh_providers(context, admissions, previous, now), previous, now)
 
 
 def _is_isolated(context: NetworkContext) -> bool:
@@ -114,7 +118,34 @@ def _resume(stored: Admission | None, now: float) -> AdmissionState:
     if stored is None:
         return initial_admission(now)
     reason = AdmissionReason.OPEN if stored is Admission.NEW_AND_EXISTING else AdmissionReason.RECOVERING
-    return AdmissionState(stored, reason, now)
+    return AdmissionState(stored, reason, now, released_at=now)
+
+
+def _stored_overloads(context: NetworkContext) -> set[tuple[str, ...]]:
+    """Return each (site, provider) and (site, cluster, name) that only load had closed.
+
+    An overlay shows a last provider as open, and one of an older operator gives no reason.
+    """
+    found: set[tuple[str, ...]] = {
+        (candidate.site, candidate.cluster, candidate.name)
+        for state in context.overlay_states.values()
+        for candidate in (state.overlay.candidates if state.overlay else ())
+        if candidate.overflow
+    }
+    busy = {
+        each.metadata.name
+        for each in context.observed.providers
+        if each.status
+        and each.status.admission
+        and each.status.admission.reason == AdmissionReason.OVERLOADED
+    }
+    return found | {(each.site, each.provider) for each in context.local if each.provider in busy}
+
+
+def _was_overloaded(capacity: ProviderCapacity, overloaded: set[tuple[str, ...]]) -> bool:
+    names = (*capacity.models, *capacity.tools)
+    keys = [(capacity.site, capacity.provider), *((capacity.site, capacity.cluster, name) for name in names)]
+    return not overloaded.isdisjoint(keys)
 
 
 def _overlay_admissions(context: NetworkContext) -> dict[tuple[str, str], Admission]:

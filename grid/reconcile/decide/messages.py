@@ -12,7 +12,9 @@ from grid.scoring.admission import AdmissionReason
 ADMISSION: Final[Mapping[AdmissionReason, str]] = {
     AdmissionReason.OPEN: "",
     AdmissionReason.AWAITING_SAMPLE: "waiting for the first metrics scrape",
-    AdmissionReason.OVERLOADED: "queue or KV cache usage reached the network's enterThreshold",
+    AdmissionReason.OVERLOADED: (
+        "queue or KV cache usage reached the network's enterThreshold; it gets new work only as a last resort"
+    ),
     AdmissionReason.METRICS_MISSING: (
         "the metrics have no queue or KV cache value: set metricsConfig.signalNames, and "
         "queueCapacity if the queue metric is a count"

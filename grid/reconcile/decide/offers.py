@@ -26,6 +26,7 @@ from grid.scoring.admission import (
 )
 from grid.scoring.distance import SiteLocation
 from grid.scoring.health import ProviderPhase
+from grid.scoring.load_weight import UNLOADED, LoadWeight
 from grid.scoring.offer import Freshness, Offer
 from grid.scoring.signals import Signals, Weights, base_score
 
@@ -48,6 +49,7 @@ _UNAVAILABLE, _IS_DEGRADED, _IS_PENDING = (
     ProviderPhase.DEGRADED,
     ProviderPhase.PENDING,
 )
+_AVAILABLE, _OVERLOADED = ProviderPhase.AVAILABLE, AdmissionReason.OVERLOADED
 _ALL, _EXISTING_ONLY = Drain.ALL, Drain.EXISTING_ONLY
 _LIVE = frozenset({Membership.ALIVE, Membership.SUSPECT})
 
@@ -93,6 +95,7 @@ class ProviderAdmission:
     offers: tuple[Offer, ...]
     stable_until: float
     ramp_started_at: float | None = None
+    load: LoadWeight = UNLOADED
 
 
 def key_of(capacity: ProviderCapacity) -> ProviderKey:
@@ -229,6 +232,8 @@ def _offers(
         # Workload gateways open a provider that only lacks a sample, so a drain must not look like that.
         limited = limit(capacity, site_context, freshness)
         reason = reason if limited is None else limited.reason
+    # The start-up grace period lifts the limits of ill health.
+    overflow = reason is _OVERLOADED and capacity.phase is _AVAILABLE
     return [
         Offer(
             kind=kind,
@@ -250,6 +255,10 @@ def _offers(
             weight=capacity.weight,
             external=external,
             residence=residence,
+            max_concurrency=capacity.max_concurrency,
+            learned_concurrency=capacity.learned_concurrency,
+            overflow=overflow,
+            older_site=not capacity.scopes_routes,
         )
         for kind, names in ((INFERENCE_MODEL, capacity.models), (MCP_TOOL, capacity.tools))
         for name in names

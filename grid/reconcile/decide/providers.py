@@ -323,6 +323,10 @@ def _capacity(
         agents=tuple(dict.fromkeys(agent.name for agent in spec.agents or ())),
         region=spec.region or "",
         sovereignty_zone=spec.sovereignty_zone or "",
+        max_concurrency=spec.max_concurrency or 0,
+        learned_concurrency=reading.learned_concurrency if reading and not spec.max_concurrency else 0,
+        waiting=reading.waiting if reading else None,
+        running=reading.running if reading else 0,
     )
 
 

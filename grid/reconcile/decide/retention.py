@@ -65,7 +65,9 @@ def update(
         if now < stale_at:
             candidates.append(candidate)
         elif now <= stale_at + ttl_s:
-            candidates.append(replace(candidate, fresh=False, admission=Admission.EXISTING_ONLY))
+            candidates.append(
+                replace(candidate, fresh=False, admission=Admission.EXISTING_ONLY, overflow=False)
+            )
     overdue = contact_at is None and now > observed.started_at + FRESH_FOR_S + ttl_s
     return RetainedCandidates(tuple(candidates), contact_at, overdue) if candidates else RetainedCandidates()
 
@@ -122,6 +124,8 @@ def add_stored_offers(
         category = BackendKind.API_PROVIDER if is_api else BackendKind.REMOTE
         locality = preference.weights.locality * LOCALITY[category][tier]
         is_open = candidate.admission is Admission.NEW_AND_EXISTING
+        overflow = candidate.overflow and candidate.fresh and candidate.admission is Admission.EXISTING_ONLY
+        closed_by = AdmissionReason.OVERLOADED if overflow else AdmissionReason.STALE
         offer = Offer(
             kind=candidate.kind,
             name=candidate.name,
@@ -132,7 +136,7 @@ def add_stored_offers(
             freshness=Freshness.FRESH if candidate.fresh else Freshness.STALE,
             admission=candidate.admission,
             # A workload gateway would reopen a closed candidate that only awaits a sample.
-            reason=AdmissionReason.AWAITING_SAMPLE if is_open else AdmissionReason.STALE,
+            reason=AdmissionReason.AWAITING_SAMPLE if is_open else closed_by,
             trusted=routable is None or candidate.site in routable,
             base=(candidate.score or locality) - locality,
             credential=candidate.credential,
@@ -140,6 +144,10 @@ def add_stored_offers(
             ramp_percent=candidate.ramp_percent,
             external=external,
             residence=None if external is False else residence,
+            load_percent=candidate.load_percent,
+            max_concurrency=candidate.max_concurrency,
+            learned_concurrency=candidate.learned_concurrency,
+            overflow=overflow,
         )
         found.setdefault((offer.kind, offer.name), []).append(offer)
     return found

@@ -11,10 +11,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
+from grid.contract.overlay import ADMISSION_ORDER
 from grid.crd.site import GridSite
 from grid.mesh.model import ProviderCapacity
 from grid.mesh.state_codec import EGRESS_GUARD
-from grid.scoring.offer import Offer
+from grid.scoring.offer import Freshness, Offer
+from grid.scoring.signals import BackendKind
 
 # The providers of each candidate that has several, by (kind, name, site, cluster).
 SharedCandidates = Mapping[tuple[str, str, str, str], Sequence[ProviderCapacity]]
@@ -82,7 +84,36 @@ def with_shared_gates(offers: Sequence[Offer]) -> tuple[Offer, ...]:
     by_id = defaultdict(list)
     for offer in offers:
         by_id[offer.stable_id].append(offer)
-    return tuple(offer for same in by_id.values() for offer in _strictest(same))
+    return tuple(offer for same in by_id.values() for offer in _strictest(_with_served_load(same)))
+
+
+def serving_order(offer: Offer) -> tuple[int, bool, bool, bool, str]:
+    """Order the providers of one candidate as their site's gateway does."""
+    return (
+        ADMISSION_ORDER[offer.admission],
+        offer.freshness is not Freshness.FRESH,
+        offer.older_site or not offer.overflow,
+        offer.category is BackendKind.API_PROVIDER,
+        offer.provider,
+    )
+
+
+def _with_served_load(same: Sequence[Offer]) -> Sequence[Offer]:
+    """Give the offers of one candidate the load and ceilings of the provider that gets its requests."""
+    if len(same) == 1:
+        return same
+    routed = [offer for offer in same if not offer.access]
+    served = min(routed or same, key=serving_order)
+    return [
+        replace(
+            offer,
+            load_percent=served.load_percent,
+            max_concurrency=served.max_concurrency,
+            learned_concurrency=served.learned_concurrency,
+            overflow=offer.overflow and offer is served,
+        )
+        for offer in same
+    ]
 
 
 def _strictest(same: Sequence[Offer]) -> Iterator[Offer]:

@@ -2,7 +2,7 @@
 
     queue                   a ratio, or a count scaled by `queueCapacity` if that is set
     KV cache, prefix hits   ratios, or counters for `hit_ratio` to compare across scrapes
-    errors, health          gauges
+    running, errors, health gauges
     P99 latency             a gauge, or histogram buckets for `latency` to compare across scrapes
 
 Only lines with a relevant metric name are parsed, which keeps large pages cheap. Negative and non-finite
@@ -18,6 +18,7 @@ from dataclasses import dataclass, replace
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from grid.contract.overlay import MAX_CONCURRENCY
 from grid.crd.provider import MetricsConfig
 from grid.reconcile.observe.latency import Buckets, cumulative
 from grid.reconcile.observed_state import ScrapeReason
@@ -41,15 +42,31 @@ _SGLANG_REPEAT_LABELS = frozenset({"tp_rank", "pp_rank", "moe_ep_rank", "priorit
 _WITHOUT_EXEMPLAR = re.compile(r'(?:[^"#]++|"(?:[^"\\]|\\.)*+")*+')
 
 _QUEUE_RATIOS = ("praxis_sim_queue_ratio",)
-_QUEUE_COUNTS = (
+_POOL_QUEUES = (
     "llm_d_epp_average_queue_size",
     "llm_d_router_epp_average_queue_size",
     "inference_pool_average_queue_size",
+)
+_QUEUE_COUNTS = (
+    *_POOL_QUEUES,
     "vllm:num_requests_waiting",
     "sglang:num_queue_reqs",
     "sglang_num_queue_reqs",
     "tgi_queue_size",
     "llamacpp:requests_deferred",
+)
+_POOL_RUNNING = (
+    "llm_d_epp_average_running_requests",
+    "llm_d_router_epp_average_running_requests",
+    "inference_pool_average_running_requests",
+)
+_RUNNING = (
+    *_POOL_RUNNING,
+    "vllm:num_requests_running",
+    "sglang:num_running_reqs",
+    "sglang_num_running_reqs",
+    "tgi_batch_current_size",
+    "llamacpp:requests_processing",
 )
 _KV = (
     "llm_d_epp_average_kv_cache_utilization",
@@ -87,6 +104,7 @@ _READY = ("llm_d_epp_ready_endpoints", "llm_d_router_epp_ready_endpoints", "infe
 _BUILT_IN = (
     *_QUEUE_RATIOS,
     *_QUEUE_COUNTS,
+    *_RUNNING,
     *_KV,
     *_PREFIX_RATIOS,
     *(name for pair in _PREFIX_COUNTS for name in pair),
@@ -114,6 +132,7 @@ class ScrapeResult:
     sampled_at: the newest sample timestamp in Unix seconds, if any.
     prefix_counts: lifetime cache (hits, lookups), if there is no ratio gauge.
     reports_unhealthy: a configured signal or an empty pool shows a failure, which overrides health checks.
+    waiting, running: the requests of the whole server or pool, if the page counts them.
     """
 
     signals: Signals
@@ -122,6 +141,8 @@ class ScrapeResult:
     sampled_at: float | None = None
     prefix_counts: tuple[float, float] | None = None
     reports_unhealthy: bool = False
+    waiting: int | None = None
+    running: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,6 +170,7 @@ def read_exposition(data: bytes, config: MetricsConfig) -> ScrapeResult:
         override.latency_p99_ms,
         override.error_rate,
         override.healthy,
+        override.running_requests,
     )
     try:
         text = data.decode()
@@ -178,6 +200,8 @@ def read_exposition(data: bytes, config: MetricsConfig) -> ScrapeResult:
         max(stamps, default=None),
         prefix_counts=None if has_gauge else _prefix_counts(values),
         reports_unhealthy=_healthy(values, config, ()) is False,
+        waiting=None if _names_ratio(config) else _requests(values, override.queue_depth, _QUEUE_COUNTS),
+        running=_requests(values, override.running_requests, _RUNNING),
     )
 
 
@@ -267,12 +291,30 @@ def _queue(values: _Values, config: MetricsConfig) -> float | None:
         ratio = _first(values, None, _QUEUE_RATIOS)
         if ratio is not None:
             return ratio
-    elif capacity is None and override not in _QUEUE_COUNTS:
+    elif _names_ratio(config):
         return _first(values, override, ())
     count = _first(values, override, _QUEUE_COUNTS, sum)
     if count is None:
         return None
     return count / capacity if capacity else _UNSIZED_QUEUE_MAX * count / (count + _UNSIZED_QUEUE_HALF)
+
+
+def _names_ratio(config: MetricsConfig) -> bool:
+    """Check whether `signalNames.queueDepth` is a ratio rather than a count."""
+    return config.queue_capacity is None and config.signal_names.queue_depth not in (None, *_QUEUE_COUNTS)
+
+
+def _requests(values: _Values, override: str | None, built_in: Iterable[str]) -> int | None:
+    """Sum a request count. A pool reports the average of its ready endpoints."""
+    name = next((name for name in ((override,) if override else built_in) if name in values), None)
+    if name is None:
+        return None
+    count = sum(values[name])
+    if name in (*_POOL_QUEUES, *_POOL_RUNNING):
+        if not (ready := _first(values, None, _READY, sum)):
+            return None
+        count *= min(ready, MAX_CONCURRENCY) / len(values[name])
+    return round(min(MAX_CONCURRENCY, count))
 
 
 def _prefix_counts(values: _Values) -> tuple[float, float] | None:

@@ -23,6 +23,7 @@ from grid.reconcile.observe.metrics_parser import MAX_BYTES, ScrapeRejected, Scr
 from grid.reconcile.observe.periodic import PeriodicTasks
 from grid.reconcile.observe.probe_credentials import ProbeCredentials
 from grid.reconcile.observed_state import NO_ANSWER, UNTRUSTED, MetricsSample, ScrapeReason
+from grid.scoring.concurrency import LearnedConcurrency, learn
 from grid.scoring.health import (
     HealthState,
     HealthThresholds,
@@ -141,6 +142,7 @@ class ProviderScraper:
     readings: dict[str, MetricsSample] = field(default_factory=dict)
     latencies: dict[str, LatencyWindow] = field(default_factory=dict)
     prefix_hits: dict[str, HitRatioWindow] = field(default_factory=dict)
+    _learned: dict[str, LearnedConcurrency] = field(default_factory=dict)
     _reported: dict[str, HealthState] = field(default_factory=dict)
     _tasks: PeriodicTasks[tuple[str, str], ProviderProbe] = field(init=False)
     _completed: set[tuple[str, str]] = field(default_factory=set)
@@ -167,11 +169,11 @@ class ProviderScraper:
         if probe.sets_health:
             self.health.pop(name, None)
         if probe.config is not None:
-            for results in (self.latencies, self.prefix_hits, self.failing, self._reported):
+            for results in (self.latencies, self.prefix_hits, self.failing, self._learned, self._reported):
                 results.pop(name, None)
             if (sample := self.readings.pop(name, None)) and not removed:
                 # Keep the timestamp, so that the provider goes stale if the new target never responds.
-                self.readings[name] = replace(sample, signals=Signals())
+                self.readings[name] = MetricsSample(sample.number, sample.at, Signals())
 
     def reported_unhealthy(self) -> frozenset[str]:
         """Return the providers whose own metrics have repeatedly reported them unhealthy."""
@@ -251,7 +253,11 @@ class ProviderScraper:
             signals = replace(signals, prefix_hit=window.ratio)
         at = now if found.sampled_at is None else min(now, found.sampled_at - self.clock_offset())
         if before is None or found.sampled_at is None or before.at != at:
-            self.readings[name] = MetricsSample(before.number + 1 if before else 1, at, signals)
+            number, running = before.number + 1 if before else 1, found.running or 0
+            queued = bool(signals.queue if found.waiting is None else found.waiting)
+            learned = learn(self._learned.get(name, LearnedConcurrency()), running, queued=queued, now=now)
+            self._learned[name] = learned
+            self.readings[name] = MetricsSample(number, at, signals, found.waiting, running, learned.value)
 
     async def _read(self, probe: ProviderProbe, config: MetricsConfig) -> ScrapeResult:
         async with self._get(probe) as response:

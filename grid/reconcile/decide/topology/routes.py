@@ -8,15 +8,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
-from grid.contract.overlay import ADMISSION_ORDER
 from grid.contract.topology import ProviderRoute
 from grid.crd.provider import InferenceProvider
 from grid.reconcile.decide.networks import NetworkContext
 from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey, key_of
-from grid.reconcile.decide.sharing import SharedCandidates
+from grid.reconcile.decide.sharing import SharedCandidates, serving_order
 from grid.reconcile.decide.topology.clusters import RENDER_FAILED, TopologyDraft
-from grid.scoring.offer import Freshness, Offer
-from grid.scoring.signals import BackendKind
+from grid.scoring.offer import Offer
 
 
 def provider_routes(
@@ -35,7 +33,7 @@ def provider_routes(
             offers += admission.offers
     unrestricted = {offer.stable_id for offer in offers if not offer.access}
     routes: dict[str, ProviderRoute] = {}
-    for offer in sorted(offers, key=_preference):
+    for offer in sorted(offers, key=serving_order):
         # Older operators give every edge a candidate that has an unrestricted provider.
         if _cluster(offer.provider) not in draft.clusters or (
             offer.access and offer.stable_id in unrestricted
@@ -53,16 +51,6 @@ def provider_routes(
 
 def _cluster(provider: str) -> str:
     return f"backend-{provider}"
-
-
-def _preference(offer: Offer) -> tuple[int, bool, bool, str]:
-    """Order providers of the same candidate."""
-    return (
-        ADMISSION_ORDER[offer.admission],
-        offer.freshness is not Freshness.FRESH,
-        offer.category is BackendKind.API_PROVIDER,
-        offer.provider,
-    )
 
 
 def _add_provider(draft: TopologyDraft, provider: InferenceProvider, namespace: str) -> None:

@@ -233,7 +233,7 @@ def test_pressure_closes_and_a_hold_down_opens_again() -> None:
     assert seen[10] == [WEST, f"={EAST}"]
     assert seen[50] == [WEST, f"={EAST}"], "quiet for 30 s only at 51"
     assert seen[51] == [EAST, WEST]
-    assert overlay(world).revision == 3
+    assert overlay(world).revision == 6  # the first, closed, three steps of load_percent, reopened
 
 
 @pytest.mark.parametrize(
