@@ -6,6 +6,8 @@ The revision increments only when the digest changes. An unchanged overlay keeps
 until half its validity has passed. An idle grid therefore rarely writes, and an expired overlay means that
 the operator is down.
 
+Metrics alone cause at most one revision in ten seconds, because each costs several API writes.
+
 An overlay without candidates is still published, so that the gateway stops using old routes.
 """
 
@@ -13,7 +15,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from operator import attrgetter, is_
 
 from grid.contract.names import INFERENCE_MODEL
@@ -22,6 +24,7 @@ from grid.contract.write import digest_of, routed_text
 from grid.overlay.target import OverlayTarget, RenderedOverlay
 from grid.scoring.distance import TierCache
 from grid.scoring.gates import Refusal
+from grid.scoring.load_weight import STEPS
 from grid.scoring.offer import Offer
 from grid.scoring.rank import Ranking, RankingContext, RankingPolicy, ScoredOffer, rank
 
@@ -37,6 +40,9 @@ _FORBIDDEN = frozenset(
     {Refusal.ACCESS_POLICY, Refusal.GATEWAY_SITE_UNKNOWN, Refusal.RESIDENCY, Refusal.EXTERNAL_EGRESS}
 )
 _RANK = attrgetter("rank")
+PACE_S = 10.0
+_PACED = frozenset({"rank", "score", "load_percent", "learned_concurrency"})
+_UNPACED = attrgetter(*(each.name for each in fields(Candidate) if each.name not in _PACED))
 
 
 @dataclass(slots=True)
@@ -96,12 +102,14 @@ def render(
     cache: RenderCache | None = None,
     *,
     renew: bool = True,
+    pace: bool = False,
 ) -> RenderedOverlay:
     """Render the overlay for *target*.
 
     offers: keyed by (kind, name).
     previous: the gateway's last overlay, which supplies the prior order and revision.
     renew: extend the validity of unchanged content once half of it has passed.
+    pace: keep a *previous* that is younger than PACE_S, if only metrics have moved.
     """
     cache = RenderCache() if cache is None else cache
     if cache.target != target or cache.preference != preference:
@@ -113,7 +121,7 @@ def render(
     content, digest = cache.content, cache.content.digest
     if (
         previous is not None
-        and previous.digest == digest
+        and (previous.digest == digest or (pace and _can_wait(previous, target, content, now)))
         and previous.unavailable_models == content.unavailable_models
         and previous.exhausted_tenants == target.exhausted_tenants
         and not (renew and _needs_renewal(previous, target.max_age_s, now))
@@ -136,6 +144,21 @@ def render(
     return RenderedOverlay(
         overlay, due=True, dropped=content.dropped, duplicates=content.duplicates, texts=content.texts
     )
+
+
+def _can_wait(previous: Overlay, target: OverlayTarget, content: OverlayContent, now: float) -> bool:
+    """Check that a recent overlay lacks no more than new ranks and estimates."""
+    return (
+        0 <= now - (previous.generated_at or 0.0) < PACE_S
+        and previous.grid_id == target.grid_id
+        and len(previous.candidates) == len(content.candidates)
+        and set(map(_urgent, previous.candidates)).issuperset(map(_urgent, content.candidates))
+    )
+
+
+def _urgent(candidate: Candidate) -> tuple[object, bool]:
+    """Return what a gateway must learn at once, which includes that a provider is swamped."""
+    return _UNPACED(candidate), candidate.load_percent == STEPS[0]
 
 
 def _build_content(target: OverlayTarget, rankings: list[CachedRanking]) -> OverlayContent:

@@ -141,6 +141,7 @@ def reconcile_overlay(
         now,
         previous.cache,
         renew=not previous.retained.overdue,
+        pace=previous.cache.preference == preference,  # a new policy or leader ranks at once
     )
     if previous.overlay is None and previous.last_revision:
         resumed = replace(rendered.overlay, revision=previous.last_revision + 1)
