@@ -11,10 +11,11 @@ from hypothesis import strategies as st
 
 from grid.contract.canonical import canonical
 from grid.contract.digest import stable_id
-from grid.contract.overlay import Admission, Candidate, Credential, Format, Overlay, Tier
+from grid.contract.overlay import MAX_CONCURRENCY, Admission, Candidate, Credential, Format, Overlay, Tier
 from grid.contract.parse import parse
+from grid.contract.reasons import OverlayRejected
 from grid.contract.write import digest_of, routed_text, write
-from tests.kit.overlays import GENERATED_AT_S
+from tests.kit.overlays import GENERATED_AT_S, candidate, current
 
 NAMES = st.text(st.characters(exclude_categories=["Cs", "Cc"]), min_size=1, max_size=12)
 CREDENTIALS = st.none() | st.builds(Credential, NAMES, NAMES, NAMES, NAMES)
@@ -55,6 +56,10 @@ def overlays(draw: st.DrawFn) -> Overlay:
                 fresh=draw(st.booleans()),
                 score=round(draw(st.floats(0, 13)), 4),
                 credential=draw(CREDENTIALS),
+                load_percent=draw(st.integers(1, 100)),
+                max_concurrency=draw(st.integers(0, MAX_CONCURRENCY)),
+                learned_concurrency=draw(st.integers(0, MAX_CONCURRENCY)),
+                overflow=draw(st.booleans()),
             )
             for rank, identity in enumerate(identities)
         )
@@ -64,6 +69,30 @@ def overlays(draw: st.DrawFn) -> Overlay:
 @given(overlays())
 def test_an_overlay_round_trips(overlay: Overlay) -> None:
     assert parse(write(overlay)) == overlay
+
+
+@pytest.mark.parametrize("field", ["load_percent", "max_concurrency", "learned_concurrency", "overflow"])
+def test_a_load_field_is_in_the_digest_and_omitted_by_default(field: str) -> None:
+    plain, loaded = made(one()), made(one(**{field: True if field == "overflow" else 10}))
+    assert field.encode() not in write(plain)
+    assert parse(write(loaded)).digest != plain.digest
+
+
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [
+        *(("load_percent", value) for value in (0, 101, 1.5, True, "5")),
+        *(
+            (field, value)
+            for field in ("max_concurrency", "learned_concurrency")
+            for value in (0, -1, MAX_CONCURRENCY + 1, 1.5, True, "5")
+        ),
+        *(("overflow", value) for value in (1, "true", None)),
+    ],
+)
+def test_a_bad_load_field_is_rejected(field: str, value: object) -> None:
+    with pytest.raises(OverlayRejected, match=field):
+        parse(current([{**candidate(), field: value}]))
 
 
 def test_a_document_is_one_candidate_a_line() -> None:

@@ -6,6 +6,7 @@ import pytest
 
 from grid.contract.overlay import Admission
 from grid.contract.topology import parse_topology
+from grid.crd.network import read_network
 from grid.mesh.model import Drain
 from grid.reconcile.observed_state import MetricsSample
 from grid.scoring.explain import explain
@@ -13,7 +14,7 @@ from grid.scoring.health import HealthState, ProviderPhase
 from grid.scoring.rank import RankingPolicy
 from grid.scoring.signals import Signals
 from tests.kit.capabilities import announce
-from tests.kit.resources import provider
+from tests.kit.resources import gateway, network, provider
 from tests.kit.worlds import IDLE, NOW, capacity, lab, settle, with_provider
 
 EAST, WEST = "provider-east", "provider-west"
@@ -23,8 +24,9 @@ DOWN = {"phase": ProviderPhase.UNAVAILABLE}
 
 class Operator:
     def __init__(self, **spec):
-        self.world, self.memory, self.now = lab(spec=spec), None, NOW
-        self.run(45, {}, {})
+        networks = (read_network(network("production", gateway(), **spec)),)
+        self.world, self.memory, self.now = lab(networks=networks), None, NOW
+        self.run(45 if "failbackRamp" in spec else 11, {}, {})
 
     def run(self, seconds, east, west=None, twin=None):
         """Reconcile once a second with these changes to the reports, and return the candidates by site."""

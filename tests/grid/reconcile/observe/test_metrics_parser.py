@@ -334,3 +334,39 @@ def test_sglang_shards_and_priorities_count_once(prefix: str) -> None:
             lines.append(f'{prefix}num_queue_reqs{{{labels},priority="{priority}"}} {waiting}')
     signals = read_exposition("\n".join(lines).encode(), MetricsConfig(queue_capacity=100)).signals
     assert (signals.queue, signals.kv_cache) == (0.2, 0.5)
+
+
+POOL = "{0}_average_queue_size 0.5\n{0}_average_running_requests 2.5\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "names", "expected"),
+    [
+        pytest.param(
+            'vllm:num_requests_waiting 2\nvllm:num_requests_running{engine="0"} 3\n'
+            'vllm:num_requests_running{engine="1"} 4\n',
+            {},
+            (2, 7),
+            id="vLLM's engines add up",
+        ),
+        pytest.param(
+            'sglang:num_running_reqs{tp_rank="0"} 7\nsglang:num_running_reqs{tp_rank="1"} 7\n',
+            {},
+            (None, 7),
+            id="SGLang's shards count once",
+        ),
+        pytest.param("tgi_queue_size 2\ntgi_batch_current_size 7\n", {}, (2, 7), id="TGI"),
+        pytest.param(
+            "llamacpp:requests_deferred 2\nllamacpp:requests_processing 7\n", {}, (2, 7), id="llama"
+        ),
+        pytest.param(POOL.format("llm_d_epp") + "llm_d_epp_ready_endpoints 4\n", {}, (2, 10), id="a pool"),
+        pytest.param(POOL.format("inference_pool"), {}, (None, None), id="a pool of unknown size"),
+        pytest.param(
+            "q 0.9\nr 7\n", {"queueDepth": "q", "runningRequests": "r"}, (None, 7), id="other names"
+        ),
+        pytest.param("tgi_queue_size 1e308\ntgi_batch_current_size NaN\n", {}, (10**6, None), id="nonsense"),
+    ],
+)
+def test_request_counts(text, names, expected):
+    found = read_exposition(text.encode(), config(signalNames=names))
+    assert (found.waiting, found.running) == expected

@@ -379,3 +379,11 @@ async def test_results_last_only_as_long_as_their_target(change: str, signals: l
                 == ({"sim"} if change == "interval" else set())
             )
             scraper.stop()
+
+
+@pytest.mark.parametrize(("waiting", "learned"), [(0, 0), (2, 4)])
+async def test_a_scrape_with_a_queue_shows_the_concurrency(waiting, learned):
+    page = f"vllm:num_requests_running 4\nvllm:num_requests_waiting {waiting}\n".encode()
+    async with serving(said("200 OK", page)) as url, asking(p=metrics(url)) as scraper:
+        sample = scraper.readings["p"]
+        assert (sample.waiting, sample.running, sample.learned_concurrency) == (waiting, 4, learned)
