@@ -7,6 +7,7 @@ from the first two ends the request. Each Exchange field has one writer and is N
     on_head     before the body is read: identity, limits
     on_body     once the body is complete: model, route
     on_reply    before any response head is written, local or upstream; last filter first
+    on_stream   when the first server-sent event arrives
     on_end      once per request, even if the filter was never reached: release, count, log
     on_refused  instead of all others, for input that did not parse as a request: log
 
@@ -23,6 +24,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from edge.filter_traits import Filter, Traits
+from edge.routing.load import Flight
 from edge.routing.mcp_message import McpMessage
 from edge.telemetry.model_calls import runs_model
 from edge.telemetry.token_usage import Tokens, UsageReader
@@ -50,7 +52,7 @@ __all__ = [
 log = logging.getLogger(__name__)
 
 
-NextUpstream = Callable[[RemoteFault], Cluster | None]
+NextUpstream = Callable[[RemoteFault], Response | Cluster | None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +109,7 @@ class Exchange(Handler):
         "fault",
         "first_byte_s",
         "first_event_at",
+        "flight",
         "identity",
         "listed_at",
         "mcp",
@@ -153,6 +156,7 @@ class Exchange(Handler):
         self.decision: str | None = None  # grid_route: the selection reason
         self.cluster: str | None = None  # router, grid_route, provider_route
         self.credential: str | None = None  # provider_route, grid_route: which one to inject
+        self.flight: Flight | None = None  # grid_route, provider_route: counts the current attempt
         self.first_byte_s: float | None = None  # timeout: this request's first-byte timeout
         self.upstream: Cluster | None = None  # load_balancer
         self.next_upstream: NextUpstream | None = None  # grid_route: picks the failover candidate
@@ -238,6 +242,12 @@ class Exchange(Handler):
             self._checkpoint.restore(self.request)
         self._checkpoint = self.next_upstream = self.upstream = self.candidate = self.credential = None
         self.trusts_unsent, self.rewriter = False, None
+        self._end_flight()
+
+    def _end_flight(self) -> None:
+        flight, self.flight = self.flight, None
+        if flight is not None:
+            flight.end(self.clock())
 
     def _run_body(self, start: int) -> Response | Cluster:
         """Run the body filters from index *start*, saving the request once a route offers failover."""
@@ -261,11 +271,16 @@ class Exchange(Handler):
         failed, checkpoint = Attempt(self.cluster, self.candidate, fault.cause), self._checkpoint
         if checkpoint is not None:
             checkpoint.restore(self.request)
+        refusal, self.refusal = self.refusal, None
         upstream = self.next_upstream(fault)
         if upstream is None:
+            self.refusal = refusal
             return None
         self.attempts = (*self.attempts, failed)
-        self.fault = self.refusal = None
+        self.fault = None
+        if isinstance(upstream, Response):
+            self._resume_at = len(self._chain.body) if checkpoint is None else checkpoint.start
+            return upstream
         self.upstream = upstream
         return upstream if checkpoint is None else self._run_body(checkpoint.start)
 
@@ -326,13 +341,18 @@ class Exchange(Handler):
 
     def on_first_event(self) -> None:
         """Record when the first server-sent event arrived."""
-        self.first_event_at = self.clock()
+        self.first_event_at = now = self.clock()
+        if self.flight is not None:
+            self.flight.answered(now)
+        for on_stream in self._chain.stream:
+            on_stream(self)
 
     def on_end(self, end: End, sent_bytes: int, tail: bytes = b"") -> None:
         """Run the end phase, once. tail: the response body, from a caller other than the engine."""
         self.ended_at = self.clock()
         self.end = end
         self.sent_bytes = sent_bytes
+        self._end_flight()
         usage = self.usage
         if usage is not None:
             if tail:
@@ -371,6 +391,7 @@ class Chain:
         self.head: tuple[Callable[[Exchange], Response | None], ...] = self._phase("on_head")
         self.body: tuple[Callable[[Exchange], Response | None], ...] = self._phase("on_body")
         self.reply: tuple[Callable[[Exchange, Reply], None], ...] = self._phase("on_reply")[::-1]
+        self.stream: tuple[Callable[[Exchange], None], ...] = self._phase("on_stream")
         self.end: tuple[Callable[[Exchange], None], ...] = self._phase("on_end")[::-1]
         self.refused: tuple[Callable[[Exchange], None], ...] = self._phase("on_refused")
 

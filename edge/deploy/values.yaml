@@ -13,6 +13,8 @@ trustedPeers: []            # provider: required; DNS names in the calling gatew
 credentialSecrets: []       # Secrets that InferenceProviders name in auth.secretRef
 
 filters: []                 # run before routing, such as rate_limit or model_authorization
+routing:                    # edge, consumer: options of the grid_route filter
+  spread: least_request
 config: {}                  # merged over the generated gateway configuration
 
 drainSeconds: 5             # a stopping pod fails readiness but still accepts requests for this long
@@ -24,7 +26,9 @@ serviceMonitor: {enabled: false, labels: {}, namespace: monitoring}
 
 image: praxis-grid/praxis:dev
 imagePullSecrets: []
-replicas: 2
+replicas: 2                 # with autoscaling, the minimum
+# Targets are averages per pod, and 0 turns one off. A metrics adapter must serve them: see docs/monitoring.md.
+autoscaling: {enabled: false, maxReplicas: 10, openStreams: 500, queueLength: 128, firstTokenSeconds: 0}
 nodeSelector: {}
 tolerations: []
 env: {}

@@ -41,6 +41,7 @@ BY_CAUSE: Final = {
     Cause.TLS: _UNREACHABLE,
     Cause.NO_ENDPOINT: FailurePolicy("cluster", breaker="cluster", is_local=True),
     Cause.FULL: FailurePolicy(is_local=True),
+    Cause.BUSY: FailurePolicy(is_local=True),
     Cause.TENANT_CIRCUIT_OPEN: FailurePolicy(is_local=True),
     Cause.UNSENT: FailurePolicy(breaker="cluster"),
     Cause.REJECTED: FailurePolicy("candidate"),

@@ -61,8 +61,13 @@ class RequestMetrics(_FilterMetadata):
     def __post_init__(self) -> None:
         self.active = self.metrics.active[self.listener,]
 
+    def on_stream(self, _: Exchange) -> None:
+        self.metrics.streams.value += 1
+
     def on_end(self, exchange: Exchange) -> None:
         self.active.value -= 1
+        if exchange.first_event_at is not None:
+            self.metrics.streams.value -= 1
         key = (exchange.request.method, exchange.status, exchange.cluster)
         series = self.series.get(key)
         if series is None:
@@ -116,7 +121,8 @@ class RequestMetrics(_FilterMetadata):
         """Count the attempts that failed over, even if the request then succeeded."""
         for attempt in exchange.attempts:
             cluster = attempt.cluster or "none"
-            self.metrics.connect_failures.add(cluster, str(attempt.cause))
+            if attempt.cause is not Cause.BUSY:
+                self.metrics.connect_failures.add(cluster, str(attempt.cause))
             if attempt.cause is Cause.TLS:
                 self.metrics.trust_failures.add("upstream")
 

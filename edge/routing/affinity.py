@@ -143,14 +143,17 @@ def rendezvous(key: bytes, candidates: Sequence[Candidate], frames: Sequence[byt
     return max(tied, key=lambda candidate: candidate.stable_id)
 
 
-def weighted_rendezvous(key: bytes, candidates: Sequence[Candidate], frames: Sequence[bytes]) -> Candidate:
+def weighted_rendezvous(
+    key: bytes, candidates: Sequence[Candidate], frames: Sequence[bytes], weights: Sequence[int] = ()
+) -> Candidate:
     """Like `rendezvous`, with shares proportional to the weights: the highest ln(u) / weight wins.
 
     u is the score as a fraction of 1. So equal weights choose as `rendezvous` does, and changing a weight
-    moves keys only to or from that candidate.
+    moves keys only to or from that candidate. *weights* replace the candidates' own.
     """
+    weights = weights or [candidate.weight for candidate in candidates]
     weighted = [
-        (math.log((int.from_bytes(score[:6], "big") + 0.5) / 2.0**48) / candidate.weight, score)
-        for candidate, score in zip(candidates, scores(key, frames), strict=True)
+        (math.log((int.from_bytes(score[:6], "big") + 0.5) / 2.0**48) / weight, score)
+        for weight, score in zip(weights, scores(key, frames), strict=True)
     ]
     return candidates[weighted.index(max(weighted))]

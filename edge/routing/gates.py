@@ -14,6 +14,7 @@ from edge.routing.decision import Decision, Reason
 from grid.contract.overlay import FULL_PERCENT, Admission, Candidate
 
 Candidates = tuple[Candidate, ...]
+Groups = tuple[Candidates, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +26,8 @@ class Choices:
     frames: their affinity hash inputs.
     first: the decision for the top-ranked one; None if none is open.
     weighted: their weights differ. ramping: one of them is ramping up.
+    groups: `equals`, then the groups of equal candidates to which work spills.
+    own_groups: the same, but load alone sends no work outside the grid.
     """
 
     held: Mapping[str, Decision]
@@ -33,12 +36,15 @@ class Choices:
     first: Decision | None
     weighted: bool = False
     ramping: bool = False
+    groups: Groups = ()
+    own_groups: Groups = ()
 
 
 def choices(candidates: Candidates, *, tiered: bool) -> Choices:
     """Apply the snapshot-only gates. Without tiers, only the top-ranked candidate gets new work."""
     new = fresh_first(open_to_new(candidates))
     equals = best_tier(new) if tiered else new[:1]
+    overflow = tuple(each for each in open_to_existing(candidates) if each.overflow and each.fresh)
     return Choices(
         {each.stable_id: Decision(each, Reason.BOUND, 1) for each in open_to_existing(candidates)},
         equals,
@@ -46,7 +52,27 @@ def choices(candidates: Candidates, *, tiered: bool) -> Choices:
         Decision(equals[0], Reason.RANK, len(equals)) if equals else None,
         len({each.weight for each in equals}) > 1,
         any(each.ramp_percent < FULL_PERCENT for each in equals),
+        _grouped(new, tiered) + _grouped(overflow, tiered),
+        _own_groups(new, overflow, tiered),
     )
+
+
+def _grouped(candidates: Candidates, tiered: bool) -> Groups:
+    """Group by tier and model, in the order of each group's best rank."""
+    groups: dict[object, list[Candidate]] = {}
+    for each in candidates:
+        groups.setdefault((each.tier, each.name) if tiered else each.stable_id, []).append(each)
+    return tuple(tuple(group) for group in groups.values())
+
+
+def _own_groups(new: Candidates, overflow: Candidates, tiered: bool) -> Groups:
+    """Leave out providers outside the grid, unless Grid prefers them for another reason than load."""
+    own = tuple(each for each in new if not each.may_be_external)
+    own_overflow = tuple(each for each in overflow if not each.may_be_external)
+    if not own and not own_overflow:
+        return _grouped(new, tiered) + _grouped(overflow, tiered)
+    preferred = _grouped(new, tiered)[:1] if own and new[0].may_be_external else ()
+    return preferred + _grouped(own, tiered) + _grouped(own_overflow, tiered)
 
 
 def resident(candidates: Candidates, sites: frozenset[str] | None) -> Candidates:

@@ -11,14 +11,12 @@ from typing import Final
 
 from edge.routing.affinity import AffinitySecret, session_key, tenant_tag
 from edge.routing.bindings import Binding, BindingLimits, BindingOutcome, SessionBindings
-from edge.routing.decision import Decision, Reason
+from edge.routing.decision import Decision
 from edge.routing.select import ANYWHERE, RouteQuery, SelectionPolicy, select
 from edge.routing.snapshot import Snapshot
 
 _MAX_TAGS: Final = 1_024
 _NO_SESSION: Final = BindingOutcome.NO_SESSION
-_BOUND: Final = Reason.BOUND
-_AFFINITY: Final = Reason.AFFINITY
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,8 +94,8 @@ def place(
         found = _find_with_previous_secret(query, session, rules, bindings, now)
     bound = None if found is None else found.stable_id
     decision = select(snapshot, query, rules.policy, key=key, bound=bound, usable=usable)
-    candidate, reason = decision.candidate, decision.reason
-    if candidate is None or (reason is not _BOUND and reason is not _AFFINITY):
+    candidate = decision.candidate
+    if candidate is None or not snapshot.routes[query.kind, query.name].tiered:
         return Placement(decision, _NO_SESSION, key)
     if found is not None:
         return Placement(decision, bindings.renew(found, key, candidate.stable_id, now), key)

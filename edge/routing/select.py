@@ -8,12 +8,12 @@
     6  established binding               bound_decision
     7  best tier                         gates.ramped, best_tier
     8  rank                              Grid's order, preserved by every step
-    9  choice among equals               prefer
+    9  choice among equals               prefer; or least_request, which may go on to further tiers
 
 An edge only narrows Grid's list. The best tier is that of the top-ranked remaining candidate, which may not
 be the nearest when Grid ranks by score. A stale candidate is chosen only if no fresh one is open.
 
-Nothing here uses a clock, randomness or stored state.
+Nothing here reads a clock or changes stored state.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from typing import Final
 from edge.routing.affinity import rendezvous, weighted_rendezvous
 from edge.routing.decision import Decision, Reason
 from edge.routing.gates import Choices, choices, ramped, resident, untried
+from edge.routing.least_request import LoadView, least_request
 from edge.routing.snapshot import Route, Snapshot
 from grid.contract.overlay import FULL_PERCENT, Candidate
 
@@ -34,19 +35,21 @@ from grid.contract.overlay import FULL_PERCENT, Candidate
 class Spread(StrEnum):
     """How requests without a session are shared among equal candidates.
 
-    DETERMINISTIC always picks the top-ranked one, ROUND_ROBIN rotates, and RENDEZVOUS hashes a per-request
-    key.
+    DETERMINISTIC always picks the top-ranked one, ROUND_ROBIN rotates, RENDEZVOUS hashes a per-request key,
+    and LEAST_REQUEST goes by load.
     """
 
     DETERMINISTIC = "deterministic"
     ROUND_ROBIN = "round_robin"
     RENDEZVOUS = "rendezvous"
+    LEAST_REQUEST = "least_request"
 
 
 # On Python 3.11 an Enum member lookup costs as much as a call.
 _DETERMINISTIC: Final = Spread.DETERMINISTIC
 _ROUND_ROBIN: Final = Spread.ROUND_ROBIN
 _AFFINITY: Final = Reason.AFFINITY
+_SPREAD: Final = Reason.SPREAD
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +58,7 @@ class SelectionPolicy:
 
     sites: frozenset[str] | None = None
     spread: Spread = Spread.DETERMINISTIC
+    spills_outside: bool = False
 
 
 @dataclass(slots=True)
@@ -64,6 +68,8 @@ class RouteQuery:
     allowed: the names that the tenant may use; None if an earlier filter checks that.
     tried: stable IDs that already failed for this request.
     turn, spread_key: inputs of round-robin and rendezvous spreading. A ramp uses `turn` too.
+    load, prefix: inputs of least-request spreading.
+    may_rebind: this request made the session's binding, and no provider has served it yet.
     """
 
     kind: str
@@ -72,6 +78,9 @@ class RouteQuery:
     tried: Collection[str] = ()
     turn: int = 0
     spread_key: bytes = b""
+    load: LoadView | None = None
+    prefix: bytes | None = None
+    may_rebind: bool = False
 
 
 ANYWHERE: Final = SelectionPolicy()
@@ -106,15 +115,23 @@ def select(
         open_ = choices(left, tiered=route.tiered)
     if not route.tiered:
         key = bound = None
-    held = None if bound is None else bound_decision(open_, bound)
+    held = None if bound is None or asked.may_rebind else bound_decision(open_, bound)
     if held is not None:
-        return held
+        is_full = asked.load is not None and held.candidate is not None and asked.load.is_full(held.candidate)
+        return Decision(None, Reason.FULL, 1) if is_full else held
+    preferred = open_
     if open_.ramping:
         draw = int.from_bytes(sha256(key or b"%d" % asked.turn).digest()[:4], "big") % FULL_PERCENT
-        open_ = choices(ramped(left, draw), tiered=route.tiered)
-    if open_.first is None:
+        preferred = choices(ramped(left, draw), tiered=route.tiered)
+    if asked.load is not None and open_.groups:
+        groups = preferred.groups if policy.spills_outside else preferred.own_groups
+        if preferred is not open_:  # a ramp holds back no request for which the others lack room
+            groups += open_.groups if policy.spills_outside else open_.own_groups
+        reason = _AFFINITY if key else Reason.PREFIX if asked.prefix else _SPREAD
+        return least_request(groups, asked.load, key or asked.prefix, reason)
+    if preferred.first is None:
         return Decision(None, _refusal(route, asked, policy), len(route.candidates))
-    return prefer(open_, open_.first, asked, policy.spread, key)
+    return prefer(preferred, preferred.first, asked, policy.spread, key)
 
 
 def is_authorized(asked: RouteQuery) -> bool:

@@ -24,6 +24,7 @@ OVERLOAD = ("memory", "file_descriptors", "global_connections", "listener_connec
 REFUSALS = (
     "address_not_allowed",
     "auth_unavailable",
+    "backend_full",
     "bad_framing",
     "bad_host",
     "bad_request",
@@ -128,6 +129,17 @@ class EdgeMetrics:
             "Requests in flight.",
             self.listener,
             read=lambda: {key: cell.value for key, cell in self.active.items()},
+        )
+        self.streams, self.queued = Cell(), Cell()
+        registry.gauge(
+            "praxis_open_streams",
+            "Event streams that have begun and not ended.",
+            read=lambda: {(): self.streams.value},
+        )
+        registry.gauge(
+            "praxis_queue_length",
+            "Requests waiting because every provider is at its ceiling.",
+            read=lambda: {(): self.queued.value},
         )
         self.errors = registry.counter(
             "praxis_errors_total", "Failed requests by error type.", Label("type", set(ERRORS))

@@ -8,6 +8,7 @@ from typing import Final
 from edge.wire.messages import Response
 
 MESSAGES: Final = {
+    "backend_full": "The backend is full. Try again later.",
     "bad_request": "The request could not be understood.",
     "circuit_open": "The upstream keeps failing. Try again later.",
     "client_certificate_required": "A client certificate is required.",
@@ -21,6 +22,7 @@ MESSAGES: Final = {
     "rate_limit_exceeded": "Too many requests. Try again later.",
     "request_too_large": "The request body is larger than allowed.",
     "unauthorized": "Missing or incorrect API key.",
+    "upstream_busy": "No upstream is available. Try again later.",
     "upstream_connect_failed": "The upstream could not be reached.",
     "upstream_connect_timeout": "The upstream could not be reached in time.",
     "upstream_first_byte_timeout": "The upstream did not answer in time.",

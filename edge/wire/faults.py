@@ -42,6 +42,7 @@ class Cause(StrEnum):
     PROTOCOL = "protocol"  # an invalid response
     UNSENT = "unsent"  # a trusted provider gateway reports that it forwarded nothing
     REJECTED = "rejected"  # the same, because it is full or does not accept this edge or candidate
+    BUSY = "busy"  # the same, because its backend is at the ceiling that the request stated
     TENANT_CIRCUIT_OPEN = "tenant_circuit_open"  # the breaker is open for this tenant only
     TOO_LARGE = "response_too_large"
 
@@ -50,7 +51,7 @@ TIMEOUTS = frozenset(
     (Cause.CONNECT_TIMEOUT, Cause.FIRST_BYTE_TIMEOUT, Cause.IDLE_TIMEOUT, Cause.TOTAL_TIMEOUT)
 )
 UNAVAILABLE = frozenset(
-    (Cause.NO_ENDPOINT, Cause.FULL, Cause.UNSENT, Cause.REJECTED, Cause.TENANT_CIRCUIT_OPEN)
+    (Cause.NO_ENDPOINT, Cause.FULL, Cause.UNSENT, Cause.REJECTED, Cause.BUSY, Cause.TENANT_CIRCUIT_OPEN)
 )
 
 

@@ -3,7 +3,8 @@
 `Handler.is_forwarded` is set just before the first write. Until then other endpoints and clusters are tried,
 within `caps.attempts` and `timeouts.attempts_s`. Afterwards there is one retry case: a safe method (RFC 9110,
 9.2.1 and 9.2.2) on a stale pooled connection that closed without any response byte. A POST is never replayed.
-The flag is cleared again if the upstream proves that it processed nothing.
+The flag is cleared again if the upstream proves that it processed nothing. A full backend or a wait in the
+handler's queue restarts the limits, since the handler bounds both.
 """
 
 from __future__ import annotations
@@ -16,8 +17,8 @@ from edge.wire.connector import Connector
 from edge.wire.encoder import request_head
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.framing import BodyFraming
-from edge.wire.handler import BodyObserver, BodyRewriter
-from edge.wire.messages import Response
+from edge.wire.handler import WAIT, BodyObserver, BodyRewriter
+from edge.wire.messages import Reply, Response
 from edge.wire.pool import Cluster, Endpoint
 from edge.wire.response_parser import ResponseParser
 from edge.wire.response_writer import ResponseWriter
@@ -201,7 +202,7 @@ class Forwarder(UpstreamRequest):
             return False
         handler = writer.handler
         if reply.status > 400 and handler.says_unsent(reply):
-            self._fail_over_unsent(Cause.UNSENT if reply.status == 503 else Cause.REJECTED)
+            self._fail_over_unsent(reader, reply)
             return False
         self._replying = True
         writer.request.body = b""  # no retry is possible now, and a stream may last for hours
@@ -252,20 +253,37 @@ class Forwarder(UpstreamRequest):
         if handler.is_forwarded or self._is_exhausted():
             self._writer.respond(handler.on_failed(fault))
             return
-        outcome = handler.on_unsent(fault)
-        if isinstance(outcome, Response):
-            self._writer.respond(outcome)
-            return
-        self._cluster, self._tried = outcome, ()
-        self._max_attempts = self._attempts + outcome.caps.attempts
-        self.attempt()
+        self._move_on(handler.on_unsent(fault))
 
-    def _fail_over_unsent(self, cause: Cause) -> None:
+    def _move_on(self, outcome: Response | Cluster) -> None:
+        if not isinstance(outcome, Response):
+            self._cluster, self._tried = outcome, ()
+            self._max_attempts = self._attempts + outcome.caps.attempts
+            self.attempt()
+        elif outcome is WAIT:
+            self._writer.handler.on_wait(self._start_over)
+        else:
+            self._writer.respond(outcome)
+
+    def _start_over(self, outcome: Response | Cluster) -> None:
+        self._started_at, self._attempts = self._wheel.now, 0
+        self._move_on(outcome)
+
+    def _fail_over_unsent(self, reader: ResponseParser, reply: Reply) -> None:
         """Fail over after a trusted provider gateway reported that it forwarded nothing."""
-        self._end_upstream(ok=None)
-        self._writer.handler.is_forwarded = False
+        handler, upstream, endpoint = self._writer.handler, self._upstream, self._name()
+        handler.is_forwarded = False
         self._response_bytes = 0
-        self._give_up(cause)
+        if reply.get(b"x-ai-provider-full") != b"1":
+            self._end_upstream(ok=None)
+            self._give_up(Cause.UNSENT if reply.status == 503 else Cause.REJECTED)
+            return
+        if upstream is not None and reader.complete:  # this is routine, so save the next handshake
+            reader.raw, reader.pieces = None, []
+            self._complete(upstream)
+        else:
+            self._end_upstream(ok=None)
+        self._start_over(handler.on_unsent(RemoteFault(Cause.BUSY, unsent=True, endpoint=endpoint)))
 
     def _fail(self, cause: Cause) -> None:
         """Fail without retrying: send an error, or truncate a response that has started."""

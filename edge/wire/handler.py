@@ -18,7 +18,7 @@ from edge.wire.messages import Reply, Request, Response
 from edge.wire.pool import Cluster
 
 WAIT: Final = Response(0)
-"""Returned by `on_body` when the outcome comes later; see `Handler.on_wait`. Never written."""
+"""Returned by `on_body` or `on_unsent` when the outcome comes later; see `Handler.on_wait`. Never written."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,8 +17,10 @@ _SUMMED_GAUGES = frozenset(
     (
         "praxis_affinity_bindings",
         "praxis_http_active_requests",
+        "praxis_open_streams",
         "praxis_process_open_fds",
         "praxis_process_resident_bytes",
+        "praxis_queue_length",
     )
 )
 _LOWEST_GAUGES = ("_ready", "_up", "_healthy_endpoints")  # name endings; for other gauges, high is bad

@@ -155,10 +155,12 @@ class TwoHops(AsyncExitStack):
     async def statuses(self, count, **options):
         return [(await self.post(**options)).status for _ in range(count)]
 
-    async def _start(self, name, chain, clusters, listener, **top):
+    async def _start(self, name, chain, clusters, listener, *, follow=False, **top):
         config = {
             "listeners": [{"name": "main", "address": "127.0.0.1:0", "filter_chains": ["main"], **listener}],
             "filter_chains": [{"name": "main", "filters": [*chain, {"filter": "load_balancer"}]}],
             "clusters": clusters,
         }
-        return await self.enter_async_context(edge(self.folder / name, json.dumps(config | top)))
+        return await self.enter_async_context(
+            edge(self.folder / name, json.dumps(config | top), follow=follow)
+        )

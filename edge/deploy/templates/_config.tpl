@@ -46,7 +46,7 @@ filter_chains:
           gateway: {{ quote .Release.Name }}
           local_site: {{ required "set site to the gateway's localSiteName" .Values.site | quote }}
         overlay_age: {degraded_after_seconds: 200}  # the default maxAge of 5m is renewed after 150 s
-        spread: round_robin
+        {{- .Values.routing | default (dict "spread" "least_request") | toYaml | nindent 8 }}
         {{- if $edge }}
         affinity: {session_header: X-Praxis-Session-ID, secret_file: /etc/praxis/keys/affinity-key}
         {{- end }}

@@ -15,7 +15,9 @@ apiVersion: apps/v1
 kind: Deployment
 metadata: {name: {{ quote $name }}}
 spec:
+  {{- if not (.Values.autoscaling).enabled }}
   replicas: {{ .Values.replicas }}
+  {{- end }}
   strategy: {rollingUpdate: {maxUnavailable: 0}}
   selector: {matchLabels: {grid.praxis-proxy.io/gateway: {{ quote $name }}}}
   template:

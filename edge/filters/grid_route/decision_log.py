@@ -78,10 +78,10 @@ def _candidate_fields(candidate: Candidate) -> dict[str, object]:
 
 
 def _attempt_fields(attempts: Iterable[Attempt]) -> str:
-    """Format the attempts that failed over."""
+    """Format the attempts that failed over. A queued request may have repeated some many times."""
     tried = [
         {"candidate": attempt.candidate, "cluster": attempt.cluster, "fault": attempt.cause}
-        for attempt in attempts
+        for attempt in dict.fromkeys(attempts)
     ]
     return _members({"attempts": tried})
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from edge.chain import Exchange
+from edge.chain import Exchange, Response
 from edge.filters.failure_policy import BY_CAUSE
 from edge.filters.grid_route.state import RoutingState
 from edge.filters.grid_route.targets import CANDIDATE, GRID, REQUEST_ID, REVISION, ModelTargets, RouteTarget
@@ -23,6 +23,7 @@ from grid.contract.overlay import Candidate
 _NO_SESSION: Final = BindingOutcome.NO_SESSION
 _RANK: Final = Reason.RANK
 _BOUND: Final = Reason.BOUND
+_FULL: Final = Reason.FULL
 
 
 class RequestFailover:
@@ -33,6 +34,7 @@ class RequestFailover:
         "_began_at",
         "_exchange",
         "_is_renamed",
+        "_is_retry",
         "_model",
         "_outcome",
         "_routing",
@@ -60,7 +62,7 @@ class RequestFailover:
         self._target: RouteTarget | None = None
         self._outcome = _NO_SESSION
         self._turn = -1
-        self._is_renamed = False
+        self._is_renamed = self._is_retry = False
 
     def begin(self) -> Reason | None:
         """Route to the first candidate, or return the reason why there is none."""
@@ -111,7 +113,7 @@ class RequestFailover:
         self._send_to(target, self._began_at)
         return None
 
-    def next(self, fault: RemoteFault) -> Cluster | None:
+    def next(self, fault: RemoteFault) -> Response | Cluster | None:
         """Return the next candidate's cluster, or None if candidates or attempts are exhausted."""
         routing = self._routing
         if self._target is None:
@@ -128,10 +130,15 @@ class RequestFailover:
         if budget is not None and not policy.is_local and not budget.take(now):
             routing.metrics.retries_denied.add()
             return None
-        if self._place(now) is not None:
-            return None
+        reason = self._place(now)
+        if reason is not None:
+            return self._without_candidate(reason, now)
         routing.metrics.failovers.add(failed.name, failed.site, fault.cause)
         return routing.clusters.get(self._target.cluster)
+
+    def _without_candidate(self, reason: Reason, now: float) -> Response | None:  # noqa: ARG002
+        """Return the response when no candidate takes over; None reports the last failure."""
+        return None
 
     def record(self) -> str:
         """Format the decision as access log fields."""
@@ -144,6 +151,8 @@ class RequestFailover:
         routing, exchange, query = self._routing, self._exchange, self._query()
         placed = routing.place(self._snapshot, query, self._session, now)
         reason = placed.decision.reason
+        if reason is _FULL:  # not a decision yet: the request may wait
+            return reason
         exchange.decision, exchange.session, self._outcome = reason, placed.key, placed.outcome
         routing.decision_counts[reason].value += 1
         if self._session is not None:
@@ -207,7 +216,8 @@ class RequestFailover:
             fields[GRID] = target.grid
             fields[REQUEST_ID] = routing.new_id().encode()
             fields[REVISION] = target.revision
-        elif self._attempts is not None:  # the previous target may have been a provider gateway
+        elif self._is_retry:  # the previous target may have been a provider gateway
             fields = exchange.request.fields
             for name in (CANDIDATE, GRID, REQUEST_ID, REVISION):
                 fields.pop(name, None)
+        self._is_retry = True

@@ -7,6 +7,7 @@ never during a request.
 
 from __future__ import annotations
 
+import random
 from dataclasses import dataclass, field
 from functools import partial
 from typing import ClassVar, Final
@@ -15,15 +16,18 @@ from urllib.parse import unquote_to_bytes
 from edge.chain import WAIT, Exchange, McpMessage, Reply, Response, Traits, refuse
 from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.grid_route import mcp_endpoint
+from edge.filters.grid_route.balanced import start_failover
 from edge.filters.grid_route.decision_log import DecisionFormatter
-from edge.filters.grid_route.failover import RequestFailover
 from edge.filters.grid_route.models_endpoint import AllowedModels, list_response, model_response
 from edge.filters.grid_route.options import AffinityOptions, Options, StoredResponseOptions
+from edge.filters.grid_route.refusals import refusal
 from edge.filters.grid_route.shared_bindings import BindingBacklog, SharedBindings
 from edge.filters.grid_route.sources import overlay_file, read_secrets, static_snapshot
-from edge.filters.grid_route.state import RoutingState
+from edge.filters.grid_route.state import Balancing, RoutingState
 from edge.filters.grid_route.stored_responses import StoredResponses
+from edge.filters.grid_route.waiting_room import WaitingRoom
 from edge.filters.model_field import replace_model_or_refuse
+from edge.filters.shared_load import load_of
 from edge.overlay_reload import OverlayFile
 from edge.routing.affinity import InvalidSessionId, read_session
 from edge.routing.attempts import RetryBudget
@@ -101,12 +105,15 @@ class GridRoute(_FilterMetadata):
             routing.overlays = file.accepted
         if affinity and affinity.shared:
             routing.shared = _share_bindings(routing, context)
+        restrictions = options.restrictions()
+        if options.spread == "least_request":
+            routing.balancing = _build_balancing(options, view, restrictions, context)
         stored, responses = options.stored_responses or StoredResponseOptions(), None
         if stored.enabled and affinity and affinity.secret_file:
             responses = StoredResponses(
                 routing, ResponseIdCodec(routing.rules.secrets), stored.allow_provider_ids
             )
-        return cls(options, file, view, routing, affinity, header, traits, responses, options.restrictions())
+        return cls(options, file, view, routing, affinity, header, traits, responses, restrictions)
 
     def on_body(self, exchange: Exchange) -> Response | None:
         if exchange.next_upstream is not None:
@@ -158,14 +165,12 @@ class GridRoute(_FilterMetadata):
         if exchange.request.path != _CHAT and responses is not None and responses.handles(exchange):
             outcome = responses.route(exchange, snapshot, session)
             if isinstance(outcome, Reason):
-                return _refusal(exchange, self._classify(outcome, exchange.model or ""))
+                return refusal(exchange, self._classify(outcome, exchange.model or ""))
             return outcome
         if exchange.model is None:
             return self._without_model(exchange, snapshot)
-        failover = RequestFailover(self.routing, exchange, exchange.model, snapshot, session)
-        exchange.next_upstream, exchange.record = failover.next, failover.record
-        reason = failover.begin()
-        return None if reason is None else _refusal(exchange, self._classify(reason, exchange.model))
+        reason = start_failover(self.routing, exchange, exchange.model, snapshot, session).begin()
+        return None if reason is None else refusal(exchange, self._classify(reason, exchange.model))
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
         """Update the ejections. If no provider was reached, ask the client to retry."""
@@ -190,20 +195,17 @@ class GridRoute(_FilterMetadata):
     ) -> Response | None:
         """Route a tool call by its name, and answer other MCP requests here."""
         if not self.routing.serves(snapshot):
-            return _refusal(exchange, Reason.EXPIRED)
+            return refusal(exchange, Reason.EXPIRED)
         if message.tool is None:
             granted = None if message.allowed_tools is None else AllowedModels(message.allowed_tools)
             return mcp_endpoint.respond(
                 message, routable(snapshot, granted, self.routing.rules.policy, MCP_TOOL)
             )
-        failover = RequestFailover(self.routing, exchange, message.tool, snapshot, session)
-        exchange.next_upstream, exchange.record = failover.next, failover.record
-        reason = failover.begin()
+        reason = start_failover(self.routing, exchange, message.tool, snapshot, session).begin()
         if reason is Reason.UNKNOWN:
             exchange.refusal = "tool_not_found"
             return mcp_endpoint.unknown_tool(message)
-        why = "No provider is available for this tool. Try again later."
-        return None if reason is None else refuse(exchange, 503, "no_eligible_provider", why, retry_after_s=1)
+        return None if reason is None else refusal(exchange, reason)
 
     def _classify(self, reason: Reason, model: str) -> Reason:
         """Report a required or recently offered model as unavailable, since clients do not retry a 404."""
@@ -238,19 +240,19 @@ class GridRoute(_FilterMetadata):
         if path != _MODELS and not path.startswith(_MODELS + b"/"):
             return refuse(exchange, 404, "no_route")
         if not self.routing.serves(snapshot):
-            return _refusal(exchange, Reason.EXPIRED)
+            return refusal(exchange, Reason.EXPIRED)
         granted = None if exchange.allowed_models is None else AllowedModels(exchange.allowed_models)
         names = routable(snapshot, granted, self.routing.rules.policy)
         if path == _MODELS:
             return list_response(names)
         name = unquote_to_bytes(path[len(_MODELS) + 1 :]).decode(errors="replace")
-        return model_response(name) if name in names else _refusal(exchange, Reason.UNKNOWN)
+        return model_response(name) if name in names else refusal(exchange, Reason.UNKNOWN)
 
 
 def _build_state(options: Options, affinity: AffinityOptions | None, context: FilterContext) -> RoutingState:
     """Build the routing state, keeping bindings and ejections across reloads. Raises FilterConfigError."""
     sites = None if options.sites is None else frozenset(options.sites)
-    policy = SelectionPolicy(sites, Spread(options.spread))
+    policy = SelectionPolicy(sites, Spread(options.spread), options.spill_to_external)
     limits = affinity.limits if affinity else BindingLimits()
     budget = options.retry_budget
     state, filter_id = context.state, context.filter_id
@@ -276,6 +278,18 @@ def _build_state(options: Options, affinity: AffinityOptions | None, context: Fi
     )
 
 
+def _build_balancing(
+    options: Options, view: OverlayView, restrictions: Restrictions | None, context: FilterContext
+) -> Balancing:
+    load, queue = load_of(context), options.queue
+    make_room = partial(WaitingRoom, load, context.now, random.random)
+    room = context.state.get_or_create(context.filter_id, WaitingRoom, make_room)
+    by_prefix = options.prefix_affinity
+    return Balancing(
+        load, room, queue.max_requests, queue.timeout_secs, by_prefix, view, restrictions, random.random
+    )
+
+
 def _share_bindings(routing: RoutingState, context: FilterContext) -> SharedBindings:
     if context.store is None:
         raise FilterConfigError("needs the top-level `store`", "affinity", "shared")
@@ -285,16 +299,3 @@ def _share_bindings(routing: RoutingState, context: FilterContext) -> SharedBind
     plan.users.append(shared)
     plan.followers.append(shared.follow)
     return shared
-
-
-def _refusal(exchange: Exchange, reason: Reason) -> Response:
-    match reason:
-        case Reason.FORBIDDEN:
-            return refuse(exchange, 403, "model_not_allowed", param="model")
-        case Reason.UNKNOWN:
-            return refuse(exchange, 404, "model_not_found", "The model does not exist.", param="model")
-        case Reason.EXPIRED:
-            return refuse(exchange, 503, "overlay_expired", "The routing data has expired.", retry_after_s=5)
-        case _:
-            why = "No provider is available for this model. Try again later."
-            return refuse(exchange, 503, "no_eligible_provider", why, retry_after_s=1)

@@ -16,7 +16,7 @@ from edge.routing.binding_rate import BindingRate
 from edge.routing.bindings import BindingLimits
 from edge.routing.freshness import AgePolicy, HardExpiry
 from edge.routing.restrictions import LogicalModel, Regions, Restrictions, RouteClass
-from grid.contract.overlay import Tier
+from grid.contract.overlay import MAX_CONCURRENCY, MAX_WEIGHT, Tier
 
 Text = Annotated[str, Field(min_length=1, max_length=256)]
 ModelName = Annotated[str, Field(pattern=r"^[!-~]{1,256}$")]
@@ -28,6 +28,8 @@ class StaticCandidate(StrictModel):
     """A provider of a gateway without an overlay.
 
     external: whether it is a third party's API. Required if a tenant is denied external egress.
+    weight: its share of the requests among equals, with `spread: least_request`.
+    max_concurrency: the requests that it runs at once. With `spread: least_request`, more spill or wait.
     """
 
     kind: Literal["inference_model", "mcp_tool"] = "inference_model"
@@ -37,6 +39,8 @@ class StaticCandidate(StrictModel):
     fresh: bool = True
     region: str = ""
     external: bool | None = None
+    weight: Annotated[int, Field(ge=1, le=MAX_WEIGHT)] = 1
+    max_concurrency: Annotated[int, Field(ge=1, le=MAX_CONCURRENCY)] | None = None
 
 
 class OverlayScope(StrictModel):
@@ -116,6 +120,17 @@ class RetryBudgetOptions(StrictModel):
     min_retries_per_second: Annotated[int, Field(ge=0, le=1_000_000)] = 10
 
 
+class QueueOptions(StrictModel):
+    """The queue of requests whose providers are all at their ceiling.
+
+    max_requests: how many wait in each worker process; 0 refuses them at once.
+    timeout_secs: the longest wait.
+    """
+
+    max_requests: Annotated[int, Field(ge=0, le=4096)] = 256
+    timeout_secs: Annotated[float, Field(gt=0, le=3600)] = 30
+
+
 class StoredResponseOptions(StrictModel):
     """Responses API routing, which needs `affinity`'s secret.
 
@@ -157,6 +172,8 @@ class Options(StrictModel):
     required_models: readiness requires all of these to be routable; if empty, any one model.
     sites: restricts the sites that may serve requests.
     spread: how requests without a session are distributed among equal candidates.
+    spill_to_external: let load alone send requests to providers outside the grid.
+    prefix_affinity: send requests that open with the same messages to the same provider.
     max_attempts, attempts_secs: failover limits per request.
     model_header: json_body_field's header, which is updated when a logical model is resolved.
     tenant_regions: the regions that may serve each tenant.
@@ -180,7 +197,10 @@ class Options(StrictModel):
     overlay_age: AgeOptions = Field(default_factory=AgeOptions)
     required_models: list[Text] = Field(default_factory=list, max_length=1024)
     sites: list[Text] | None = None
-    spread: Literal["deterministic", "round_robin", "rendezvous"] = "deterministic"
+    spread: Literal["deterministic", "round_robin", "rendezvous", "least_request"] = "deterministic"
+    spill_to_external: bool = False
+    prefix_affinity: bool = False
+    queue: QueueOptions = Field(default_factory=QueueOptions)
     max_attempts: Annotated[int, Field(ge=1, le=16)] = MAX_ATTEMPTS
     attempts_secs: Seconds = 10
     retry_budget: RetryBudgetOptions | None = None
@@ -251,6 +271,22 @@ class Options(StrictModel):
                     raise ValueError(
                         f"candidates[{index}]: set external to true or false, so that deny can apply"
                     )
+        return self
+
+    @model_validator(mode="after")
+    def _load_options_apply(self) -> Options:
+        given = {
+            "spill_to_external": self.spill_to_external,
+            "prefix_affinity": self.prefix_affinity,
+            "queue": self.queue != QueueOptions(),
+            "a candidate's weight": any(each.weight != 1 for each in self.candidates),
+            "a candidate's max_concurrency": any(each.max_concurrency for each in self.candidates),
+        }
+        for name, is_set in given.items():
+            if is_set and self.spread != "least_request":
+                raise ValueError(f"{name} needs spread: least_request")
+        if self.prefix_affinity and self.enabled_affinity is None:
+            raise ValueError("prefix_affinity needs affinity, whose secret keys the hash")
         return self
 
     @model_validator(mode="after")

@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import Final
 
 from edge.filters.context import FilterConfigError, FilterContext
-from edge.filters.grid_route.options import AffinityOptions, Options, OverlayScope
+from edge.filters.grid_route.options import AffinityOptions, Options, OverlayScope, StaticCandidate
 from edge.overlay_reload import OverlayFile, count_reload, register_labels
 from edge.routing.affinity import AffinitySecret
 from edge.routing.overlay_store import OverlayStore
 from edge.routing.snapshot import Snapshot, index
 from grid.contract.digest import stable_id
-from grid.contract.overlay import Candidate, Format, Overlay, Scope
+from grid.contract.overlay import Candidate, Format, Overlay, Scope, Tier
 from grid.contract.reasons import RejectReason
 
 _MIN_SECRET: Final = 16  # bytes; a shorter secret could be brute-forced
@@ -72,13 +72,25 @@ def static_snapshot(options: Options, context: FilterContext) -> Snapshot:
             given.site,
             given.cluster,
             stable_id(given.kind, given.name, given.site, given.cluster),
+            tier=_static_tier(given, options),
             rank=rank,
             fresh=given.fresh,
             region=given.region,
-            external=given.external,
+            external=bool(given.external) if options.spread == "least_request" else given.external,
+            weight=given.weight,
+            max_concurrency=given.max_concurrency or 0,
         )
         for rank, given in enumerate(options.candidates)
     )
     overlay = Overlay(Format.FLAT, "", "", options.local_site, "static", found)
     register_labels(context.metrics, overlay)
     return index(overlay, context.clusters, context.wall())
+
+
+def _static_tier(given: StaticCandidate, options: Options) -> Tier | None:
+    """Make equals of the candidates that least-request chooses among. Other spreads go by list order."""
+    if options.spread != "least_request":
+        return None
+    if given.external:
+        return Tier.UNKNOWN
+    return Tier.SAME_SITE if given.site == options.local_site else Tier.CROSS_REGION

@@ -10,13 +10,16 @@ from edge.filters.failure_policy import BY_CAUSE, FailurePolicy, parse_retry_aft
 from edge.filters.grid_route.decision_log import DecisionFormatter
 from edge.filters.grid_route.shared_bindings import SharedBindings
 from edge.filters.grid_route.targets import ModelTargets, RouteTarget, TargetCache, build_target
+from edge.filters.grid_route.waiting_room import WaitingRoom
 from edge.routing.attempts import RetryBudget
 from edge.routing.bindings import BindingOutcome, SessionBindings
 from edge.routing.decision import Reason
 from edge.routing.ejection import Ejections
 from edge.routing.freshness import AgePolicy, may_serve
-from edge.routing.overlay_store import OverlayStore
+from edge.routing.load import Load
+from edge.routing.overlay_store import OverlayStore, OverlayView
 from edge.routing.placement import Placement, PlacementRules, Session, place
+from edge.routing.restrictions import Restrictions
 from edge.routing.select import RouteQuery, Spread
 from edge.routing.snapshot import Snapshot
 from edge.telemetry.metrics import EdgeMetrics
@@ -24,6 +27,26 @@ from edge.wire.pool import Cluster
 from grid.contract.names import INFERENCE_MODEL
 from grid.contract.overlay import MAX_CANDIDATES, Candidate
 from grid.telemetry.metrics import Cell
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class Balancing:
+    """The settings and state of `spread: least_request`. `draw` returns a random number from 0 to 1."""
+
+    load: Load
+    room: WaitingRoom
+    max_queued: int
+    timeout_s: float
+    by_prefix: bool
+    view: OverlayView
+    restrictions: Restrictions | None
+    draw: Callable[[], float]
+
+    def snapshot_for(self, tenant: str | None, model: str) -> Snapshot | None:
+        snapshot = self.view.snapshot
+        if snapshot is None or self.restrictions is None:
+            return snapshot
+        return self.restrictions.snapshot_for(snapshot, tenant, model)
 
 
 @dataclass(slots=True, repr=False)
@@ -58,6 +81,7 @@ class RoutingState:
     retry_budget: RetryBudget | None = None
     model_header: bytes = b"x-model"
     shared: SharedBindings | None = None
+    balancing: Balancing | None = None
     overlays: OverlayStore = field(default_factory=OverlayStore)
     turns: dict[str, int] = field(default_factory=dict)
     is_round_robin: bool = field(init=False)
@@ -92,7 +116,7 @@ class RoutingState:
             if ejected:
                 narrower = replace(query, tried=(*query.tried, *ejected))
                 placed = place(snapshot, narrower, session, self.rules, self.bindings, now, usable=usable)
-                if placed.decision.candidate is not None:
+                if placed.decision.candidate is not None or placed.decision.reason is Reason.FULL:
                     return placed
         return place(snapshot, query, session, self.rules, self.bindings, now, usable=usable)
 

@@ -9,7 +9,7 @@ import msgspec
 
 from edge.chain import Exchange, Response, refuse
 from edge.config.paths import normalise
-from edge.filters.grid_route.failover import RequestFailover
+from edge.filters.grid_route.balanced import start_failover
 from edge.filters.grid_route.models_endpoint import AllowedModels
 from edge.filters.grid_route.response_id_rewriter import ResponseIdRewriter
 from edge.filters.grid_route.state import RoutingState
@@ -57,8 +57,7 @@ class StoredResponses:
         model = exchange.model or (stored.model if stored else "")
         if exchange.allowed_models is not None and model not in AllowedModels(exchange.allowed_models):
             return Reason.FORBIDDEN
-        failover = RequestFailover(self.routing, exchange, model, snapshot, session)
-        exchange.next_upstream, exchange.record = failover.next, failover.record
+        failover = start_failover(self.routing, exchange, model, snapshot, session)
 
         def public_id(own_id: str) -> str:
             issued = StoredResponse(provider_tag(failover.candidate), own_id, model)

@@ -17,6 +17,7 @@ from grid.telemetry.metrics import Cell
 
 _HOP: Final = b"x-ai-routing-"
 CANDIDATE: Final = _HOP + b"candidate"
+CEILING: Final = _HOP + b"ceiling"
 GRID: Final = _HOP + b"grid"
 REQUEST_ID: Final = _HOP + b"request-id"
 REVISION: Final = _HOP + b"revision"

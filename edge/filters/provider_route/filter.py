@@ -2,6 +2,7 @@
 
 An unknown candidate gets 403, and an unknown model or path 404. Routing headers and the caller's credential
 are stripped. The backend sees the provider's attribution headers and the token from `credential_inject`.
+A request may state a ceiling, and is refused if the backend already has that many from all edges together.
 """
 
 from __future__ import annotations
@@ -15,6 +16,8 @@ from urllib.parse import quote
 from edge.chain import Exchange, Reply, Request, Response, Traits, refuse
 from edge.filters.context import FilterConfigError, FilterContext, GeneratedRouting
 from edge.filters.provider_route.options import CredentialRef, Options
+from edge.filters.shared_load import load_of
+from edge.routing.load import Flight, Load
 from edge.routing.response_ids import match_path
 from grid.contract.names import MCP_TOOL
 
@@ -22,10 +25,13 @@ _STRIPPED: Final = (b"x-ai-routing-", b"x-ai-provider-", b"x-grid-peer-")
 _CANDIDATE, _REQUEST_ID = b"x-ai-routing-candidate", b"x-ai-routing-request-id"
 _REVISION: Final = b"x-ai-routing-revision"
 _GRID: Final = b"x-ai-routing-grid"
+_CEILING: Final = b"x-ai-routing-ceiling"
+_FULL: Final = ((b"x-ai-provider-full", b"1"),)
 _MCP_PATHS: Final = frozenset((b"/mcp",))
 _UNSENT: Final = b"x-ai-provider-unsent"
 # Depending on the overlay format, a revision is a counter or a digest with an optional algorithm.
 _IS_REVISION: Final = re.compile(rb"[0-9]{1,20}|(?:sha256:)?[0-9a-f]{64}").fullmatch
+_IS_CEILING: Final = re.compile(rb"[1-9][0-9]{0,6}").fullmatch
 _IS_REQUEST_ID: Final = re.compile(rb"[\x21-\x7e]{1,128}").fullmatch
 
 
@@ -64,6 +70,7 @@ class ProviderRoute(_FilterMetadata):
     provider_id: bytes
     routes: Routes
     emits_attribution: bool
+    load: Load
 
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> ProviderRoute:
@@ -80,14 +87,14 @@ class ProviderRoute(_FilterMetadata):
             by_grid.setdefault(None, {})
             for served in by_grid.values():
                 served[given.model] = route
-        return cls(options.provider_id.encode(), routes, options.emit_demo_attribution)
+        return cls(options.provider_id.encode(), routes, options.emit_demo_attribution, load_of(context))
 
     def on_body(self, exchange: Exchange) -> Response | None:
         if exchange.next_upstream is not None:
             exchange.clear_route()
         fields = exchange.request.fields
-        candidate, grid, request_id, revision = (
-            fields.get(name, b"") for name in (_CANDIDATE, _GRID, _REQUEST_ID, _REVISION)
+        candidate, grid, request_id, revision, ceiling = (
+            fields.get(name, b"") for name in (_CANDIDATE, _GRID, _REQUEST_ID, _REVISION, _CEILING)
         )
         for name in [name for name in fields if name.startswith(_STRIPPED)]:
             del fields[name]
@@ -108,6 +115,10 @@ class ProviderRoute(_FilterMetadata):
             if route is None or exchange.request.path not in route.paths:
                 return refuse(exchange, 404, "no_route")
         exchange.candidate, exchange.cluster = candidate.decode("latin-1"), route.cluster
+        backend = self.load.backend(route.cluster)
+        if _IS_CEILING(ceiling) and self.load.in_flight(backend) >= int(ceiling):
+            return refuse(exchange, 429, "backend_full", retry_after_s=1, fields=_FULL)
+        exchange.flight = Flight(self.load, backend, exchange.started_at, is_stream=False)
         exchange.credential = route.credential
         if route.base_path:
             exchange.request.set_target(route.base_path + exchange.request.target)

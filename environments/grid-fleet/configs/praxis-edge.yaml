@@ -84,7 +84,7 @@ filter_chains:
           degraded_after_seconds: 20
           not_ready_after_seconds: 30
           hard_expiry: serve
-        spread: round_robin
+        spread: least_request
         max_attempts: 3
         attempts_secs: 10
       - filter: circuit_breaker

@@ -234,6 +234,30 @@ def test_concurrency_and_connection_limits_hold_across_workers_and_end_with_a_wo
         assert refusal("one", open_before=0) == 200
 
 
+def test_least_request_counts_across_workers_and_forgets_a_dead_one(lab: Lab) -> None:
+    gateway = lab.gateway
+    first, second = gateway.workers()
+    with socket.create_server(("127.0.0.1", 0)) as silent, ExitStack() as holding:
+        lab.config["filter_chains"][0]["filters"][-2]["spread"] = "least_request"
+        lab.config["clusters"][0]["endpoints"] = [f"127.0.0.1:{silent.getsockname()[1]}"]
+        lab.reload()
+        far = candidate("b", rank=1, selection_tier="cross_region", external=False)
+        lab.offer(current([candidate("a", max_concurrency=1, external=False), far], revision=2))
+        until(lambda: lab.status().serving.revision == 2, "both workers have the overlay")
+        silent.settimeout(60)
+
+        def occupy(worker: Any) -> None:
+            with gateway.only(worker):
+                holding.enter_context(lab.held())[0].sendall(BODY)
+                holding.enter_context(silent.accept()[0])
+
+        occupy(first)
+        with gateway.only(second):
+            assert lab.ask() == (200, "b")
+        gateway.replace(first)
+        occupy(second)
+
+
 def test_one_drain_and_a_graceful_stop_for_all_workers(lab: Lab) -> None:
     gateway = lab.gateway
     assert gateway.admin.post("/drain").status_code == 202

@@ -1,0 +1,188 @@
+"""One request's attempts under `spread: least_request`: counted at their backends, spilled and queued."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from edge.chain import Exchange, Response
+from edge.filters.grid_route.failover import RequestFailover
+from edge.filters.grid_route.refusals import refusal
+from edge.filters.grid_route.state import Balancing, RoutingState
+from edge.filters.grid_route.targets import CEILING, RouteTarget
+from edge.routing.bindings import BindingOutcome
+from edge.routing.decision import Reason
+from edge.routing.least_request import LoadView
+from edge.routing.load import Flight
+from edge.routing.placement import Session
+from edge.routing.prefix import prefix_key
+from edge.routing.queue import Line
+from edge.routing.select import RouteQuery
+from edge.routing.snapshot import Snapshot
+from edge.wire.faults import Cause, RemoteFault
+from edge.wire.pool import Cluster
+
+_FULL: Final = Reason.FULL
+_BOUND: Final = Reason.BOUND
+_CROWDED: Final = Reason.CROWDED
+
+
+def start_failover(
+    routing: RoutingState, exchange: Exchange, model: str, snapshot: Snapshot, session: Session | None
+) -> RequestFailover:
+    """Create the request's attempts, and attach them to *exchange*."""
+    failover = (
+        RequestFailover(routing, exchange, model, snapshot, session)
+        if routing.balancing is None
+        else BalancedFailover(routing, routing.balancing, exchange, model, snapshot, session)
+    )
+    exchange.next_upstream, exchange.record = failover.next, failover.record
+    return failover
+
+
+class BalancedFailover(RequestFailover):
+    """A refusal for lack of room is no failure: it ejects nobody and spends no attempt.
+
+    It is also the queue's `Waiter`. A request that has waited is placed by the overlay of that moment.
+    """
+
+    def __init__(
+        self,
+        routing: RoutingState,
+        balancing: Balancing,
+        exchange: Exchange,
+        model: str,
+        snapshot: Snapshot,
+        session: Session | None,
+    ) -> None:
+        super().__init__(routing, exchange, model, snapshot, session)
+        self._balancing = balancing
+        self.arrived_at = self._began_at
+        self.deadline = self._began_at + balancing.timeout_s
+        self.lane: Hashable = None
+        self._prefix: bytes | None = None
+        self._refused: tuple[str, ...] = ()
+        self._reason: Reason | None = None
+        self._queued_s = -1.0
+        self._is_pinned = True
+        self._sent_ceiling = False
+        self._just_bound = False
+
+    def begin(self) -> Reason | None:
+        routing, exchange, now = self._routing, self._exchange, self._began_at
+        self._is_pinned = False
+        if routing.retry_budget is not None:
+            routing.retry_budget.count_request()
+        if self._balancing.by_prefix and self._session is None:
+            secret, body = routing.rules.secrets[0], exchange.request.body
+            self._prefix = prefix_key(secret, exchange.tenant or "", self._model, body)
+        if self._model in self._balancing.room.queue.models:  # do not overtake those that wait
+            return self._enqueue(now)
+        reason = self._place(now)
+        return self._enqueue(now) if reason is _FULL else reason
+
+    def next(self, fault: RemoteFault) -> Response | Cluster | None:
+        exchange, now = self._exchange, self._routing.now()
+        flight, exchange.flight = exchange.flight, None
+        if flight is None or fault.cause is not Cause.BUSY or not self._sent_ceiling:
+            if flight is not None:
+                flight.end(now)
+            return super().next(fault)
+        flight.refused(now)
+        self._refused += (self.candidate.stable_id,)
+        self._just_bound |= self._outcome in (BindingOutcome.CREATED, BindingOutcome.REBOUND)
+        reason = self._place(now)
+        if reason is None:
+            return self._routing.clusters.get(self.candidate.cluster)
+        return self._without_candidate(reason, now)
+
+    def record(self) -> str:
+        text = super().record()
+        return text if self._queued_s < 0 else f'{text},"queued_ms":{round(self._queued_s * 1000)}'
+
+    def is_gone(self) -> bool:
+        return self._exchange.end is not None
+
+    def claim(self, now: float) -> bool:
+        self._snapshot = self._balancing.snapshot_for(self._exchange.tenant, self._model) or self._snapshot
+        self._refused = ()
+        if self._attempts is not None:  # time in the queue is not time spent on attempts
+            self._attempts = replace(self._attempts, until=now + self._routing.within_s)
+        self._began_at = now
+        self._reason = self._place(now)
+        return self._reason is not _FULL
+
+    def leave(self, now: float, *, claimed: bool) -> None:
+        self._queued_s = now - self.arrived_at
+        self._routing.metrics.queued.value -= 1
+        if not self.is_gone():
+            self._exchange.resume(partial(self._answer, self._reason if claimed else self._shed()))
+
+    def _answer(self, reason: Reason | None) -> Response | None:
+        if reason is None:
+            return None
+        return refusal(self._exchange, Reason.CLOSED if reason is Reason.UNKNOWN else reason)
+
+    def _without_candidate(self, reason: Reason, now: float) -> Response | None:
+        return refusal(self._exchange, self._enqueue(now)) if reason is _FULL else None
+
+    def _enqueue(self, now: float) -> Reason:
+        """Queue the request and return QUEUED, or return FULL if it may not wait."""
+        routing, exchange, room = self._routing, self._exchange, self._balancing.room
+        self._target = exchange.cluster = exchange.candidate = exchange.upstream = None
+        query = self._query()
+        line = Line(exchange.tenant or "", self._model, self._bound_to(query.kind, now))
+        self.lane = (id(self._snapshot), query.kind, self._model, line.bound, tuple(query.tried))
+        if self._queued_s >= 0:
+            room.queue.put(line, self)
+        elif room.queue.admit(line, self, self._balancing.max_queued, now):
+            routing.decision_counts[Reason.QUEUED].value += 1
+        else:
+            return self._shed()
+        routing.metrics.queued.value += 1
+        room.watch()
+        exchange.decision = Reason.QUEUED
+        return Reason.QUEUED
+
+    def _shed(self) -> Reason:
+        self._exchange.decision = _FULL
+        self._routing.decision_counts[_FULL].value += 1
+        return _FULL
+
+    def _bound_to(self, kind: str, now: float) -> str:
+        rules, session = self._routing.rules, self._session
+        if session is None or self._just_bound:
+            return ""
+        found = self._routing.bindings.find(session.affinity_key(rules, kind, self._model), rules.limits, now)
+        return "" if found is None else found.stable_id
+
+    def _query(self) -> RouteQuery:
+        query = super()._query()
+        query.load, query.prefix, query.may_rebind = self._view(), self._prefix, self._just_bound
+        return query
+
+    def _view(self) -> LoadView:
+        routing, balancing = self._routing, self._balancing
+        return LoadView(balancing.load, routing.hops, routing.now(), self._refused, balancing.draw)
+
+    def _send_to(self, target: RouteTarget, now: float) -> None:
+        """Also count the attempt, and tell a provider gateway at which load to refuse it."""
+        super()._send_to(target, now)
+        exchange, candidate, request = self._exchange, target.candidate, self._exchange.request
+        backend = self._view().backend(candidate)
+        exchange.flight = Flight(self._balancing.load, backend, now, _asks_for_stream(request.body))
+        has_choice = exchange.decision is not _BOUND and exchange.decision is not _CROWDED
+        ceiling = candidate.max_concurrency or (candidate.learned_concurrency if has_choice else 0)
+        self._sent_ceiling = ceiling > 0 and target.trusts_unsent and not self._is_pinned
+        if self._sent_ceiling:
+            request.fields[CEILING] = b"%d" % ceiling
+        else:
+            request.fields.pop(CEILING, None)
+
+
+def _asks_for_stream(body: bytes | bytearray) -> bool:
+    """Search instead of parsing. Inside a string the quotes would be escaped."""
+    at = body.rfind(b'"stream"')
+    return at >= 0 and b"true" in body[at + 8 : at + 16]

@@ -1,0 +1,34 @@
+"""Count the requests in flight at each backend across worker processes."""
+
+from __future__ import annotations
+
+from edge.filters.context import FilterContext
+from edge.routing.load import MAX_BACKENDS, Backend, Load
+from edge.shared_memory import SharedTable
+
+
+class SharedLoad(Load):
+    """A Load whose counts include the other workers'. A dead worker's requests end with it."""
+
+    def __init__(self, table: SharedTable) -> None:
+        super().__init__()
+        self._table = table
+
+    def in_flight(self, backend: Backend) -> int:
+        row = self._table.row(backend.key, 0.0)
+        return backend.in_flight if row < 0 else int(self._table.total(row))
+
+    def count(self, backend: Backend, change: int) -> None:
+        backend.in_flight += change
+        row = self._table.row(backend.key, 0.0)
+        if row >= 0:
+            self._table.set(row, backend.in_flight)
+
+
+def load_of(context: FilterContext) -> Load:
+    """Return the filter's load, which outlives a reload as its requests do."""
+    shared = context.state.shared
+    if shared is None:
+        return context.state.get_or_create(context.filter_id, Load, Load)
+    table = shared.table(f"{context.filter_id}/load", MAX_BACKENDS, held=True)
+    return context.state.get_or_create(context.filter_id, SharedLoad, lambda: SharedLoad(table))

@@ -1,0 +1,113 @@
+"""Choose by load: the first group of equal candidates that has room, and the least busy candidate in it.
+
+    full       at its declared ceiling                          gets nothing
+    crowded    at its learned ceiling, backed up or swamped     gets work only if no candidate has room
+    room       otherwise
+
+A provider gateway's refusal counts as reaching the ceiling, since it sees the requests of every edge.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from edge.routing.affinity import lp, weighted_rendezvous
+from edge.routing.decision import Decision, Reason
+from edge.routing.gates import Groups
+from edge.routing.load import Backend, Load
+from grid.contract.overlay import FULL_PERCENT, Candidate
+
+# A key keeps its candidate until that has this many times the least busy one's requests, plus a margin.
+# A session's is wider, because edges with different loads should still agree on it.
+_KEYED_FACTOR: Final = 1.25
+_PREFIX_MARGIN: Final = 2
+_SESSION_MARGIN: Final = 4
+# Below this `load_percent`, Grid sees a standing queue, whoever causes it.
+_SWAMPED_PERCENT: Final = 25
+
+
+@dataclass(slots=True)
+class LoadView:
+    """The load as one request sees it.
+
+    hops: the clusters that are provider gateways. Each has several backends, told apart by candidate.
+    refused: the stable IDs that a provider gateway has just refused to this request.
+    draw: returns a random number from 0 to 1.
+    """
+
+    load: Load
+    hops: frozenset[str]
+    now: float
+    refused: Collection[str]
+    draw: Callable[[], float]
+
+    def backend(self, candidate: Candidate) -> Backend:
+        return self.load.backend(candidate.stable_id if candidate.cluster in self.hops else candidate.cluster)
+
+    def is_full(self, candidate: Candidate) -> bool:
+        return self._reached(candidate, self.backend(candidate), candidate.max_concurrency)
+
+    def has_room(self, candidate: Candidate) -> bool:
+        backend, ceiling = self.backend(candidate), candidate.max_concurrency or candidate.learned_concurrency
+        return not (
+            candidate.load_percent < _SWAMPED_PERCENT
+            or self._reached(candidate, backend, ceiling)
+            or backend.is_backed_up(self.now)
+        )
+
+    def pressure(self, candidate: Candidate) -> float:
+        """Return its requests per unit of weight. Load that only Grid sees counts as further requests."""
+        in_flight = self.load.in_flight(self.backend(candidate))
+        return ((in_flight + 1) * FULL_PERCENT / candidate.load_percent - 1) / candidate.weight
+
+    def _reached(self, candidate: Candidate, backend: Backend, ceiling: int) -> bool:
+        return ceiling > 0 and (
+            self.load.in_flight(backend) >= ceiling
+            or self.now < backend.full_until
+            or candidate.stable_id in self.refused
+        )
+
+
+def least_request(groups: Groups, view: LoadView, key: bytes | None, reason: Reason) -> Decision:
+    """Choose from *groups*, best first. *reason* is reported for a choice in the first of them."""
+    margin = _PREFIX_MARGIN if reason is Reason.PREFIX else _SESSION_MARGIN
+    for group in groups:
+        roomy = [candidate for candidate in group if view.has_room(candidate)]
+        if roomy:
+            chosen = _least_busy(roomy, view) if key is None else _keyed(roomy, view, key, margin)
+            return Decision(chosen, reason, len(roomy))
+        reason = Reason.SPILL
+    crowded = [candidate for group in groups for candidate in group if not view.is_full(candidate)]
+    if not crowded:
+        return Decision(None, Reason.FULL, sum(len(group) for group in groups))
+    return Decision(_least_busy(crowded, view), Reason.CROWDED, len(crowded))
+
+
+def _least_busy(candidates: Sequence[Candidate], view: LoadView) -> Candidate:
+    """Break ties at random, in proportion to the weights, so that several gateways do not choose alike."""
+    best, least, earliest = candidates[0], math.inf, 0.0
+    if len(candidates) == 1:
+        return best
+    for candidate in candidates:
+        pressure = view.pressure(candidate)
+        if pressure <= least:
+            lot = -math.log(1.0 - view.draw()) / candidate.weight
+            if pressure < least or lot < earliest:
+                best, least, earliest = candidate, pressure, lot
+    return best
+
+
+def _keyed(candidates: Sequence[Candidate], view: LoadView, key: bytes, margin: int) -> Candidate:
+    """Hash *key* over the candidates that are not much busier than the least busy one."""
+    pressures = [view.pressure(candidate) for candidate in candidates]
+    bound = _KEYED_FACTOR * min(pressures)
+    near = [
+        candidate
+        for candidate, pressure in zip(candidates, pressures, strict=True)
+        if pressure <= bound + margin / candidate.weight
+    ]
+    frames = [lp(candidate.stable_id.encode()) for candidate in near]
+    return weighted_rendezvous(key, near, frames, [each.weight * each.load_percent for each in near])

@@ -1,0 +1,101 @@
+"""What one gateway sees of its backends' load: requests in flight, slow first tokens and refusals.
+
+Grid's figures are seconds old, and these are current. Times are monotonic seconds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from grid.contract.overlay import MAX_CANDIDATES
+
+# A stream that waits this long, and this many times its backend's usual wait, is in a queue.
+_SLOW_S: Final = 0.5
+_SLOW_FACTOR: Final = 2.0
+_NEW_SAMPLE_SHARE: Final = 0.1
+# How long a provider gateway's refusal is believed, unless one of this gateway's requests ends there.
+_FULL_S: Final = 0.05
+MAX_BACKENDS: Final = 2 * MAX_CANDIDATES
+
+
+class Backend:
+    """One backend's load in this process.
+
+    unanswered: the streams without a first event, oldest first.
+    usual_s: the mean wait for a first event of streams that had none ahead of them; 0 before the first.
+    """
+
+    __slots__ = ("full_until", "in_flight", "key", "unanswered", "usual_s")
+
+    def __init__(self, key: str) -> None:
+        self.key = key
+        self.in_flight = 0
+        self.unanswered: dict[Flight, None] = {}
+        self.usual_s = 0.0
+        self.full_until = 0.0
+
+    def is_backed_up(self, now: float) -> bool:
+        """Return whether a stream has waited unusually long for its first event."""
+        if not self.unanswered:
+            return False
+        waited_s = now - next(iter(self.unanswered)).sent_at
+        return waited_s > _SLOW_S and waited_s > _SLOW_FACTOR * self.usual_s
+
+
+class Load:
+    """The backends of one filter, by key. `on_room` is told the duration of each request that ends."""
+
+    def __init__(self) -> None:
+        self._backends: dict[str, Backend] = {}
+        self.on_room: Callable[[float], None] | None = None
+
+    def backend(self, key: str) -> Backend:
+        found = self._backends.get(key)
+        if found is None:
+            if len(self._backends) >= MAX_BACKENDS:
+                self._backends = {name: each for name, each in self._backends.items() if each.in_flight}
+            found = self._backends[key] = Backend(key)
+        return found
+
+    def in_flight(self, backend: Backend) -> int:
+        return backend.in_flight
+
+    def count(self, backend: Backend, change: int) -> None:
+        backend.in_flight += change
+
+
+class Flight:
+    """One attempt at a backend, counted from its creation until `end` or `refused`."""
+
+    __slots__ = ("_backend", "_is_first", "_load", "sent_at")
+
+    def __init__(self, load: Load, backend: Backend, now: float, is_stream: bool) -> None:
+        self._load, self._backend, self.sent_at = load, backend, now
+        self._is_first = not backend.unanswered
+        load.count(backend, 1)
+        if is_stream:
+            backend.unanswered[self] = None
+
+    def answered(self, now: float) -> None:
+        """Note the first event. Streams that it overtook are slow for their own reasons, not queued."""
+        backend = self._backend
+        while self in backend.unanswered:
+            del backend.unanswered[next(iter(backend.unanswered))]
+        if self._is_first:
+            share = _NEW_SAMPLE_SHARE if backend.usual_s else 1.0
+            backend.usual_s += share * (now - self.sent_at - backend.usual_s)
+
+    def end(self, now: float) -> None:
+        self._leave(0.0)
+        if self._load.on_room is not None:
+            self._load.on_room(now - self.sent_at)
+
+    def refused(self, now: float) -> None:
+        """End an attempt that the provider gateway refused because the backend is full."""
+        self._leave(now + _FULL_S)
+
+    def _leave(self, full_until: float) -> None:
+        self._load.count(self._backend, -1)
+        self._backend.unanswered.pop(self, None)
+        self._backend.full_until = full_until
