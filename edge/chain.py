@@ -1,4 +1,4 @@
-"""The filter chain, and the Exchange that carries one request's state through it.
+"""The filter chain, and the names that a filter needs.
 
 A filter implements one or more of the hooks below. Hooks are synchronous and do no I/O. Returning a Response
 from the first two ends the request. Each Exchange field has one writer and is None until that filter runs;
@@ -20,27 +20,23 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
+from edge.exchange import Attempt, Exchange, Hooks, NextUpstream, refuse
 from edge.filter_traits import Filter, Traits
-from edge.routing.load import Flight
 from edge.routing.mcp_message import McpMessage
-from edge.telemetry.model_calls import runs_model
-from edge.telemetry.token_usage import Tokens, UsageReader
-from edge.wire.errors import error_response
-from edge.wire.faults import Cause, End, LocalFault, RemoteFault
-from edge.wire.handler import WAIT, Handler, Peer
-from edge.wire.load_balancing import KeyFrom
+from edge.wire.handler import WAIT
 from edge.wire.messages import Reply, Request, Response
-from edge.wire.pool import Cluster
 
 __all__ = [
     "WAIT",
+    "Attempt",
     "Chain",
     "Exchange",
     "Filter",
     "McpMessage",
+    "NextUpstream",
     "Reply",
     "Request",
     "Response",
@@ -50,322 +46,6 @@ __all__ = [
 ]
 
 log = logging.getLogger(__name__)
-
-
-NextUpstream = Callable[[RemoteFault], Response | Cluster | None]
-
-
-@dataclass(frozen=True, slots=True)
-class Attempt:
-    """An attempt that failed before any byte of the request was sent."""
-
-    cluster: str | None
-    candidate: str | None
-    cause: Cause
-
-
-class _Checkpoint:
-    """The request before the per-attempt filters ran. start: index of the first of them in `Chain.body`."""
-
-    __slots__ = ("body", "fields", "start", "target")
-
-    def __init__(self, request: Request, start: int) -> None:
-        self.start = start
-        self.target = request.target
-        self.fields = request.fields.copy()
-        self.body = request.body  # not copied: a filter may replace the body but not edit it in place
-
-    def restore(self, request: Request) -> None:
-        request.set_target(self.target)
-        request.fields = self.fields.copy()
-        request.body = self.body
-
-
-class Exchange(Handler):
-    """One request's state in the filter chain; the engine drives it as a Handler.
-
-    The comments in `__init__` name the filter that sets each field. The engine sets the rest: `attempts` on
-    failover, `fault` when the last attempt fails, `reply_at` and `status` with the response head,
-    `first_event_at` when an event stream starts, and `ended_at`, `end`, `sent_bytes` and `tokens` before
-    `on_end`. Times are monotonic seconds.
-    """
-
-    __slots__ = (
-        "_chain",
-        "_checkpoint",
-        "_proceed",
-        "_resume_at",
-        "_skip_cause",
-        "allowed_models",
-        "attempts",
-        "candidate",
-        "client_address",
-        "clock",
-        "cluster",
-        "credential",
-        "decision",
-        "end",
-        "ended_at",
-        "fault",
-        "first_byte_s",
-        "first_event_at",
-        "flight",
-        "identity",
-        "listed_at",
-        "mcp",
-        "model",
-        "next_upstream",
-        "peer",
-        "record",
-        "refusal",
-        "reply_at",
-        "request",
-        "request_id",
-        "sent_bytes",
-        "session",
-        "started_at",
-        "status",
-        "tenant",
-        "tokens",
-        "trusts_unsent",
-        "unsent",
-        "upstream",
-        "usage",
-    )
-
-    def __init__(self, chain: Chain, request: Request, peer: Peer, clock: Callable[[], float]) -> None:
-        self._chain = chain
-        self._checkpoint: _Checkpoint | None = None
-        self._skip_cause: Cause | None = None
-        self._proceed: Callable[[Response | Cluster], None] | None = None
-        self._resume_at = 0
-        self.request = request
-        self.peer = peer
-        self.clock = clock
-        self.started_at = clock()
-
-        self.request_id: str | None = None  # request_id
-        self.client_address: str | None = None  # forwarded_headers, when the peer is a trusted proxy
-        self.identity: str | None = None  # peer_identity_trust: the name of the rule that matched
-        self.tenant: str | None = None  # api_key_auth
-        self.allowed_models: frozenset[str] | None = None  # api_key_auth or model_authorization
-        self.mcp: McpMessage | None = None  # mcp
-        self.model: str | None = None  # json_body_field
-        self.candidate: str | None = None  # grid_route, provider_route: stable_id
-        self.session: bytes | None = None  # grid_route: the affinity key, never the raw id
-        self.decision: str | None = None  # grid_route: the selection reason
-        self.cluster: str | None = None  # router, grid_route, provider_route
-        self.credential: str | None = None  # provider_route, grid_route: which one to inject
-        self.flight: Flight | None = None  # grid_route, provider_route: counts the current attempt
-        self.first_byte_s: float | None = None  # timeout: this request's first-byte timeout
-        self.upstream: Cluster | None = None  # load_balancer
-        self.next_upstream: NextUpstream | None = None  # grid_route: picks the failover candidate
-        self.trusts_unsent = False  # grid_route: the chosen cluster is a provider hop over mTLS
-        self.listed_at = 0.0  # grid_route: since when Grid has reported the chosen cluster as up
-        self.record: Callable[[], str] | None = None  # grid_route: the decision as JSON log fields
-        self.rewriter = None  # grid_route: replaces Responses API IDs
-        self.usage: UsageReader | None = None  # quota; otherwise set when a model's response begins
-        self.unsent = False  # the response is local and no byte reached a backend
-
-        self.body_limit = 10 * 1024 * 1024
-        self.is_forwarded = False
-        self.observer = None
-        self.reply_at: float | None = None
-        self.status: int | None = None
-        self.refusal: str | None = None
-        self.fault: RemoteFault | None = None
-        self.attempts: tuple[Attempt, ...] = ()
-        self.ended_at: float | None = None
-        self.end: End | None = None
-        self.sent_bytes = 0
-        self.first_event_at: float | None = None
-        self.tokens: Tokens | None = None
-
-    @property
-    def declared_length(self) -> int:
-        """Content-Length; 0 without a body; -1 while a chunked body is incomplete."""
-        return self.request.declared_length
-
-    @property
-    def address(self) -> str:
-        """The client address as forwarded by a trusted proxy, or else the peer address."""
-        return self.peer.address if self.client_address is None else self.client_address
-
-    def bound_body(self, max_bytes: int) -> None:
-        """Lower the body size limit, which the engine enforces with 413 while reading."""
-        if max_bytes < self.body_limit:  # noqa: PLR1730 - min() costs three times as much
-            self.body_limit = max_bytes
-
-    def on_head(self) -> Response | None:
-        """Run the head filters until one responds. An exception is logged and becomes a 500."""
-        try:
-            for on_head in self._chain.head:
-                response = on_head(self)
-                if response is not None:
-                    return response
-        except Exception:
-            log.exception("filter failed")
-            return refuse(self, 500, "internal_error")
-        return None
-
-    def on_body(self) -> Response | Cluster:
-        """Run the body filters and return the chosen cluster or a local response."""
-        try:
-            return self._run_body(0)
-        except Exception:
-            log.exception("filter failed")
-            return refuse(self, 500, "internal_error")
-
-    def on_wait(self, proceed: Callable[[Response | Cluster], None]) -> None:
-        self._proceed = proceed
-
-    def resume(self, rest: Callable[[], Response | None]) -> None:
-        """Run the *rest* of the filter that returned WAIT, then the later ones, unless the client left."""
-        proceed, self._proceed = self._proceed, None
-        if proceed is None or self.end is not None:
-            return
-        outcome: Response | Cluster
-        try:
-            outcome = rest() or self._run_body(self._resume_at)
-        except Exception:
-            log.exception("filter failed")
-            outcome = refuse(self, 500, "internal_error")
-        proceed(outcome)
-
-    def skip_candidate(self, cause: Cause) -> None:
-        """Fail over from a per-attempt filter. The response it returns is used if no candidate is left."""
-        self._skip_cause = cause
-
-    def clear_route(self) -> None:
-        """Discard an earlier filter's candidate and its credential, before routing the request elsewhere."""
-        if self._checkpoint is not None:
-            self._checkpoint.restore(self.request)
-        self._checkpoint = self.next_upstream = self.upstream = self.candidate = self.credential = None
-        self.trusts_unsent, self.rewriter = False, None
-        self._end_flight()
-
-    def _end_flight(self) -> None:
-        flight, self.flight = self.flight, None
-        if flight is not None:
-            flight.end(self.clock())
-
-    def _run_body(self, start: int) -> Response | Cluster:
-        """Run the body filters from index *start*, saving the request once a route offers failover."""
-        filters = self._chain.body
-        for index in range(start, len(filters)):
-            if self.next_upstream is not None and self._checkpoint is None:
-                self._checkpoint = _Checkpoint(self.request, index)
-            response = filters[index](self)
-            if response is not None:
-                cause, self._skip_cause = self._skip_cause, None
-                if cause is None:
-                    self._resume_at = index + 1
-                    return response
-                return self._next_attempt(RemoteFault(cause, unsent=True)) or response
-        return self.upstream or refuse(self, 404, "no_route")
-
-    def _next_attempt(self, fault: RemoteFault) -> Response | Cluster | None:
-        """Restore the request and run the per-attempt filters for the next candidate, if there is one."""
-        if self.next_upstream is None:
-            return None
-        failed, checkpoint = Attempt(self.cluster, self.candidate, fault.cause), self._checkpoint
-        if checkpoint is not None:
-            checkpoint.restore(self.request)
-        refusal, self.refusal = self.refusal, None
-        upstream = self.next_upstream(fault)
-        if upstream is None:
-            self.refusal = refusal
-            return None
-        self.attempts = (*self.attempts, failed)
-        self.fault = None
-        if isinstance(upstream, Response):
-            self._resume_at = len(self._chain.body) if checkpoint is None else checkpoint.start
-            return upstream
-        self.upstream = upstream
-        return upstream if checkpoint is None else self._run_body(checkpoint.start)
-
-    def balance_key(self, key_from: KeyFrom) -> bytes:
-        """Return the hash key. A missing header falls back to the path, a missing session to the address."""
-        match key_from.source:
-            case "header":
-                value = self.request.fields.get(key_from.header)
-                return self.request.path if value is None else value
-            case "path":
-                return self.request.path
-            case "session" if self.session is not None:
-                return self.session
-            case _:
-                return self.address.encode()
-
-    def on_unsent(self, fault: RemoteFault) -> Response | Cluster:
-        """Fail over to the next candidate, or respond with 502, 503 or 504."""
-        self.fault = fault
-        try:
-            outcome = self._next_attempt(fault)
-        except Exception:
-            log.exception("choosing another upstream failed")
-            return refuse(self, 500, "internal_error")
-        return outcome or self.on_failed(fault)
-
-    def on_failed(self, fault: RemoteFault) -> Response:
-        """Build a 502, 503 or 504 response that reveals no topology."""
-        self.fault = fault
-        self.unsent = fault.unsent
-        retry_after = 1 if fault.status == 503 else None
-        return refuse(self, fault.status, f"upstream_{fault.cause.value}", retry_after_s=retry_after)
-
-    def says_unsent(self, reply: Reply) -> bool:
-        """Return whether a trusted provider gateway reports that its backend saw no byte."""
-        return self.trusts_unsent and reply.get(b"x-ai-provider-unsent") == b"1"
-
-    def on_reply(self, reply: Reply) -> None:
-        """Run the reply filters in reverse order."""
-        self._checkpoint = None  # or a long stream would keep the request body in memory
-        self.reply_at = self.clock()
-        self.status = reply.status
-        if reply.status < 300 and not reply.local:
-            if self.usage is None and runs_model(self.request, self.model):
-                self.usage = UsageReader()
-            self.observer = self.usage
-        for on_reply in self._chain.reply:
-            try:
-                on_reply(self, reply)
-            except Exception:  # a failing filter must not block the response
-                log.exception("filter failed on a reply")
-
-    def refuse(self, fault: LocalFault) -> Response:
-        """Build the response for a request that the engine rejected as too large, too slow or malformed."""
-        return refuse(
-            self, fault.status, fault.code, fault.why, param=fault.param, retry_after_s=fault.retry_after_s
-        )
-
-    def on_first_event(self) -> None:
-        """Record when the first server-sent event arrived."""
-        self.first_event_at = now = self.clock()
-        if self.flight is not None:
-            self.flight.answered(now)
-        for on_stream in self._chain.stream:
-            on_stream(self)
-
-    def on_end(self, end: End, sent_bytes: int, tail: bytes = b"") -> None:
-        """Run the end phase, once. tail: the response body, from a caller other than the engine."""
-        self.ended_at = self.clock()
-        self.end = end
-        self.sent_bytes = sent_bytes
-        self._end_flight()
-        usage = self.usage
-        if usage is not None:
-            if tail:
-                usage.observe(tail, is_framed=False)
-            usage.finish()
-            self.tokens = usage.tokens
-        for on_end in self._chain.end:
-            try:
-                on_end(self)
-            except Exception:  # the other filters must still release their resources
-                log.exception("filter failed at the end")
-        # These refer back to this exchange. Clear them so that no request needs the cycle collector.
-        self.next_upstream = self.record = self.rewriter = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -383,41 +63,20 @@ class Step:
     open_on_error: bool = False
 
 
-class Chain:
+class Chain(Hooks):
     """Ordered steps with their hooks resolved once. Reply and end hooks run in reverse order."""
 
     def __init__(self, steps: Iterable[Step] = ()) -> None:
         self.steps = tuple(steps)
-        self.head: tuple[Callable[[Exchange], Response | None], ...] = self._phase("on_head")
-        self.body: tuple[Callable[[Exchange], Response | None], ...] = self._phase("on_body")
-        self.reply: tuple[Callable[[Exchange, Reply], None], ...] = self._phase("on_reply")[::-1]
-        self.stream: tuple[Callable[[Exchange], None], ...] = self._phase("on_stream")
-        self.end: tuple[Callable[[Exchange], None], ...] = self._phase("on_end")[::-1]
-        self.refused: tuple[Callable[[Exchange], None], ...] = self._phase("on_refused")
+        self.head = self._phase("on_head")
+        self.body = self._phase("on_body")
+        self.reply = self._phase("on_reply")[::-1]
+        self.stream = self._phase("on_stream")
+        self.end = self._phase("on_end")[::-1]
+        self.refused = self._phase("on_refused")
 
     def _phase(self, method: str) -> tuple[Callable[..., Any], ...]:
         return tuple(_wrap_hook(step, method) for step in self.steps if hasattr(step.filter, method))
-
-
-def refuse(
-    exchange: Exchange,
-    status: int,
-    code: str,
-    message: str | None = None,
-    *,
-    param: str | None = None,
-    retry_after_s: int | None = None,
-    fields: tuple[tuple[bytes, bytes], ...] = (),
-) -> Response:
-    """Build an OpenAI-style error response, and record *code* on the exchange for logs and metrics.
-
-    *message* defaults to the code's text in `edge.wire.errors`. Pass *retry_after_s* with 429 and 503.
-    """
-    exchange.refusal = code
-    response = error_response(
-        status, code, message, param=param, retry_after_s=retry_after_s, request_id=exchange.request_id
-    )
-    return replace(response, fields=response.fields + fields) if fields else response
 
 
 def _wrap_hook(step: Step, method: str) -> Callable[..., Any]:
