@@ -1,5 +1,6 @@
 """Least-request routing between real gateways: ceilings, the provider gateway's refusal and the queue."""
 
+# ruff: noqa: TID251 - a request ends with its gateway
 import asyncio
 import json
 

@@ -244,7 +244,7 @@ def play(scene, balancer, seed, folder):
 
     async def main():
         arm = balancer(scene, servers, folder, random.Random(seed))
-        background = asyncio.create_task(arm.run())
+        background = asyncio.create_task(arm.run())  # noqa: TID251 - cancelled below
         async with asyncio.TaskGroup() as group:
             for ask in asks:
                 await asyncio.sleep(ask.at - now())

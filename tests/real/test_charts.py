@@ -11,6 +11,7 @@ from functools import partial
 import pytest
 import yaml
 
+from edge.telemetry.metrics import EdgeMetrics
 from tests.kind import fetch
 from tests.kind.fixtures import use_test_node
 from tests.kit.guides import ROOT, blocks, shell
@@ -39,7 +40,7 @@ print(httpx.post("http://consumer:8080/v1/chat/completions", json=body).text)'
 """
 
 
-def render(chart, values):
+def render(chart, values, *more):
     argv = [
         fetch.kubernetes() / "helm",
         "template",
@@ -49,6 +50,7 @@ def render(chart, values):
         "other",
         "--set",
         values,
+        *more,
     ]
     return subprocess.run(argv, capture_output=True, text=True, check=False)
 
@@ -62,6 +64,12 @@ def render(chart, values):
         ("edge", "profile=public", "profile"),
         ("edge", "profile=edge", "localSiteName"),
         ("edge", "profile=provider", "trustedPeers"),
+        ("edge", "site=a,autoscaling.enabled=true,autoscaling.maxReplicas=1", "at least replicas"),
+        (
+            "edge",
+            "site=a,autoscaling.enabled=true,autoscaling.openStreams=0,autoscaling.queueLength=0",
+            "set one of",
+        ),
     ],
 )
 def test_bad_values_are_refused(chart, values, message):
@@ -83,6 +91,23 @@ def test_the_monitor_and_budget_select_the_pods_in_any_namespace(chart):
     labels = spec["Deployment"]["template"]["metadata"]["labels"].items()
     assert service["spec"]["selector"].items() <= labels
     assert spec["PodDisruptionBudget"]["selector"]["matchLabels"].items() <= labels
+
+
+@pytest.mark.apiserver
+def test_the_autoscaler_owns_the_replicas_and_uses_metrics_that_the_gateway_has(control_plane, tmp_path):
+    (tmp_path / "values.yaml").write_text("autoscaling: {enabled: true, firstTokenSeconds: 2.5}")
+    text = render("edge", "site=a,routing.prefix_affinity=true", "-f", tmp_path / "values.yaml").stdout
+    objects = {found["kind"]: found for found in yaml.safe_load_all(text) if found}
+    autoscaler = objects["HorizontalPodAutoscaler"]
+    control_plane.run("kubectl", "create", "--dry-run=server", "-f", "-", stdin=json.dumps(autoscaler))
+    assert "replicas" not in objects["Deployment"]["spec"]
+    names = [each["pods"]["metric"]["name"] for each in autoscaler["spec"]["metrics"]]
+    exported = EdgeMetrics().metrics.scrape().decode()
+    assert len(names) == 3
+    assert all(f"# TYPE {name} " in exported for name in names)
+    filters = yaml.safe_load(objects["ConfigMap"]["data"]["praxis.yaml"])["filter_chains"][0]["filters"]
+    (route,) = (each for each in filters if each["filter"] == "grid_route")
+    assert (route["spread"], route["prefix_affinity"]) == ("least_request", True)
 
 
 @pytest.fixture
