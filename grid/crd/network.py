@@ -108,6 +108,7 @@ class ConsumerConfig(ResourceModel):
     cluster_endpoints: clusters to add, or to reach at another address.
     credential_mount_base, listener_port, tls_cert_mount_path: for the praxis.yaml that a gateway with the
     `workload` profile also gets.
+    spread: how that praxis.yaml shares requests. `least_request` needs a gateway newer than 0.2.0.
     """
 
     enabled: bool = False
@@ -116,6 +117,7 @@ class ConsumerConfig(ResourceModel):
     credential_mount_base: str = "/run/secrets/grid-credentials"
     listener_port: Annotated[int, Field(ge=0, le=65535)] = 8080
     tls_cert_mount_path: str = "/etc/praxis/tls"
+    spread: Literal["round_robin", "least_request"] | None = None
 
 
 class GatewayRef(ResourceModel):

@@ -117,7 +117,8 @@ spec:
                       description: 'Render the gateway''s upstream clusters from the Active sites into the ConfigMap
                         configMapName. clusterEndpoints: clusters to add, or to reach at another address. credentialMountBase,
                         listenerPort, tlsCertMountPath: for the praxis.yaml that a gateway with the `workload` profile
-                        also gets.'
+                        also gets. spread: how that praxis.yaml shares requests. `least_request` needs a gateway
+                        newer than 0.2.0.'
                       type: object
                       properties:
                         enabled:
@@ -166,6 +167,12 @@ spec:
                         tlsCertMountPath:
                           type: string
                           default: /etc/praxis/tls
+                        spread:
+                          type: string
+                          enum:
+                          - round_robin
+                          - least_request
+                          nullable: true
                       nullable: true
               providerGateway:
                 description: 'This site''s provider gateway, which gets a route for each model of each local InferenceProvider.

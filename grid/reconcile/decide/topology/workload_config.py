@@ -24,7 +24,7 @@ def workload_config(target: OverlayTarget, config: ConsumerConfig) -> str:
         },
         "overlay_age": {"degraded_after_seconds": target.max_age_s, "not_ready_after_seconds": None},
         "session_affinity": {"enabled": True},
-        "spread": "round_robin",
+        "spread": config.spread or "round_robin",
     }
     filters = [
         {"filter": "request_id"},

@@ -190,3 +190,12 @@ def test_a_bad_provider_affects_only_itself(spec):
 def test_a_shared_candidate_goes_to_the_open_owned_unrestricted_provider(spec):
     world, _ = settle(provider_cluster(provider("a", **spec), provider("b")))
     assert [each["cluster"] for each in stored(world, ROUTES)["routes"]] == ["backend-b"]
+
+
+@pytest.mark.parametrize(
+    ("given", "spread"), [({}, "round_robin"), ({"spread": "least_request"}, "least_request")]
+)
+def test_a_workload_gateway_may_be_old_unless_it_asks_for_least_request(given, spread):
+    ref = gateway(profile="workload", consumerConfig=ON | given)
+    data = settle(with_gateways(lab(), ref))[0].topologies["grid-system", CONSUMER].data
+    assert f'"spread": "{spread}"' in data["praxis.yaml"]
