@@ -148,11 +148,11 @@ def render(
 
 def _can_wait(previous: Overlay, target: OverlayTarget, content: OverlayContent, now: float) -> bool:
     """Check that a recent overlay lacks no more than new ranks and estimates."""
-    return (
-        0 <= now - (previous.generated_at or 0.0) < PACE_S
-        and previous.grid_id == target.grid_id
-        and len(previous.candidates) == len(content.candidates)
-        and set(map(_urgent, previous.candidates)).issuperset(map(_urgent, content.candidates))
+    if not 0 <= now - (previous.generated_at or 0.0) < PACE_S or previous.grid_id != target.grid_id:
+        return False
+    old, new = ({each.stable_id: each for each in one.candidates} for one in (previous, content))
+    return old.keys() == new.keys() and all(
+        each is new[key] or _urgent(each) == _urgent(new[key]) for key, each in old.items()
     )
 
 

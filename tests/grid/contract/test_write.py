@@ -105,8 +105,8 @@ def test_a_document_is_one_candidate_a_line() -> None:
 
 @given(overlays())
 def test_a_routed_text_is_canonical(overlay: Overlay) -> None:
-    for candidate in overlay.candidates:
-        text = routed_text(candidate)
+    for each in overlay.candidates:
+        text = routed_text(each)
         assert canonical(json.loads(text)) == text.encode()
 
 
