@@ -24,6 +24,7 @@ from grid.crd.provider import read_provider
 from grid.crd.site import read_site
 from grid.mesh.model import Membership, SiteMember
 from grid.mesh.state_codec import decode_capacities, encode_capacities
+from grid.scoring.signals import Signals
 from tests.kit.filter_bench import FilterHarness
 from tests.kit.resources import gateway, network, provider, site
 from tests.kit.worlds import NOW, lab, provider_site, settle
@@ -132,6 +133,12 @@ def observe(name, resources, **changes):
     return replace(world, **{"capacities": (), "members": {}} | changes)
 
 
+def overload_some(capacity):
+    """Close two providers of each site by load, so that some are reopened as a last resort."""
+    is_busy = capacity.provider.endswith(("1", "3"))
+    return replace(capacity, measured=True, reading=1, signals=Signals(queue=1.0)) if is_busy else capacity
+
+
 def run_providers(grid, topologies):
     """Return each site's provider_route filter, and what the sites gossip. Updates the stored *topologies*."""
     filters, heard = {}, []
@@ -148,7 +155,7 @@ def run_providers(grid, topologies):
         filters[name] = ProviderRoute.build(ProviderRoute.config(provider_id=name), context)
         for net in NETWORKS:
             records = encode_capacities([each for each in decision.published if each.network == net], NOW)
-            heard += decode_capacities(records, net, name, 0, NOW)
+            heard += map(overload_some, decode_capacities(records, net, name, 0, NOW))
     alive = {(net, name): SiteMember(Membership.ALIVE, NOW - 60) for net in NETWORKS for name in SITES}
     return filters, {"capacities": tuple(heard), "members": alive}
 
