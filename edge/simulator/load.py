@@ -6,7 +6,7 @@ completion. Prompt blocks stay in a prefix cache afterwards.
 
 from __future__ import annotations
 
-from collections import OrderedDict, deque
+from collections import OrderedDict
 from dataclasses import dataclass, field
 from typing import Literal
 
@@ -23,17 +23,17 @@ class MetricOverrides:
 
 @dataclass(slots=True)
 class LoadModel:
-    """Running and queued requests. `capacity` run at once, and `room` more can wait."""
+    """Running and queued requests. `capacity` run at once, and `room` more can wait; None is no limit."""
 
     capacity: int
-    room: int
+    room: int | None
     kv_blocks: int
     block_tokens: int
     pins: MetricOverrides = field(default_factory=MetricOverrides)
     queries: int = 0
     hits: int = 0
     _running: dict[int, int] = field(default_factory=dict)
-    _waiting: deque[int] = field(default_factory=deque)
+    _waiting: OrderedDict[int, None] = field(default_factory=OrderedDict)
     _prefixes: OrderedDict[int, None] = field(default_factory=OrderedDict)
 
     @property
@@ -60,9 +60,9 @@ class LoadModel:
         if len(self._running) < self.capacity and not self._waiting:
             self._running[request] = 0
             return "running"
-        if len(self._waiting) >= self.room:
+        if self.room is not None and len(self._waiting) >= self.room:
             return "refused"
-        self._waiting.append(request)
+        self._waiting[request] = None
         return "waiting"
 
     def hold(self, request: int, tokens: int) -> None:
@@ -72,32 +72,34 @@ class LoadModel:
     def done(self, request: int) -> tuple[int, ...]:
         """Remove a running or queued request, and return the requests that start as a result."""
         self._running.pop(request, None)
-        if request in self._waiting:
-            self._waiting.remove(request)
+        self._waiting.pop(request, None)
         return self.advance()
 
     def advance(self) -> tuple[int, ...]:
         """Start and return as many queued requests as the current capacity allows."""
         started = []
         while self._waiting and len(self._running) < self.capacity:
-            request = self._waiting.popleft()
+            request, _ = self._waiting.popitem(last=False)
             self._running[request] = 0
             started.append(request)
         return tuple(started)
 
-    def look_up(self, blocks: list[int]) -> int:
-        """Return the number of cached prompt tokens, and add the prompt's blocks to the LRU prefix cache."""
+    def look_up(self, blocks: list[int], rest: int = 0) -> int:
+        """Return the number of cached prompt tokens, and add the prompt's blocks to the LRU prefix cache.
+
+        rest: the prompt's tokens after its last full block, which are never cached.
+        """
         cached = 0
         for block in blocks:
             if block not in self._prefixes:
                 break
             cached += 1
-        for block in blocks:
+        for block in reversed(blocks):  # the tail is evicted first: it is useless without the head
             self._prefixes[block] = None
             self._prefixes.move_to_end(block)
         while len(self._prefixes) > self.kv_blocks:
             self._prefixes.popitem(last=False)
-        self.queries += len(blocks) * self.block_tokens
+        self.queries += len(blocks) * self.block_tokens + rest
         self.hits += cached * self.block_tokens
         return cached * self.block_tokens
 

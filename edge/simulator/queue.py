@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
@@ -18,9 +18,10 @@ class RequestQueue:
     _last: int = 0
 
     @asynccontextmanager
-    async def slot(self) -> AsyncIterator[int]:
+    async def slot(self, on_accept: Callable[[], Awaitable[object]] | None = None) -> AsyncIterator[int]:
         """Wait for a free slot, and yield the request number while holding it.
 
+        on_accept: awaited once the request is running or queued.
         Raises ApiError (429) if the queue is full. A cancelled request leaves the queue.
         """
         self._last += 1
@@ -29,8 +30,10 @@ class RequestQueue:
         if state == "refused":
             raise ApiError(429, "the request queue is full", "queue_full")
         try:
+            self._waiters[number] = asyncio.Event()
+            if on_accept is not None:
+                await on_accept()
             if state == "waiting":
-                self._waiters[number] = asyncio.Event()
                 await self._waiters[number].wait()
             yield number
         finally:

@@ -181,15 +181,16 @@ class Simulator:
         record.tokens_in = len(prompt)
         text, finish = self._text(params, api)
         self.apply_capacity_fault()
-        async with self.queue.slot() as number:
+        headers = self._identity_headers(record.request_id)
+        writer = CompletionWriter(self.latency, self.faults, request, record, headers)
+        early = params.stream and self.settings.stream_headers == "early"
+        async with self.queue.slot(writer.open_stream if early else None) as number:
             self.metrics.queued.observe(self.now() - record.started, params.model)
             self.load.hold(number, len(prompt) + len(text))
-            cached = self.load.look_up(tokens.blocks(prompt, self.settings.block_tokens))
+            size = self.settings.block_tokens
+            cached = self.load.look_up(tokens.blocks(prompt, size, params.model), len(prompt) % size)
             await self.latency.first_token(record, len(prompt) - cached)
             metadata = ResponseMetadata(api, params.model, self.settings.instance, number, int(self.wall()))
-            writer = CompletionWriter(
-                self.latency, self.faults, request, record, self._identity_headers(record.request_id)
-            )
             answer = Completion(metadata, text, finish, cached)
             return await (writer.stream(params, answer) if params.stream else writer.write_json(answer))
 

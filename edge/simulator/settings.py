@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Literal, get_args
 
 Mode = Literal["echo", "random"]
 MetricSet = Literal["vllm", "all"]
-_CHOICES = {"mode": get_args(Mode), "metrics": get_args(MetricSet)}
+StreamHeaders = Literal["first-token", "early"]
+_CHOICES = {"mode": get_args(Mode), "metrics": get_args(MetricSet), "stream_headers": get_args(StreamHeaders)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,11 +39,12 @@ class Settings:
     jitter: float = 0.1
     load_factor: float = 1.0
     running: int = 8
-    waiting: int = 64
+    waiting: int | None = 64
     kv_blocks: int = 2048
     block_tokens: int = 16
     tokens: int = 32
     metrics: MetricSet = "vllm"
+    stream_headers: StreamHeaders = "first-token"
 
 
 _HELP = {
@@ -65,7 +67,8 @@ _HELP = {
     "jitter": "maximum relative latency deviation, 0..1",
     "load_factor": "latency multiplier at full capacity",
     "running": "requests served at once",
-    "waiting": "requests queued before 429",
+    "waiting": "requests queued before 429, or `unlimited` as in vLLM",
+    "stream_headers": "send a stream's headers with its first token, or before it queues as in vLLM",
     "kv_blocks": "blocks of the KV cache",
     "block_tokens": "tokens in a block",
     "tokens": "completion length in random mode",
@@ -121,7 +124,9 @@ def parse(argv: Sequence[str], environ: Mapping[str, str]) -> Settings:
     )
     for name, text in _HELP.items():
         default = getattr(base, name)
-        kind = type(default) if isinstance(default, int | float) else str
+        kind: Callable[[str], object] = type(default) if isinstance(default, int | float) else str
+        if name == "waiting":
+            kind = queue_length
         shown = ",".join(default) if isinstance(default, tuple) else default
         chosen = _variable(environ, name, shown)
         choices = _CHOICES.get(name)
@@ -137,9 +142,14 @@ def parse(argv: Sequence[str], environ: Mapping[str, str]) -> Settings:
         if found[name] not in allowed:  # argparse does not validate defaults from the environment
             parser.error(f"--{name}: {found[name]!r} is not one of {', '.join(allowed)}")
     for name, (least, most) in _BOUNDS.items():
-        if not least <= found[name] <= most:
+        if found[name] is not None and not least <= found[name] <= most:
             parser.error(f"--{name.replace('_', '-')}: {found[name]} is not within {least}..{most}")
     return Settings(**found, bearer=environ.get("PRAXIS_SIM_BEARER") or None)
+
+
+def queue_length(text: str) -> int | None:
+    """Parse --waiting. argparse puts this function's name in its error."""
+    return None if text == "unlimited" else int(text)
 
 
 def _variable(environ: Mapping[str, str], name: str, otherwise: object) -> object:

@@ -44,12 +44,12 @@ def embed(seed: int, model: str, text: str, dimensions: int) -> list[float]:
     return [x / length for x in raw]
 
 
-def blocks(tokens: list[str], size: int) -> list[int]:
-    """Hash each full block of *size* tokens with its prefix, so that equal prefixes give equal hashes."""
+def blocks(tokens: list[str], size: int, model: str = "") -> list[int]:
+    """Hash each full block of *size* tokens with its prefix, so that a model's equal prefixes hash alike."""
     edges = range(0, len(tokens) + 1, size)
     found, chain = [], 0
     for start, end in pairwise(edges):
-        text = f"{chain}\x1f" + "".join(tokens[start:end])
+        text = f"{model}\x1f{chain}\x1f" + "".join(tokens[start:end])
         chain = int.from_bytes(hashlib.sha256(text.encode(errors="surrogatepass")).digest()[:8])
         found.append(chain)
     return found

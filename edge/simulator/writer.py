@@ -28,13 +28,14 @@ class ConnectionAborted(Exception):
     """A fault broke the connection on purpose; nothing more can be written."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class CompletionWriter:
     latency: LatencyModel
     faults: FaultInjector
     request: web.Request
     record: RequestRecord
     headers: dict[str, str]
+    _stream: web.StreamResponse | None = None
 
     async def write_json(self, completion: Completion) -> web.StreamResponse:
         """Wait for all tokens, then respond with one JSON body. Raises ConnectionAborted."""
@@ -52,13 +53,19 @@ class CompletionWriter:
         await broken.write(body[: len(body) // 2])
         raise self._reset()
 
+    async def open_stream(self) -> web.StreamResponse:
+        """Send the headers of an event stream, once."""
+        if self._stream is None:
+            self._stream = web.StreamResponse(headers=self.headers)
+            self._stream.headers.update({"Content-Type": "text/event-stream", "Cache-Control": "no-cache"})
+            self._stream.enable_chunked_encoding()
+            await self._stream.prepare(self.request)
+        return self._stream
+
     async def stream(self, params: GenerationRequest, completion: Completion) -> web.StreamResponse:
         """Send one event per token. Raises ConnectionAborted, or ConnectionError if the client left."""
         reset, malformed = self._trigger("reset"), self._trigger("malformed")
-        response = web.StreamResponse(headers=self.headers)
-        response.headers.update({"Content-Type": "text/event-stream", "Cache-Control": "no-cache"})
-        response.enable_chunked_encoding()
-        await response.prepare(self.request)
+        response = await self.open_stream()
         wants_usage = params.wants_usage
         for index, token in enumerate(completion.tokens):
             if reset is not None and index == reset.after:

@@ -54,9 +54,23 @@ def test_cached_tokens_count_up_to_the_first_miss() -> None:
 
 def test_the_oldest_prefix_makes_room() -> None:
     made = load()
+    made.look_up([1, 2])
+    made.look_up([3, 4])
+    made.look_up([5, 6])
+    assert (made.look_up([3, 4]), made.look_up([1, 2])) == (8, 0)
+
+
+def test_a_prompt_is_evicted_from_its_end() -> None:
+    made = load()
     made.look_up([1, 2, 3, 4])
     made.look_up([5])
-    assert made.look_up([1]) == 0
+    assert made.look_up([1, 2, 3, 4]) == 12
+
+
+def test_an_unlimited_queue_refuses_nothing() -> None:
+    made = LoadModel(1, None, kv_blocks=4, block_tokens=4)
+    assert {made.offer(n) for n in range(5000)} == {"running", "waiting"}
+    assert (made.running, made.waiting) == (1, 4999)
 
 
 def test_pins_are_shown_instead_of_the_load() -> None:

@@ -203,7 +203,8 @@ async def test_repeated_prefixes_hit_the_cache(sim: SimulatorProcess) -> None:
     cached = [answer.json()["usage"]["prompt_tokens_details"]["cached_tokens"] for answer in (first, second)]
     assert cached[0] == 0
     assert cached[1] > 100
-    assert (await samples(sim))["praxis_sim_prefix_hit_ratio"] == pytest.approx(0.5)
+    asked = 2 * first.json()["usage"]["prompt_tokens"]
+    assert (await samples(sim))["praxis_sim_prefix_hit_ratio"] == pytest.approx(cached[1] / asked)
 
 
 async def test_by_default_only_vllm_metrics_are_published() -> None:
@@ -432,3 +433,29 @@ async def test_an_invalid_load_override_is_not_reported(
 ) -> None:
     assert (await switch(sim, "PUT", "/load", **pins)).status_code == 400
     assert (await samples(sim))["praxis_sim_kv_ratio"] == 0
+
+
+async def test_early_headers_come_in_the_queue_and_the_first_event_after_it() -> None:
+    async with simulators.running(stream_headers="early", waiting=None) as sim, client(sim) as api:
+        await switch(sim, "PUT", "/faults/capacity", running=0)
+        stream = await api.chat.completions.create(model="shared-model", messages=QUESTION, stream=True)
+        queued = await samples(sim)
+        assert (queued["vllm:num_requests_running"], queued["vllm:num_requests_waiting"]) == (0, 1)
+        await switch(sim, "DELETE", "/faults")
+        texts = [chunk.choices[0].delta.content async for chunk in stream]
+    assert texts == ["coun", "t ", "to ", "thre", "e, ", "plea", "se", None]
+
+
+async def test_a_full_queue_refuses_before_early_headers() -> None:
+    async with simulators.running(stream_headers="early", waiting=0) as sim:
+        await switch(sim, "PUT", "/faults/capacity", running=0)
+        assert (await ask(sim, stream=True)).status_code == 429
+
+
+async def test_each_model_has_its_own_prefixes_and_every_prompt_token_is_a_query() -> None:
+    async with simulators.running(block_tokens=4) as sim:
+        models = ("shared-model", "other-model", "shared-model")
+        used = [(await ask(sim, model=model)).json()["usage"] for model in models]
+        counted = await samples(sim)
+    assert [each["prompt_tokens_details"]["cached_tokens"] for each in used] == [0, 0, 8]
+    assert counted["vllm:prefix_cache_queries_total"] == sum(each["prompt_tokens"] for each in used) == 27

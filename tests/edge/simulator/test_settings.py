@@ -27,6 +27,12 @@ def test_a_service_of_the_same_name_is_not_a_port() -> None:
     assert parse([], {"PRAXIS_SIM_PORT": "tcp://10.0.0.1:8000"}).port == 8000
 
 
+def test_the_queue_can_be_unlimited() -> None:
+    assert parse(["--waiting", "unlimited"], {}).waiting is None
+    assert parse([], {"PRAXIS_SIM_WAITING": "unlimited"}).waiting is None
+    assert (parse(["--waiting", "0"], {}).waiting, parse([], {}).waiting) == (0, 64)
+
+
 def test_models_are_a_list() -> None:
     assert parse(["--models", "a, b"], {}).models == ("a", "b")
 
