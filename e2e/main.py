@@ -5,35 +5,33 @@ Exit codes: 0 passed, 1 failed, 2 usage error, 3 the lab is unavailable or in us
 
 from __future__ import annotations
 
-import io
 import math
-import os
-import platform
-import signal
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from importlib.metadata import version
 from pathlib import Path
-from typing import IO, Annotated, Literal, cast
+from typing import Annotated, Literal
 
 import typer
 from rich.console import Console
 from rich.markup import escape
 
+from e2e.bench.workloads import WORKLOADS
 from e2e.bounds import Bound, parse_bounds
 from e2e.catalog import DEFAULT_SCENARIOS, FLEET_SCENARIOS, SCENARIOS
 from e2e.lab.fleet import is_fleet
 from e2e.lab.forge_cli import ForgeCommandFailed
 from e2e.lab.grid_lab import EAST, EU, US, GridLab, LabUnavailable
+from e2e.lifecycle import FAILED, NO_LAB, bring_up, execute, machine, take_down
+from e2e.lifecycle import USAGE as USAGE  # noqa: PLC0414 - one of the exit codes
 from e2e.report.failover_times import Percentiles, accept_delays, measure_failover
 from e2e.report.files import read_report, save_logs, write
 from e2e.report.json_junit import RunReport
-from e2e.report.next_steps import forge_command, print_next_steps
+from e2e.report.next_steps import print_next_steps
 from e2e.report.terminal import print_step, print_summary
 from e2e.runner.fleet_traffic import FleetTraffic
 from e2e.runner.recorder import StepCallback, run_scenarios
@@ -42,8 +40,8 @@ from e2e.soak import rounds
 
 _DEFAULT_CONFIG = Path("environments/grid-edge/forge.yaml")
 _FLEET_CONFIG = Path("environments/grid-fleet/forge.yaml")
+_BENCH_CONFIG = Path("environments/grid-bench/forge.yaml")
 _FAILOVER_SCENARIOS = ("failover", "loss")
-FAILED, USAGE, NO_LAB = 1, 2, 3
 _LIMITS = {
     "embedded": (
         "The embedded runtime has no network isolation: all processes share the host's loopback network.",
@@ -51,26 +49,6 @@ _LIMITS = {
     ),
     "containers": ("NetworkPolicies are enforced only if the cluster's CNI plugin supports them.",),
 }
-
-
-class _BestEffortStderr(io.TextIOBase):
-    """Ignore write errors, so that a closed pipe does not abort a run and lose its report."""
-
-    def write(self, text: str) -> int:
-        with suppress(OSError, ValueError, AttributeError):  # full, closed or None
-            sys.stderr.write(text)
-            sys.stderr.flush()
-        return len(text)
-
-    def isatty(self) -> bool:
-        return sys.stderr is not None and sys.stderr.isatty()
-
-    def fileno(self) -> int:
-        return sys.stderr.fileno()
-
-    @property
-    def encoding(self) -> str:  # type: ignore[override]
-        return getattr(sys.stderr, "encoding", "utf-8")
 
 
 main = typer.Typer(
@@ -94,7 +72,7 @@ def root(
         typer.Option("--version", callback=_print_version, is_eager=True, help="Show the version and exit."),
     ] = False,
 ) -> None:
-    """Run end-to-end scenarios against a grid-edge or grid-fleet lab."""
+    """Run end-to-end scenarios against a grid-edge or grid-fleet lab, or benchmark routing under load."""
 
 
 @main.command("list")
@@ -209,20 +187,38 @@ def soak(  # noqa: PLR0913 - one for each flag
     _execute(GridLab(config.absolute(), runtime, name, tuple(inputs or ())), job)
 
 
+@main.command()
+def bench(  # noqa: PLR0913 - one for each flag
+    *,
+    only: Annotated[
+        str | None,
+        typer.Option(metavar="NAME,...", help=f"Run only these of: {', '.join(w.name for w in WORKLOADS)}."),
+    ] = None,
+    seeds: Annotated[str, typer.Option(metavar="N,...", help="Up to five seeds, run at once.")] = "1,2,3",
+    trace: Annotated[
+        Path | None, typer.Option(help="Mooncake JSONL or Azure CSV, for the workload `trace`.")
+    ] = None,
+    config: Config = _BENCH_CONFIG,
+    runtime: Runtime = None,
+    name: Name = None,
+    inputs: Inputs = None,
+    keep: Keep = False,
+    verbose: Annotated[bool, typer.Option("-v", "--verbose", help="Print Forge's steps.")] = False,
+    out: Out = Path("e2e-report"),
+) -> None:
+    """Send the same load through the grid and through HAProxy, and compare them.
+
+    A lab that is not up is created first and removed afterwards.
+    """
+    from e2e.bench import command
+
+    lab = GridLab(config.absolute(), runtime, name, tuple(inputs or ()))
+    batches = command.choose(only, seeds, trace)
+    execute(lab, out, partial(command.run, lab, batches, out, keep=keep, verbose=verbose))
+
+
 def _execute(lab: GridLab, job: _Job) -> None:
-    _check_writable(job.out)
-    # Typeshed's IO has more methods than rich needs.
-    console = Console(file=cast("IO[str]", _BestEffortStderr()), highlight=False, soft_wrap=True)
-    cancel = _cancel_on_signals()
-    try:
-        with lab.lock():
-            code = _run(lab, job, console, cancel)
-    except LabUnavailable as missing:
-        console.print(f"[red]cannot use the lab:[/] {escape(str(missing))}")
-        code = NO_LAB
-    finally:
-        lab.close()
-    sys.exit(128 + signal.SIGINT if cancel.is_set() else code)
+    execute(lab, job.out, partial(_run, lab, job))
 
 
 def _run(lab: GridLab, job: _Job, console: Console, cancel: threading.Event) -> int:
@@ -233,7 +229,7 @@ def _run(lab: GridLab, job: _Job, console: Console, cancel: threading.Event) -> 
     created_here = not (lab.state / "state.json").is_file()
     quiet = not (job.verbose or console.is_terminal)  # on a terminal, Forge shows live progress
     try:
-        _bring_up(lab, console, cancel, quiet=quiet)
+        bring_up(lab, console, cancel, quiet=quiet)
         result = _run_scenarios(lab, job, partial(print_step, console, verbose=job.verbose), cancel)
         _save_report(lab, result, job.out)
     except ForgeCommandFailed as failed:
@@ -244,38 +240,17 @@ def _run(lab: GridLab, job: _Job, console: Console, cancel: threading.Event) -> 
         return FAILED
     finally:
         if created_here and not job.keep:
-            _take_down(lab, console, quiet=quiet)
+            take_down(lab, console, quiet=quiet)
     print_summary(console, result, job.out)
     if job.keep or not created_here:
         print_next_steps(lab, console)
     return 0 if result.ok else FAILED
 
 
-def _check_writable(out: Path) -> None:
-    """Check the report directory now, not after a run of several minutes."""
-    try:
-        out.mkdir(parents=True, exist_ok=True)
-    except OSError as error:
-        raise typer.BadParameter(f"cannot write the report to {out}: {error.strerror}") from error
-    if not os.access(out, os.W_OK | os.X_OK):
-        raise typer.BadParameter(f"cannot write the report to {out}: Permission denied")
-
-
 def _save_report(lab: GridLab, result: RunReport, out: Path) -> None:
     write(result, out)
     if not result.ok:
         save_logs(lab, out / "logs")
-
-
-def _take_down(lab: GridLab, console: Console, *, quiet: bool) -> None:
-    if not (lab.state / "state.json").is_file():
-        return
-    console.print("taking the lab down")
-    try:
-        lab.forge.run_attached("down", quiet=quiet)
-    except ForgeCommandFailed as failed:
-        console.print(f"[red]cannot remove the lab completely:[/] {escape(str(failed))}")
-        console.print(f"to try again:  {forge_command(lab)} down")
 
 
 @main.command()
@@ -307,13 +282,6 @@ def _select_scenarios(only: str) -> tuple[Scenario, ...]:
     return tuple(by_name[name] for name in names)
 
 
-def _cancel_on_signals() -> threading.Event:
-    cancel = threading.Event()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda *_: cancel.set())
-    return cancel
-
-
 def _check_is_grid_lab(lab: GridLab) -> None:
     """Reject another environment before anything is created. Raises LabUnavailable."""
     missing = {f"grid-edge-{edge}" for edge in (US, EU)} - lab.publishers
@@ -321,18 +289,6 @@ def _check_is_grid_lab(lab: GridLab) -> None:
         raise LabUnavailable(
             f"{lab.config} is not a grid-edge lab: it has no service {', '.join(sorted(missing))}"
         )
-
-
-def _bring_up(lab: GridLab, console: Console, cancel: threading.Event, *, quiet: bool) -> None:
-    """Run `praxis-forge up` unless the lab is already healthy. Raises ForgeCommandFailed."""
-    if (lab.state / "state.json").is_file() and lab.describe()["ok"]:
-        console.print(f"the lab is up: {escape(str(lab.config))}")
-        return
-    console.print("bringing the lab up" + "; --verbose shows each step" * quiet)
-    started = time.monotonic()
-    lab.forge.run_attached("up", quiet=quiet, cancel=cancel)
-    if quiet:
-        console.print(f"the lab is up after {time.monotonic() - started:.0f} s")
 
 
 def _run_scenarios(lab: GridLab, job: _Job, on_step: StepCallback, cancel: threading.Event) -> RunReport:
@@ -349,18 +305,13 @@ def _run_scenarios(lab: GridLab, job: _Job, on_step: StepCallback, cancel: threa
     return RunReport(
         environment=lab.name or lab.config.parent.name,
         runtime=runtime,
-        machine=", ".join(_machine()),
+        machine=", ".join(machine()),
         at=started,
         records=records,
         failovers=tuple(failovers),
         accept=Percentiles.of(delays),
         limits=_LIMITS["embedded" if runtime == "embedded" else "containers"],
     )
-
-
-def _machine() -> tuple[str, ...]:
-    system = f"{platform.system()} {platform.release()}"
-    return f"{os.cpu_count()} cores", system, f"Python {platform.python_version()}"
 
 
 if __name__ == "__main__":

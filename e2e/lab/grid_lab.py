@@ -151,9 +151,14 @@ class GridLab:
     @cached_property
     def publishers(self) -> set[str]:
         """The services that publish a port in forge.yaml. Raises LabUnavailable."""
+        return {name for name, ports in self.services.items() if ports}
+
+    @cached_property
+    def services(self) -> Mapping[str, object]:
+        """Service name -> its `ports` in forge.yaml. Raises LabUnavailable."""
         try:
             spec = yaml.safe_load(self.config.read_text(encoding="utf-8"))["spec"]
-            return {s["name"] for s in spec["services"] if s.get("ports")}
+            return {s["name"]: s.get("ports") for s in spec["services"]}
         except (OSError, yaml.YAMLError, KeyError, TypeError, IndexError) as error:
             raise LabUnavailable(f"{self.config} is not a grid-edge lab: {error}") from error
 

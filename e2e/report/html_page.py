@@ -13,7 +13,7 @@ from e2e.report.timeline import timeline
 from e2e.runner.recorder import ScenarioRecord
 from e2e.runner.scenario import StepResult
 
-_STYLE = """
+STYLE = """
 :root{color-scheme:light dark;--ok:#15803d;--bad:#dc2626;--dim:#6b7280;--line:#d1d5db;--card:#f9fafb}
 @media (prefers-color-scheme:dark){
 :root{--ok:#4ade80;--bad:#f87171;--dim:#9ca3af;--line:#374151;--card:#111827}}
@@ -40,7 +40,7 @@ def render_page(result: RunReport) -> str:
     return "".join(
         (
             f'<!doctype html><html lang="en"><meta charset="utf-8"><title>grid-e2e: {verdict}</title>',
-            f"<style>{_STYLE}</style><h1>{escape(result.environment)}: ",
+            f"<style>{STYLE}</style><h1>{escape(result.environment)}: ",
             f'<span class="{"ok" if result.ok else "bad"}">{verdict}</span></h1>',
             f'<p class="dim">{when} on {escape(result.runtime)}, {escape(result.machine)}. ',
             f"{len(result.records)} scenario{'' if len(result.records) == 1 else 's'}, ",

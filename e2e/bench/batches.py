@@ -1,0 +1,185 @@
+"""Run a batch of workloads: all seeds and both arms at once, on fresh servers and edges."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import ssl
+import threading
+import time
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+
+import aiohttp
+import uvloop
+
+from e2e.bench import haproxy, servers, traces
+from e2e.bench.client import Client
+from e2e.bench.stats import Arm, Run
+from e2e.bench.workloads import LOST_SITE, SHARED_SITE, SITES, TRACE, Workload, generate
+from e2e.lab.forge_cli import ForgeCommandFailed
+from e2e.lab.grid_lab import GATEWAY_PORT, GridLab, LabUnavailable
+from e2e.lab.http_client import Endpoint, send
+from grid.contract.overlay import Admission
+from grid.contract.parse import parse
+
+_READY_S, _REQUEST_S = 240.0, 150.0
+_SETTLE_S = 2.0  # for the gateways to load the files that the overlay's arrival stands for
+
+
+class Interrupted(Exception):
+    """The user stopped the benchmark."""
+
+
+def plan(
+    workloads: Sequence[Workload],
+    seeds: Sequence[int],
+    arms: Sequence[Arm],
+    trace: Sequence[traces.Entry] = (),
+) -> list[list[Run]]:
+    """Group the runs into batches. No two runs share a name, even across commands."""
+    batches: dict[int, list[Run]] = {}
+    token = secrets.token_hex(2)
+    for workload in workloads:
+        for seed in seeds:
+            schedule = traces.replay(trace, seed) if workload is TRACE else generate(workload, seed)
+            batches.setdefault(workload.batch, []).extend(
+                Run(f"{workload.name}-{seed}-{arm}-{token}", workload, seed, arm, schedule) for arm in arms
+            )
+    return [batches[number] for number in sorted(batches)]
+
+
+@dataclass
+class Batch:
+    """Runs that share their time. `measure` fills in their outcomes."""
+
+    lab: GridLab
+    runs: Sequence[Run]
+    cancel: threading.Event
+    _addresses: Mapping[str, str] = field(default_factory=dict)
+    _urls: dict[tuple[str, str], str] = field(default_factory=dict)
+    _kill_haproxy: dict[str, Callable[[], None]] = field(default_factory=dict)
+
+    def measure(self) -> None:
+        """Raises Interrupted, LabUnavailable, ForgeCommandFailed or KubeRequestFailed."""
+        edges = sorted({edge for run in self.runs for edge in run.workload.edges})
+        with ExitStack() as stack:
+            servers.remove_all(self.lab)  # left by a command that was killed
+            stack.callback(servers.remove_all, self.lab)
+            self._start_servers()
+            stack.callback(self.lab.forge, "service", "stop", "--grace=1", *edges)
+            if self.runs[0].workload.loses:
+                stack.callback(self.lab.forge, "fault", "restore", "--all")
+            self.lab.forge("service", "start", *edges)
+            self._find_edges(edges)
+            for edge in edges:
+                self._start_haproxy(edge, stack)
+            self._wait("providers to open", self._closed_providers)
+            self.cancel.wait(_SETTLE_S)
+            uvloop.run(self._drive())
+
+    def _names(self, arm: Arm | None = None) -> set[str]:
+        runs = [run for run in self.runs if arm in (None, run.arm)]
+        return {servers.name_of(run, server) for run in runs for server in run.schedule.servers}
+
+    def _wait(self, what: str, missing: Callable[[], Collection[str]]) -> None:
+        deadline = time.monotonic() + _READY_S
+        while left := missing():
+            if self.cancel.wait(1):
+                raise Interrupted
+            if time.monotonic() > deadline:
+                raise LabUnavailable(f"waited {_READY_S:.0f} s for {len(left)} {what}, such as {min(left)}")
+
+    def _start_servers(self) -> None:
+        for run in self.runs:
+            servers.start(self.lab, run)
+        self._wait("simulators to start", lambda: self._names() - set(servers.ready_addresses(self.lab)))
+        self._addresses = servers.ready_addresses(self.lab)
+        self._wait("simulators to answer this machine, which needs a route to the lab", self._silent_servers)
+        for run in self.runs:
+            if run.arm == "grid":
+                servers.offer(self.lab, run, self._addresses)
+
+    def _silent_servers(self) -> list[str]:
+        for address in self._addresses.values():
+            host, _, port = address.partition(":")
+            if send(Endpoint(host, int(port), host, None), "GET", "/health", "", 2.0).status != 200:
+                return [address]
+        return []
+
+    def _closed_providers(self) -> set[str]:
+        closed = set()
+        for site in ("front", SITES[0]):
+            overlay = parse((self.lab.state / "runtime" / "edge" / site / "grid-config.json").read_bytes())
+            opened = {
+                c.cluster for c in overlay.candidates if c.fresh and c.admission is Admission.NEW_AND_EXISTING
+            }
+            closed |= self._names("grid") - opened
+        return closed
+
+    def _find_edges(self, edges: Collection[str]) -> None:
+        for row in self.lab.describe()["resources"]:
+            if row["kind"] == "service" and row["name"] in edges:
+                url = f"https://{row['live']['address']}:{GATEWAY_PORT}"
+                self._urls |= {(run.name, row["name"]): url for run in self.runs if run.arm == "grid"}
+
+    def _start_haproxy(self, edge: str, stack: ExitStack) -> None:
+        pools = {
+            run.name: [self._addresses[servers.name_of(run, server)] for server in run.schedule.servers]
+            for run in self.runs
+            if run.arm == "haproxy" and edge in run.workload.edges
+        }
+        if pools:
+            process, urls = stack.enter_context(haproxy.running(pools))
+            self._kill_haproxy[edge] = process.kill
+            self._urls |= {(name, edge): url for name, url in urls.items()}
+
+    async def _drive(self) -> None:
+        folder = self.lab.state / "secrets"
+        keys = {name: (folder / f"{name}-api-key" / "value").read_text().strip() for name in ("big", "small")}
+        connector = aiohttp.TCPConnector(
+            limit=0, ssl=ssl.create_default_context(cadata=self.lab.ca_pem("public-ca"))
+        )
+        timeout = aiohttp.ClientTimeout(_REQUEST_S)
+        async with (
+            aiohttp.ClientSession(connector=connector, timeout=timeout) as http,
+            asyncio.TaskGroup() as group,
+        ):
+            began = time.monotonic()
+            tasks = [group.create_task(self._inject_fault(began))]
+            for run in self.runs:
+                urls = [self._urls[run.name, edge] for edge in run.workload.edges]
+                shared = f"http://{self._addresses[f'{run.name}-{SHARED_SITE}']}"
+                tasks.append(group.create_task(Client(http, keys, run, urls, shared, began).play()))
+            while (await asyncio.wait(tasks, timeout=0.5))[1] and not self.cancel.is_set():
+                pass
+            for task in tasks:
+                task.cancel()
+        if self.cancel.is_set():
+            raise Interrupted
+        if failure := tasks[0].result():
+            raise failure
+
+    async def _inject_fault(self, began: float) -> ForgeCommandFailed | None:
+        """Return a failure, which the task group would otherwise wrap."""
+        workload = self.runs[0].workload
+        if workload.loses is None:
+            return None
+        simulators = (f"{run.name}-{LOST_SITE}" for run in self.runs)
+        region = [
+            f"{LOST_SITE}/grid-system/deployment/{name}"
+            for name in ("provider-gateway", "grid-operator", *simulators)
+        ]
+        targets = [workload.edges[0]] if workload.loses == "edge" else region
+        await asyncio.sleep(workload.burst[0])
+        start = time.monotonic() - began
+        try:
+            await asyncio.to_thread(self.lab.forge, "fault", "kill", *targets)
+        except ForgeCommandFailed as failed:
+            return failed
+        if kill := self._kill_haproxy.get(targets[0]):
+            kill()
+        for run in self.runs:
+            run.kill = (start, time.monotonic() - began)
+        return None

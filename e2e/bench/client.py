@@ -1,0 +1,90 @@
+"""Send a run's requests on time, whatever became of earlier ones, and record their outcomes."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+import aiohttp
+
+from e2e.bench.stats import Outcome, Run
+from e2e.bench.workloads import Request
+from e2e.lab.grid_lab import PUBLIC_NAME
+
+
+@dataclass(frozen=True, slots=True)
+class Client:
+    """edges: their base URLs. shared: the URL of the server with outside load. began: monotonic seconds."""
+
+    http: aiohttp.ClientSession
+    keys: Mapping[str, str]
+    run: Run
+    edges: Sequence[str]
+    shared: str
+    began: float
+
+    async def play(self) -> None:
+        async with asyncio.TaskGroup() as group:
+            for number, request in enumerate(self.run.schedule.requests):
+                if (wait := request.at - self._now()) > 0:
+                    await asyncio.sleep(wait)
+                group.create_task(self._ask(number, request))
+
+    def _now(self) -> float:
+        return time.monotonic() - self.began
+
+    async def _ask(self, number: int, request: Request) -> None:
+        """Go to the next edge only if no connection opens. A request that was sent is never repeated."""
+        at = self._now()
+        outcome = Outcome(at, max(0.0, at - request.at), request.edge or 0, request.tenant)
+        urls = [self.shared] if request.edge is None else self.edges
+        for step in range(len(urls)):
+            outcome.edge = ((request.edge or 0) + step) % len(urls)
+            try:
+                outcome.error = await self._stream(urls[outcome.edge], number, request, outcome)
+            except aiohttp.ClientConnectorError:
+                outcome.error = "no connection"
+                continue
+            except (aiohttp.ClientError, TimeoutError) as error:
+                outcome.error = "timeout" if isinstance(error, TimeoutError) else "connection lost"
+            break
+        outcome.ended = self._now()
+        if request.edge is not None:
+            self.run.outcomes.append(outcome)
+
+    async def _stream(self, url: str, number: int, request: Request, outcome: Outcome) -> str:
+        """Fill in *outcome*, and return its error."""
+        body = {
+            "model": self.run.name,
+            "messages": [{"role": role, "content": text} for role, text in request.messages],
+            "max_tokens": request.max_tokens,
+            "stream": True,
+            "stream_options": {"include_usage": True},
+        }
+        headers = {
+            "Authorization": f"Bearer {self.keys[request.tenant]}",
+            "X-Request-ID": f"{self.run.workload.name}-{self.run.seed}-{number}",  # seeds the jitter alike
+        }
+        name = PUBLIC_NAME if url.startswith("https") else None
+        async with self.http.post(
+            f"{url}/v1/chat/completions", json=body, headers=headers, server_hostname=name
+        ) as response:
+            if response.status != 200:
+                await response.read()
+                outcome.retry_after = "Retry-After" in response.headers
+                return f"status {response.status}"
+            error = "stream cut"
+            async for line in response.content:
+                if line.startswith(b"data: [DONE]"):
+                    error = ""
+                elif outcome.first_token is None and b'"content"' in line:
+                    outcome.first_token = self._now() - outcome.at
+                    outcome.server = json.loads(line[5:])["system_fingerprint"].removeprefix("praxis-sim-")
+                elif b'"cached_tokens"' in line:
+                    usage = json.loads(line[5:])["usage"]
+                    outcome.prompt_tokens = usage["prompt_tokens"]
+                    outcome.cached_tokens = usage["prompt_tokens_details"]["cached_tokens"]
+            return error

@@ -1,0 +1,167 @@
+"""Turn the outcomes of requests into the benchmark's figures."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import Literal
+
+from e2e.bench.workloads import LOST_SITE, Schedule, Workload
+
+Arm = Literal["grid", "haproxy"]
+_LATE_P99_S, _LATE_MOST_S = 0.1, 1.0
+_NOTICE_S = 1.0  # how long after a kill its victims may take to fail
+
+
+@dataclass(slots=True)
+class Outcome:
+    """What the client saw of one request. `at` and `ended` are seconds into the run.
+
+    late: seconds that it was sent after its time. server: empty until the first token.
+    error: empty if the stream was complete. retry_after: it was refused with that header.
+    """
+
+    at: float
+    late: float
+    edge: int
+    tenant: str
+    ended: float = 0.0
+    first_token: float | None = None
+    server: str = ""
+    error: str = ""
+    retry_after: bool = False
+    prompt_tokens: int = 0
+    cached_tokens: int = 0
+
+
+@dataclass(slots=True)
+class Run:
+    """One seed of a workload through one arm. name: its model. kill: when the fault began and was done."""
+
+    name: str
+    workload: Workload
+    seed: int
+    arm: Arm
+    schedule: Schedule
+    outcomes: list[Outcome] = field(default_factory=list)
+    kill: tuple[float, float] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    """Figures of one or more seeds. Percentiles are of the time to first token of successful requests."""
+
+    requests: int
+    failed: int
+    errors: dict[str, int]
+    p50_s: float | None
+    p95_s: float | None
+    served: dict[str, int]
+    figures: dict[str, float | None]
+    late_p99_s: float
+    late_most_s: float
+    too_busy: bool
+
+
+def percentile(values: Iterable[float], share: float) -> float | None:
+    """Return the nearest-rank percentile, or None without values."""
+    ordered = sorted(values)
+    return ordered[max(0, math.ceil(share * len(ordered)) - 1)] if ordered else None
+
+
+def waits(outcomes: Iterable[Outcome]) -> list[float]:
+    return [each.first_token for each in outcomes if not each.error and each.first_token is not None]
+
+
+def cache_hits(outcomes: Sequence[Outcome]) -> float | None:
+    """Return the share of prompt tokens that were found in a cache."""
+    return _ratio(sum(o.cached_tokens for o in outcomes), sum(o.prompt_tokens for o in outcomes))
+
+
+def summarize(runs: Sequence[Run]) -> Summary:
+    """Pool runs of one workload and arm."""
+    outcomes = [outcome for run in runs for outcome in run.outcomes]
+    errors = Counter(outcome.error for outcome in outcomes if outcome.error)
+    served = Counter(outcome.server for outcome in outcomes if not outcome.error)
+    p99, most = (percentile((outcome.late for outcome in outcomes), share) or 0.0 for share in (0.99, 1))
+    return Summary(
+        requests=len(outcomes),
+        failed=errors.total(),
+        errors=dict(errors),
+        p50_s=percentile(waits(outcomes), 0.5),
+        p95_s=percentile(waits(outcomes), 0.95),
+        served={server.name: served[server.name] for server in runs[0].schedule.servers},
+        figures=_figures(runs, outcomes),
+        late_p99_s=p99,
+        late_most_s=most,
+        too_busy=p99 > _LATE_P99_S or most > _LATE_MOST_S,
+    )
+
+
+def _figures(runs: Sequence[Run], outcomes: Sequence[Outcome]) -> dict[str, float | None]:
+    """Return the figures that only some workloads have."""
+    workload = runs[0].workload
+    start, end = workload.burst
+    if workload.loses:
+        return {"failed_not_in_flight": sum(len(failed_not_in_flight(run)) for run in runs)}
+    if runs[0].schedule.scaling:
+        return {"cache_hit_share": cache_hits(outcomes), "busiest_to_even": max(map(_busiest_to_even, runs))}
+    if workload.small_share:
+        refusals = [o.ended - o.at for o in outcomes if o.retry_after]
+        burst = [o for o in outcomes if start <= o.at < end]
+        return {
+            "served_capacity_share": sum(map(_served_capacity, runs)) / len(runs),
+            "refusal_p50_s": percentile(refusals, 0.5),
+            "refusal_p95_s": percentile(refusals, 0.95),
+            "big_success_share": _mean([not o.error for o in burst if o.tenant == "big"]),
+            "small_success_share": _mean([not o.error for o in burst if o.tenant == "small"]),
+        }
+    if workload.edges == ("edge-home",):
+        return {"calm_local_share": _mean([o.server == "home" for o in outcomes if not start <= o.at < end])}
+    return {}
+
+
+def failed_not_in_flight(run: Run) -> list[Outcome]:
+    """Return the failures that the kill does not explain.
+
+    A request was in flight if it was sent before the first victim failed, and failed during the kill. It must
+    have gone to the lost edge, or have had no token from another site than the lost one.
+    """
+    failed = [outcome for outcome in run.outcomes if outcome.error]
+    if run.kill is None:
+        return failed
+    began, done = run.kill
+
+    def is_victim(outcome: Outcome) -> bool:
+        there = outcome.edge == 0 if run.workload.loses == "edge" else outcome.server in (LOST_SITE, "")
+        return there and began <= outcome.ended <= done + _NOTICE_S
+
+    killed = min([done, *(outcome.ended for outcome in failed if is_victim(outcome))])
+    return [outcome for outcome in failed if not (is_victim(outcome) and outcome.at < killed)]
+
+
+def _busiest_to_even(run: Run) -> float:
+    served = Counter(outcome.server for outcome in run.outcomes if not outcome.error)
+    return max(served.values(), default=0) * len(run.schedule.servers) / max(1, served.total())
+
+
+def _served_capacity(run: Run) -> float:
+    """Return the share of the burst's slot time that went to requests that succeeded."""
+    start, end = run.workload.burst
+    prefill = {server.name: server.ttft_ms / 1000 for server in run.schedule.servers}
+    used = sum(
+        max(0.0, min(end, o.ended) - max(start, o.at + o.first_token - prefill[o.server]))
+        for o in run.outcomes
+        if not o.error and o.first_token is not None
+    )
+    return used / (end - start) / sum(server.running for server in run.schedule.servers)
+
+
+def _ratio(part: float, whole: float) -> float | None:
+    return part / whole if whole else None
+
+
+def _mean(values: Sequence[bool]) -> float | None:
+    return _ratio(sum(values), len(values))

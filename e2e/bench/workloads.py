@@ -1,0 +1,178 @@
+"""The benchmark's workloads, and the seeded generator of their servers and requests."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Literal
+
+SITES = ("home", "east", "west")
+LOST_SITE, SHARED_SITE = "west", "east"
+_SHORTEST, _LONGEST = 2, 4  # tokens of an answer
+
+
+@dataclass(frozen=True, slots=True)
+class Server:
+    """A simulated model server. The fields after `site` are flags of praxis-sim."""
+
+    name: str
+    site: str
+    running: int = 4
+    ttft_ms: float = 100
+    itl_ms: float = 1000
+    prefill_us: float = 0
+    load_factor: float = 1
+    kv_blocks: int = 1000
+    block_tokens: int = 1
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """at: seconds into the run. edge: an index into the workload's edges; None goes straight to a server."""
+
+    at: float
+    edge: int | None
+    messages: tuple[tuple[str, str], ...]
+    max_tokens: int
+    tenant: str = "big"
+
+
+@dataclass(frozen=True, slots=True)
+class Schedule:
+    """What both arms get for one seed. scaling: how it was derived from a trace."""
+
+    servers: tuple[Server, ...]
+    requests: tuple[Request, ...]
+    scaling: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Workload:
+    """A load shape and the settings that go with it.
+
+    batch: workloads of one batch run at the same time, and batches in this order.
+    edges: the lab's services that take its requests.
+    phases: seconds, and the load as a share of all servers' capacity. The second is the burst or the outage.
+    slowness: each server's time factor.
+    declares_slots: providers set `maxConcurrency`.
+    outside_load: the share of one server's capacity that other clients use directly.
+    small_share: the share of requests that come from the small tenant.
+    loses: what is killed when the second phase starts.
+    """
+
+    name: str
+    intent: str
+    batch: int
+    edges: tuple[str, ...] = ("edge-1",)
+    phases: tuple[tuple[float, float], ...] = ((30, 0.45), (60, 0.85), (30, 0.45))
+    slowness: tuple[float, ...] = (1, 1, 1)
+    system_tokens: int = 1
+    declares_slots: bool = False
+    outside_load: float = 0
+    small_share: float = 0
+    loses: Literal["edge", "region"] | None = None
+
+    @property
+    def seconds(self) -> float:
+        return sum(seconds for seconds, _ in self.phases)
+
+    @property
+    def burst(self) -> tuple[float, float]:
+        """The start and end of the second phase; empty without one."""
+        return self.phases[0][0], sum(seconds for seconds, _ in self.phases[:2])
+
+
+_LOCAL = Workload(
+    "local",
+    "The edge stands beside one of three servers. A burst at 70% of capacity.",
+    batch=2,
+    edges=("edge-home",),
+    phases=((30, 0.2), (60, 0.7), (30, 0.2)),
+)
+_EDGE_LOSS = Workload(
+    "edge-loss",
+    "One of two edges is killed at 60% of capacity.",
+    batch=5,
+    edges=("edge-1", "edge-2"),
+    phases=((20, 0.6), (40, 0.6)),
+    loses="edge",
+)
+TRACE = Workload(
+    "trace",
+    "A recorded trace through two edges with prefix affinity, to four servers.",
+    batch=4,
+    edges=("edge-prefix-1", "edge-prefix-2"),
+    phases=((120, 0.7),),
+)
+WORKLOADS = (
+    Workload("equal", "Three equal servers. A burst at 85% of capacity.", batch=1),
+    Workload("uneven", "One of three servers is three times slower.", batch=1, slowness=(1, 1, 3)),
+    Workload("kv", "Four running requests fill a server's KV cache.", batch=1, system_tokens=220),
+    _LOCAL,
+    replace(_LOCAL, name="local-declared", intent="As `local`, with maxConcurrency.", declares_slots=True),
+    Workload(
+        "outside",
+        "Four edges, while other clients use 70% of one server. A burst at 83% of capacity in all.",
+        batch=2,
+        edges=("edge-1", "edge-2", "edge-3", "edge-4"),
+        phases=((30, 0.3), (60, 0.6), (30, 0.3)),
+        outside_load=0.7,
+    ),
+    Workload(
+        "overload",
+        "A burst at 130% of capacity, a tenth of it from a small tenant. maxConcurrency and a queue of 4 s.",
+        batch=3,
+        edges=("edge-short-queue",),
+        phases=((20, 0.45), (60, 1.3), (10, 0.45)),
+        declares_slots=True,
+        small_share=0.1,
+    ),
+    TRACE,
+    _EDGE_LOSS,
+    replace(
+        _EDGE_LOSS,
+        name="region-loss",
+        intent="One of three sites loses its gateway, operator and server at 60% of capacity.",
+        batch=6,
+        loses="region",
+    ),
+)
+
+
+def capacity(server: Server) -> float:
+    """Return the generated requests a second that *server* completes."""
+    return server.running * 1000 / (server.ttft_ms + server.itl_ms * ((_SHORTEST + _LONGEST) / 2 - 1))
+
+
+def generate(workload: Workload, seed: int) -> Schedule:
+    """Return Poisson arrivals. `local` and `local-declared` get the same ones."""
+    chance = random.Random(f"{workload.name.removesuffix('-declared')} {seed}")  # noqa: S311 - no secret
+    servers = tuple(
+        Server(site, site, ttft_ms=100 * factor, itl_ms=1000 * factor)
+        for site, factor in zip(SITES, workload.slowness, strict=True)
+    )
+
+    def request(at: float, edge: int | None) -> Request:
+        tokens = chance.randint(_SHORTEST, _LONGEST)
+        question = " ".join(f"w{chance.randrange(1000)}" for _ in range(tokens))
+        messages = (("system", "x " * workload.system_tokens), ("user", question))
+        tenant = "small" if chance.random() < workload.small_share else "big"
+        return Request(at, edge, messages, tokens, tenant)
+
+    own = _arrivals(chance, workload.phases, sum(map(capacity, servers)))
+    requests = [request(at, chance.randrange(len(workload.edges))) for at in own]
+    if workload.outside_load:
+        shared = capacity(servers[SITES.index(SHARED_SITE)])
+        outside = _arrivals(chance, [(workload.seconds, workload.outside_load)], shared)
+        requests += [request(at, None) for at in outside]
+    return Schedule(servers, tuple(sorted(requests, key=lambda each: each.at)))
+
+
+def _arrivals(chance: random.Random, phases: Sequence[tuple[float, float]], rate: float) -> Iterator[float]:
+    start = 0.0
+    for seconds, load in phases:
+        at = start
+        start += seconds
+        while (at := at + chance.expovariate(rate * load)) < start:
+            yield at

@@ -1,0 +1,107 @@
+"""What every command that uses a lab does around its work: lock the lab, bring it up, and take it down."""
+
+from __future__ import annotations
+
+import io
+import os
+import platform
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import IO, cast
+
+import typer
+from rich.console import Console
+from rich.markup import escape
+
+from e2e.lab.forge_cli import ForgeCommandFailed
+from e2e.lab.grid_lab import GridLab, LabUnavailable
+from e2e.report.next_steps import forge_command
+
+FAILED, USAGE, NO_LAB = 1, 2, 3
+
+
+class _BestEffortStderr(io.TextIOBase):
+    """Ignore write errors, so that a closed pipe does not abort a run and lose its report."""
+
+    def write(self, text: str) -> int:
+        with suppress(OSError, ValueError, AttributeError):  # full, closed or None
+            sys.stderr.write(text)
+            sys.stderr.flush()
+        return len(text)
+
+    def isatty(self) -> bool:
+        return sys.stderr is not None and sys.stderr.isatty()
+
+    def fileno(self) -> int:
+        return sys.stderr.fileno()
+
+    @property
+    def encoding(self) -> str:  # type: ignore[override]
+        return getattr(sys.stderr, "encoding", "utf-8")
+
+
+def execute(lab: GridLab, out: Path, work: Callable[[Console, threading.Event], int]) -> None:
+    """Run *work* with the lab locked, and exit with its code."""
+    _check_writable(out)
+    # Typeshed's IO has more methods than rich needs.
+    console = Console(file=cast("IO[str]", _BestEffortStderr()), highlight=False, soft_wrap=True)
+    cancel = _cancel_on_signals()
+    try:
+        with lab.lock():
+            code = work(console, cancel)
+    except LabUnavailable as missing:
+        console.print(f"[red]cannot use the lab:[/] {escape(str(missing))}")
+        code = NO_LAB
+    finally:
+        lab.close()
+    sys.exit(128 + signal.SIGINT if cancel.is_set() else code)
+
+
+def _check_writable(out: Path) -> None:
+    """Check the report directory now, not after a run of several minutes."""
+    try:
+        out.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise typer.BadParameter(f"cannot write the report to {out}: {error.strerror}") from error
+    if not os.access(out, os.W_OK | os.X_OK):
+        raise typer.BadParameter(f"cannot write the report to {out}: Permission denied")
+
+
+def _cancel_on_signals() -> threading.Event:
+    cancel = threading.Event()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda *_: cancel.set())
+    return cancel
+
+
+def bring_up(lab: GridLab, console: Console, cancel: threading.Event, *, quiet: bool) -> None:
+    """Run `praxis-forge up` unless the lab is already healthy. Raises ForgeCommandFailed."""
+    if (lab.state / "state.json").is_file() and lab.describe()["ok"]:
+        console.print(f"the lab is up: {escape(str(lab.config))}")
+        return
+    console.print("bringing the lab up" + "; --verbose shows each step" * quiet)
+    started = time.monotonic()
+    lab.forge.run_attached("up", quiet=quiet, cancel=cancel)
+    if quiet:
+        console.print(f"the lab is up after {time.monotonic() - started:.0f} s")
+
+
+def take_down(lab: GridLab, console: Console, *, quiet: bool) -> None:
+    if not (lab.state / "state.json").is_file():
+        return
+    console.print("taking the lab down")
+    try:
+        lab.forge.run_attached("down", quiet=quiet)
+    except ForgeCommandFailed as failed:
+        console.print(f"[red]cannot remove the lab completely:[/] {escape(str(failed))}")
+        console.print(f"to try again:  {forge_command(lab)} down")
+
+
+def machine() -> tuple[str, ...]:
+    system = f"{platform.system()} {platform.release()}"
+    return f"{os.cpu_count()} cores", system, f"Python {platform.python_version()}"

@@ -1,0 +1,356 @@
+# The lab of `grid-e2e bench`: three sites with the install guide's settings, and eight edges.
+# It has no model servers. The benchmark adds them, and starts the edges that a workload needs.
+apiVersion: forge.praxis.dev/v1alpha1
+kind: Environment
+metadata:
+  name: grid-bench
+spec:
+  root: ../..
+  runtime:
+    provider: auto
+    clusterPrefix: bench
+  network:
+    crossCluster: true
+    loadBalancer:
+      type: metallb
+      poolSize: 64  # one address for each simulator
+
+  inputs:
+    - name: GRID_BASE
+      default: python:3.12-slim
+      secret: false
+  images:
+    - name: praxis-grid/praxis:dev
+      build:
+        context: ../..
+        file: ../../grid/deploy/Containerfile
+        args:
+          BASE: ${env:GRID_BASE}
+          LEAN: "1"
+      process: []
+      load: [all]
+
+  certificates:
+    authorities:
+      - name: grid-ca
+      - name: public-ca
+    leaves:
+      - name: home
+        authority: grid-ca
+        sans:
+          dns: [home.grid.internal]
+        secrets:
+          - cluster: home
+            name: site-tls
+            namespace: grid-system
+      - name: east
+        authority: grid-ca
+        sans:
+          dns: [east.grid.internal]
+        secrets:
+          - cluster: east
+            name: site-tls
+            namespace: grid-system
+      - name: west
+        authority: grid-ca
+        sans:
+          dns: [west.grid.internal]
+        secrets:
+          - cluster: west
+            name: site-tls
+            namespace: grid-system
+      - name: edge
+        authority: grid-ca
+        sans:
+          dns: [edge.grid.internal]
+        directory: .forge/runtime/edge/tls
+      - name: public
+        authority: public-ca
+        sans:
+          dns: [api.grid.test]
+        directory: .forge/runtime/edge/public
+
+  secrets:
+    - name: grid-swim-key
+      encoding: raw
+    - name: affinity-key
+    - name: provider-token
+    - name: big-api-key
+    - name: small-api-key
+
+  clusters:
+    - name: home
+      stacks: [site, edges]
+      properties:
+        operators: 1
+        # Each is a variant of configs/edge.yaml. From the site `front`, all providers are equally far.
+        edgeConfigs:
+          - name: default
+            site: front
+            prefixAffinity: "false"
+            queueSeconds: 30
+          - name: prefix
+            site: front
+            prefixAffinity: "true"
+            queueSeconds: 30
+          - name: home
+            site: home
+            prefixAffinity: "false"
+            queueSeconds: 30
+          - name: short-queue
+            site: home
+            prefixAffinity: "false"
+            queueSeconds: 4
+    - name: east
+      stacks: [site, network]
+      properties:
+        operators: 1
+    - name: west
+      stacks: [site, network]
+      properties:
+        operators: 1
+
+  stacks:
+    site:
+      description: An operator and a provider gateway
+      steps:
+        - type: manifest
+          path: ../../grid/deploy/crds
+        - type: manifest
+          path: ../../grid/deploy/rbac
+        - type: manifest
+          path: ../../grid/deploy/swim
+        - type: template-manifest
+          path: manifests/sites.yaml
+        - type: secret
+          name: grid-swim-key
+          namespace: grid-system
+          secrets:
+            key: grid-swim-key
+        - type: secret  # the gateway's Deployment mounts it
+          name: provider-credential
+          namespace: grid-system
+          secrets:
+            token: provider-token
+        - type: configmap
+          name: provider-gateway
+          namespace: grid-system
+          files:
+            praxis.yaml: configs/provider.yaml
+        - type: manifest
+          path: ../grid-edge/manifests/provider-gateway.yaml
+        - type: capture
+          key: swim-ip
+          resource: service/grid-swim
+          namespace: grid-system
+          jsonpath: "{.status.loadBalancer.ingress[0].ip}"
+          interval: 200ms
+          timeout: 60s
+        - type: configmap
+          name: grid-operator-env
+          namespace: grid-system
+          data:
+            GRID_SITE: "{{ cluster.name }}"
+            GRID_SWIM_ADVERTISE: "{{ captures[cluster.name].swim-ip }}:7946"
+            GRID_GATEWAY_SERVICE: grid-system/provider-gateway:8443
+        - type: template-manifest
+          path: ../grid-edge/manifests/operator.yaml
+        - type: wait
+          resource: deployment/provider-gateway
+          namespace: grid-system
+          condition: available
+          timeout: 120s
+    network:
+      description: The GridNetwork of a site without edges
+      steps:
+        - type: template-manifest
+          path: manifests/network.yaml
+    edges:
+      description: The GridNetwork that renders the overlays, and the edges' files
+      steps:
+        - type: template-manifest
+          path: manifests/network-home.yaml
+        - type: for-each
+          property: edgeConfigs
+          steps:
+            - type: template-file
+              source: configs/edge.yaml
+              target: .forge/runtime/edge/{{ item.name }}.yaml
+        - type: template-file
+          source: configs/api-keys.json
+          target: .forge/runtime/edge/api-keys.json
+        - type: kubeconfig
+          serviceAccount: overlay-sync
+          namespace: grid-system
+          target: .forge/runtime/overlay-sync/kubeconfig
+
+  services:
+    - name: overlay-sync-front
+      image: praxis-grid/praxis:dev
+      network: environment
+      after: [home/edges]
+      args:
+        - grid-overlay-sync
+        - --configmap=grid-overlay-production-front
+        - --topology-configmap=grid-topology-front
+        - --output=/var/lib/grid/grid-config.json
+        - --health-addr={{ services.overlay-sync-front.address }}:9902
+      env:
+        KUBECONFIG: /etc/overlay-sync/kubeconfig
+      volumes:
+        - ./.forge/runtime/overlay-sync:/etc/overlay-sync:ro
+        - ./.forge/runtime/edge/front:/var/lib/grid
+      healthCheck:
+        type: http
+        port: 9902
+        path: /readyz
+        retries: 120
+
+    - name: overlay-sync-home
+      image: praxis-grid/praxis:dev
+      network: environment
+      after: [home/edges]
+      args:
+        - grid-overlay-sync
+        - --configmap=grid-overlay-production-home
+        - --topology-configmap=grid-topology-home
+        - --output=/var/lib/grid/grid-config.json
+        - --health-addr={{ services.overlay-sync-home.address }}:9902
+      env:
+        KUBECONFIG: /etc/overlay-sync/kubeconfig
+      volumes:
+        - ./.forge/runtime/overlay-sync:/etc/overlay-sync:ro
+        - ./.forge/runtime/edge/home:/var/lib/grid
+      healthCheck:
+        type: http
+        port: 9902
+        path: /readyz
+        retries: 120
+
+    - name: edge-1
+      image: praxis-grid/praxis:dev
+      network: environment
+      autoStart: false
+      dependsOn: [overlay-sync-front]
+      args: [praxis-edge, -c, /etc/praxis/default.yaml]
+      env:
+        AFFINITY_DIR: /etc/affinity
+      volumes:
+        - ./.forge/runtime/edge:/etc/praxis:ro
+        - ./.forge/secrets/affinity-key:/etc/affinity:ro
+      healthCheck:
+        type: tcp
+        port: 8443
+        retries: 120
+
+    - name: edge-2
+      image: praxis-grid/praxis:dev
+      network: environment
+      autoStart: false
+      dependsOn: [overlay-sync-front]
+      args: [praxis-edge, -c, /etc/praxis/default.yaml]
+      env:
+        AFFINITY_DIR: /etc/affinity
+      volumes:
+        - ./.forge/runtime/edge:/etc/praxis:ro
+        - ./.forge/secrets/affinity-key:/etc/affinity:ro
+      healthCheck:
+        type: tcp
+        port: 8443
+        retries: 120
+
+    - name: edge-3
+      image: praxis-grid/praxis:dev
+      network: environment
+      autoStart: false
+      dependsOn: [overlay-sync-front]
+      args: [praxis-edge, -c, /etc/praxis/default.yaml]
+      env:
+        AFFINITY_DIR: /etc/affinity
+      volumes:
+        - ./.forge/runtime/edge:/etc/praxis:ro
+        - ./.forge/secrets/affinity-key:/etc/affinity:ro
+      healthCheck:
+        type: tcp
+        port: 8443
+        retries: 120
+
+    - name: edge-4
+      image: praxis-grid/praxis:dev
+      network: environment
+      autoStart: false
+      dependsOn: [overlay-sync-front]
+      args: [praxis-edge, -c, /etc/praxis/default.yaml]
+      env:
+        AFFINITY_DIR: /etc/affinity
+      volumes:
+        - ./.forge/runtime/edge:/etc/praxis:ro
+        - ./.forge/secrets/affinity-key:/etc/affinity:ro
+      healthCheck:
+        type: tcp
+        port: 8443
+        retries: 120
+
+    - name: edge-prefix-1
+      image: praxis-grid/praxis:dev
+      network: environment
+      autoStart: false
+      dependsOn: [overlay-sync-front]
+      args: [praxis-edge, -c, /etc/praxis/prefix.yaml]
+      env:
+        AFFINITY_DIR: /etc/affinity
+      volumes:
+        - ./.forge/runtime/edge:/etc/praxis:ro
+        - ./.forge/secrets/affinity-key:/etc/affinity:ro
+      healthCheck:
+        type: tcp
+        port: 8443
+        retries: 120
+
+    - name: edge-prefix-2
+      image: praxis-grid/praxis:dev
+      network: environment
+      autoStart: false
+      dependsOn: [overlay-sync-front]
+      args: [praxis-edge, -c, /etc/praxis/prefix.yaml]
+      env:
+        AFFINITY_DIR: /etc/affinity
+      volumes:
+        - ./.forge/runtime/edge:/etc/praxis:ro
+        - ./.forge/secrets/affinity-key:/etc/affinity:ro
+      healthCheck:
+        type: tcp
+        port: 8443
+        retries: 120
+
+    - name: edge-home
+      image: praxis-grid/praxis:dev
+      network: environment
+      autoStart: false
+      dependsOn: [overlay-sync-home]
+      args: [praxis-edge, -c, /etc/praxis/home.yaml]
+      env:
+        AFFINITY_DIR: /etc/affinity
+      volumes:
+        - ./.forge/runtime/edge:/etc/praxis:ro
+        - ./.forge/secrets/affinity-key:/etc/affinity:ro
+      healthCheck:
+        type: tcp
+        port: 8443
+        retries: 120
+
+    - name: edge-short-queue
+      image: praxis-grid/praxis:dev
+      network: environment
+      autoStart: false
+      dependsOn: [overlay-sync-home]
+      args: [praxis-edge, -c, /etc/praxis/short-queue.yaml]
+      env:
+        AFFINITY_DIR: /etc/affinity
+      volumes:
+        - ./.forge/runtime/edge:/etc/praxis:ro
+        - ./.forge/secrets/affinity-key:/etc/affinity:ro
+      healthCheck:
+        type: tcp
+        port: 8443
+        retries: 120
