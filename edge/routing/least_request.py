@@ -20,11 +20,12 @@ from edge.routing.gates import Groups
 from edge.routing.load import Backend, Load
 from grid.contract.overlay import FULL_PERCENT, Candidate
 
-# A key keeps its candidate until that has this many times the least busy one's requests, plus a margin.
-# A session's is wider, because edges with different loads should still agree on it.
+# A key keeps its candidate until that has this many times the least busy one's requests, plus the margin.
 _KEYED_FACTOR: Final = 1.25
-_PREFIX_MARGIN: Final = 2
-_SESSION_MARGIN: Final = 4
+_KEYED_MARGIN: Final = 6
+# The wait for a first event that never counts as a queue. A cached prompt is worth a longer one.
+_PATIENCE_S: Final = 0.5
+_PREFIX_PATIENCE_S: Final = 2.0
 # Below this `load_percent`, Grid sees a standing queue, whoever causes it.
 _SWAMPED_PERCENT: Final = 25
 
@@ -50,12 +51,12 @@ class LoadView:
     def is_full(self, candidate: Candidate) -> bool:
         return self._reached(candidate, self.backend(candidate), candidate.max_concurrency)
 
-    def has_room(self, candidate: Candidate) -> bool:
+    def has_room(self, candidate: Candidate, patience_s: float) -> bool:
         backend, ceiling = self.backend(candidate), candidate.max_concurrency or candidate.learned_concurrency
         return not (
             candidate.load_percent < _SWAMPED_PERCENT
             or self._reached(candidate, backend, ceiling)
-            or backend.is_backed_up(self.now)
+            or backend.is_backed_up(self.now, patience_s)
         )
 
     def pressure(self, candidate: Candidate) -> float:
@@ -73,11 +74,11 @@ class LoadView:
 
 def least_request(groups: Groups, view: LoadView, key: bytes | None, reason: Reason) -> Decision:
     """Choose from *groups*, best first. *reason* is reported for a choice in the first of them."""
-    margin = _PREFIX_MARGIN if reason is Reason.PREFIX else _SESSION_MARGIN
+    patience_s = _PREFIX_PATIENCE_S if reason is Reason.PREFIX else _PATIENCE_S
     for group in groups:
-        roomy = [candidate for candidate in group if view.has_room(candidate)]
+        roomy = [candidate for candidate in group if view.has_room(candidate, patience_s)]
         if roomy:
-            chosen = _least_busy(roomy, view) if key is None else _keyed(roomy, view, key, margin)
+            chosen = _least_busy(roomy, view) if key is None else _keyed(roomy, view, key)
             return Decision(chosen, reason, len(roomy))
         reason = Reason.SPILL
     crowded = [candidate for group in groups for candidate in group if not view.is_full(candidate)]
@@ -100,14 +101,14 @@ def _least_busy(candidates: Sequence[Candidate], view: LoadView) -> Candidate:
     return best
 
 
-def _keyed(candidates: Sequence[Candidate], view: LoadView, key: bytes, margin: int) -> Candidate:
+def _keyed(candidates: Sequence[Candidate], view: LoadView, key: bytes) -> Candidate:
     """Hash *key* over the candidates that are not much busier than the least busy one."""
     pressures = [view.pressure(candidate) for candidate in candidates]
     bound = _KEYED_FACTOR * min(pressures)
     near = [
         candidate
         for candidate, pressure in zip(candidates, pressures, strict=True)
-        if pressure <= bound + margin / candidate.weight
+        if pressure <= bound + _KEYED_MARGIN / candidate.weight
     ]
     frames = [lp(candidate.stable_id.encode()) for candidate in near]
     return weighted_rendezvous(key, near, frames, [each.weight * each.load_percent for each in near])

@@ -10,8 +10,7 @@ from typing import Final
 
 from grid.contract.overlay import MAX_CANDIDATES
 
-# A stream that waits this long, and this many times its backend's usual wait, is in a queue.
-_SLOW_S: Final = 0.5
+# A stream that waits this many times as long as is usual at its backend is in a queue.
 _SLOW_FACTOR: Final = 2.0
 _NEW_SAMPLE_SHARE: Final = 0.1
 # How long a provider gateway's refusal is believed, unless one of this gateway's requests ends there.
@@ -35,12 +34,12 @@ class Backend:
         self.usual_s = 0.0
         self.full_until = 0.0
 
-    def is_backed_up(self, now: float) -> bool:
-        """Return whether a stream has waited unusually long for its first event."""
+    def is_backed_up(self, now: float, patience_s: float) -> bool:
+        """Return whether a stream has waited for its first event unusually long, and over *patience_s*."""
         if not self.unanswered:
             return False
         waited_s = now - next(iter(self.unanswered)).sent_at
-        return waited_s > _SLOW_S and waited_s > _SLOW_FACTOR * self.usual_s
+        return waited_s > patience_s and waited_s > _SLOW_FACTOR * self.usual_s
 
 
 class Load:

@@ -75,7 +75,7 @@ class LoopClock:
 
 
 class Server:
-    """Runs SLOTS requests at once, queues without limit, and caches the last 20 topics."""
+    """Runs SLOTS requests at once, queues without limit, and caches the last 40 topics."""
 
     def __init__(self, number, slowness):
         self.number, self.slowness = number, slowness
@@ -87,7 +87,7 @@ class Server:
         async with self.slots:
             ask.hit = self.cache.pop(ask.topic, False)
             self.cache[ask.topic] = True
-            if len(self.cache) > 20:
+            if len(self.cache) > 40:
                 self.cache.popitem(last=False)
             await asyncio.sleep(PREFILL_S * self.slowness)
             ask.site, ask.waited_s = self.number, now() - ask.at

@@ -26,6 +26,7 @@ SLOWEST_FIRST: Final = (
 )
 RUNS_AFTER: Final = {
     "tests/e2e/test_sabotage.py": "tests/e2e/test_grid_edge.py",
+    "tests/e2e/bench/test_command.py": "tests/e2e/test_grid_fleet.py",
     "tests/test_install.py": "tests/e2e/test_grid_fleet.py",
 }
 """A lab under traffic takes half a core for as long as it runs, so at most two run at a time."""

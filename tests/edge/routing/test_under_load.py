@@ -53,7 +53,7 @@ def test_overload_is_shed_quickly_and_fairly(edges, seed, tmp_path):
 
 
 def test_prefix_affinity_doubles_the_cache_hits_of_two_edges(seed, tmp_path):
-    scene = Scene(edges=2, conversations=60, load=(0.5, 0.6), options={"prefix_affinity": True})
+    scene = Scene(edges=2, conversations=120, load=(0.5, 0.6), options={"prefix_affinity": True})
     ours, _ = play(scene, Grid, seed, tmp_path)
     theirs, _ = play(scene, LeastConnections, seed, tmp_path)
     assert sum(ask.hit for ask in ours) >= 2 * sum(ask.hit for ask in theirs)
