@@ -14,6 +14,7 @@ from pathlib import Path, PurePosixPath
 from typing import TypeVar
 
 from forge.errors import OperationFailed
+from forge.spec.files import resolve
 
 MAX_BYTES = 64 * 1024 * 1024
 """Size limit for reading a file into memory; a large manifest is about 1 MB."""
@@ -63,7 +64,7 @@ class LabFiles:
     def _require_inside(self, path: str, full_path: Path, boundary: Path, checked: Path) -> Path:
         """Return *full_path* if *checked* resolves inside *boundary*. Raises OperationFailed FG0731."""
         try:
-            inside = checked.resolve().is_relative_to(boundary.resolve())
+            inside = resolve(checked).is_relative_to(resolve(boundary))
             why = f"it leads out of {boundary}"
         except (OSError, ValueError, RuntimeError) as error:
             inside, why = False, str(error)

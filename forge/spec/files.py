@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import posixpath
 from dataclasses import dataclass
 from enum import StrEnum
@@ -71,11 +72,22 @@ class FolderFiles:
     def _inside(self, path: str, root: str) -> Path | None:
         """The path with symlinks resolved; None where it leaves the root or cannot be resolved."""
         try:
-            boundary = (self.folder / root).resolve()
-            target = (self.folder / path).resolve()
+            boundary = resolve(self.folder / root)
+            target = resolve(self.folder / path)
         except (OSError, ValueError, RuntimeError):
             return None
         return target if target.is_relative_to(boundary) else None
+
+
+def resolve(path: Path) -> Path:
+    """Resolve a path that need not exist. A symlink loop raises OSError, or before 3.13 RuntimeError."""
+    resolved = path.resolve()
+    try:
+        resolved.stat()
+    except OSError as error:
+        if error.errno == errno.ELOOP:
+            raise
+    return resolved
 
 
 def escapes_root(path: str, root: str) -> bool:

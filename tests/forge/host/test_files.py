@@ -59,7 +59,7 @@ def test_a_symlink_out_of_the_root_is_not_followed(files: LabFiles, folder: Path
     (folder / "in.yaml").symlink_to("own.yaml")
     (folder / "round").symlink_to("round")
     for path in ("link.yaml", "out/shared.yaml", "round"):
-        with pytest.raises(OperationFailed, match=r"FG073[12]"):
+        with pytest.raises(OperationFailed, match="FG0731"):
             files.read(path)
     with pytest.raises(OperationFailed, match="FG0731"):
         files.write("out/new.yaml", b"x")
