@@ -8,7 +8,8 @@ import signal
 from typing import TYPE_CHECKING
 
 import pytest
-from hypothesis import settings
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
 pytest.register_assert_rewrite(
     "tests.kit.clusters_contract",
@@ -51,6 +52,8 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Spread 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection():
     """Exempt the collected tests and their imports from garbage collection, where each pass takes a second."""
+    # The first property warns unless it finds the owner of Hypothesis's generator, which freezing would hide.
+    given(st.none())(lambda _: None)()
     gc.disable()
     try:
         return (yield)

@@ -1,8 +1,11 @@
 """Daemons of the last release keep working when the source tree is upgraded underneath them."""
 
+import os
 import shutil
 import subprocess
 import sys
+
+import pytest
 
 from forge.embedded.process import record
 from forge.embedded.process.client import SupervisorClient
@@ -39,6 +42,9 @@ def test_cluster_daemon_finds_its_lazy_imports(tmp_path, monkeypatch):
         assert client.get(f"{WIDGETS}/w").json() == stored
 
 
+@pytest.mark.skipif(
+    not hasattr(os, "pidfd_open"), reason="this machine's Python lacks os.pidfd_open, which 0.1.0 needs"
+)
 def test_supervisor_serves_the_new_client(tmp_path):
     tree, folder = release.unpack(tmp_path / "source"), tmp_path / "supervisor"
     subprocess.run(

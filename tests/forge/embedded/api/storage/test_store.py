@@ -121,7 +121,8 @@ def test_a_write_that_the_disk_refuses_changes_nothing(tmp_path: Path) -> None:
     assert (names(store, store.version), store.version, heard) == (["a=1"], 2, ["ADDED"])
     store.put(A, document("a", "3"))
     journal.close()
-    again = ObjectStore(Journal(tmp_path / "store.sqlite"))
+    with contextlib.closing(Journal(tmp_path / "store.sqlite")) as reopened:
+        again = ObjectStore(reopened)
     assert (names(again, again.version), again.version) == (["a=3"], 3)
 
 
@@ -139,6 +140,7 @@ def test_the_history_is_bounded_in_bytes_too(tmp_path: Path, durable: bool) -> N
     assert [e.version for e in store.since("configmaps", store.compacted)] == [store.version]
     if journal is not None:
         journal.close()
-        again = ObjectStore(Journal(tmp_path / "store.sqlite"), max_bytes=50_000)
+        with contextlib.closing(Journal(tmp_path / "store.sqlite")) as reopened:
+            again = ObjectStore(reopened, max_bytes=50_000)
         assert (again.version, again.compacted) == (store.version, store.compacted)
         assert len(again.since("configmaps", again.compacted)) == 1
