@@ -9,6 +9,7 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import httpx
+import uvloop
 
 from edge.server.overload import measure
 from edge.wire.listener import Listener
@@ -160,7 +161,12 @@ async def test_an_address_that_is_taken_leaves_everything_as_it_was(tmp_path: Pa
             assert list(made.server.open) == ["main"]
 
 
-async def test_no_connection_is_refused_while_a_listener_changes_its_tls(tmp_path: Path) -> None:
+def test_no_connection_is_refused_while_a_listener_changes_its_tls(tmp_path: Path) -> None:
+    # On the gateway's own loop: asyncio's leaks a connection that it accepts just before its server closes.
+    uvloop.run(_knock_during_tls_changes(tmp_path))
+
+
+async def _knock_during_tls_changes(tmp_path: Path) -> None:
     leaf = Authority(tmp_path).leaf("api.grid.test", names=("127.0.0.1",))
     address = ("127.0.0.1", backends.free_port())
     text = static("one").replace("127.0.0.1:0", "{}:{}".format(*address))
