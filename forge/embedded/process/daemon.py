@@ -79,7 +79,7 @@ class SupervisorDaemon:
             if wire.peer_of(writer.get_extra_info("socket"))[1] in (0, os.geteuid()):
                 while line := await reader.readline():
                     self._idle_s = 0.0
-                    writer.write(json.dumps(await self._respond(line)).encode() + b"\n")
+                    writer.write(json.dumps(await self._respond(line, reader)).encode() + b"\n")
                     await writer.drain()
         except (OSError, ValueError):  # the client disconnected, or its line is too long
             pass
@@ -88,12 +88,12 @@ class SupervisorDaemon:
             with contextlib.suppress(OSError):
                 await writer.wait_closed()
 
-    async def _respond(self, line: bytes) -> dict[str, Any]:
+    async def _respond(self, line: bytes, client: asyncio.StreamReader) -> dict[str, Any]:
         try:
             request = json.loads(line)
             if request["protocol"] != wire.PROTOCOL:
                 raise _version_mismatch(request["protocol"])
-            return {"ok": await self._dispatch(request)}
+            return {"ok": await self._dispatch(request, client)}
         except ForgeError as error:
             return {"error": wire.encode_error(error)}
         except ConnectionError:
@@ -105,7 +105,7 @@ class SupervisorDaemon:
             log.exception("request not understood")
             return {"error": wire.encode_error(_bad_request(error))}
 
-    async def _dispatch(self, request: Mapping[str, Any]) -> Any:
+    async def _dispatch(self, request: Mapping[str, Any], client: asyncio.StreamReader) -> Any:
         match request["op"]:
             case "list":
                 return [to_json(status) for status in self._supervisor.statuses()]
@@ -119,6 +119,12 @@ class SupervisorDaemon:
             case _:
                 pass
         async with self._locks[str(request.get("name") or request["spec"]["name"])]:
+            if "spec" in request and (
+                loading := self._supervisor.preload(ProcessSpec.parse(request["spec"]))
+            ):
+                await asyncio.shield(loading)
+                if client.at_eof():  # after a killed `up`, a late start would escape the `down` that follows
+                    raise ConnectionError("the client has left")
             return await self._change(request)
 
     async def _change(self, request: Mapping[str, Any]) -> Any:

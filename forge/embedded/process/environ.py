@@ -27,6 +27,17 @@ _DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 def base(outer: Mapping[str, str], programs: str) -> dict[str, str]:
     """Filter the caller's environment and put the directory *programs* first on PATH."""
-    kept = {key: value for key, value in outer.items() if key in _INHERITED or key.startswith("LC_")}
     path = outer.get("PATH") or _DEFAULT_PATH
-    return {**kept, "PATH": f"{programs}{os.pathsep}{path}", "PYTHONUNBUFFERED": "1"}
+    if path.partition(os.pathsep)[0] != programs:
+        path = f"{programs}{os.pathsep}{path}"
+    return {**_inherited(outer), "PATH": path, "PYTHONUNBUFFERED": "1"}
+
+
+def common(env: Mapping[str, str]) -> dict[str, str]:
+    """Keep the variables of `base` and the allocator's settings, which processes tend to have in common."""
+    more = (key for key in env if key in ("PATH", "PYTHONUNBUFFERED") or key.startswith("MALLOC_"))
+    return _inherited(env) | {key: env[key] for key in more}
+
+
+def _inherited(env: Mapping[str, str]) -> dict[str, str]:
+    return {key: value for key, value in env.items() if key in _INHERITED or key.startswith("LC_")}

@@ -15,9 +15,13 @@ import threading
 import warnings
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from forge.embedded.process import linux
 from forge.errors import OperationFailed
+
+if TYPE_CHECKING:
+    from forge.embedded.process.fork_client import Fork
 
 
 class Child:
@@ -27,7 +31,7 @@ class Child:
     readable when the process exits.
     """
 
-    def __init__(self, popen: subprocess.Popen[bytes], exited: int, stdout: int, stderr: int) -> None:
+    def __init__(self, popen: subprocess.Popen[bytes] | Fork, exited: int, stdout: int, stderr: int) -> None:
         self._popen = popen
         self.pid = popen.pid
         self.exited = exited
@@ -53,9 +57,18 @@ class Child:
 
 
 def start(
-    name: str, argv: Sequence[str], env: Mapping[str, str], cwd: str, groups: Sequence[int] = ()
+    name: str,
+    argv: Sequence[str],
+    env: Mapping[str, str],
+    cwd: str,
+    groups: Sequence[int] = (),
+    *,
+    fork: Fork | None = None,
 ) -> Child:
-    """Start *argv*, searching the PATH in *env*. Raises OperationFailed, leaving nothing running."""
+    """Start *argv*, searching the PATH in *env*, through *fork* if that succeeds.
+
+    Raises OperationFailed, leaving nothing running.
+    """
     program = find_program(argv[0], env, cwd) if argv else None
     if program is None:
         raise _start_error(
@@ -65,7 +78,10 @@ def start(
     try:
         ends += os.pipe()
         ends += os.pipe()
-        popen = _fork(program, argv, env, cwd, groups, (ends[1], ends[3]))
+        output = ends[1], ends[3]
+        all_groups = sorted({*os.getgroups(), *groups}) if groups and os.geteuid() == 0 else None
+        forked = fork if fork and fork.start(argv, env, cwd, all_groups, output) else None
+        popen = forked or _execute(program, argv, env, cwd, all_groups, output)
         exited = _watch(popen)
     except (OSError, ValueError) as error:  # ValueError: a NUL byte in argv or env
         for fd in ends:
@@ -86,12 +102,12 @@ def find_program(program: str, env: Mapping[str, str], cwd: str) -> str | None:
     return shutil.which(program, path=env.get("PATH", os.defpath))
 
 
-def _fork(
+def _execute(
     program: str,
     argv: Sequence[str],
     env: Mapping[str, str],
     cwd: str,
-    groups: Sequence[int],
+    groups: list[int] | None,
     output: tuple[int, int],
 ) -> subprocess.Popen[bytes]:
     with warnings.catch_warnings():  # 3.12 warns about forking with threads; see parent_death_hook
@@ -106,11 +122,11 @@ def _fork(
             stderr=output[1],
             start_new_session=True,
             preexec_fn=linux.parent_death_hook(),  # noqa: PLW1509 - see parent_death_hook
-            extra_groups=sorted({*os.getgroups(), *groups}) if groups and os.geteuid() == 0 else None,
+            extra_groups=groups,
         )
 
 
-def _watch(popen: subprocess.Popen[bytes]) -> int:
+def _watch(popen: subprocess.Popen[bytes] | Fork) -> int:
     """Open the child's exit descriptor. On failure, kill the child and raise OSError."""
     try:
         return _exit_descriptor(popen)
@@ -120,7 +136,7 @@ def _watch(popen: subprocess.Popen[bytes]) -> int:
         raise
 
 
-def _exit_descriptor(popen: subprocess.Popen[bytes]) -> int:
+def _exit_descriptor(popen: subprocess.Popen[bytes] | Fork) -> int:
     """Return a pidfd or, on systems without one, a pipe that a thread closes when the child exits."""
     try:
         return linux.pidfd_open(popen.pid)

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from forge.embedded.process import logs, mounts, procfs, record, restart, spawn
+from forge.embedded.process.fork_client import Fork
 from forge.embedded.process.relay import TcpRelay
 from forge.embedded.process.spec import PortForward, ProcessPhase, ProcessSpec, ProcessStatus
 from forge.embedded.process.udp_relay import PublishedUdpPort
@@ -44,6 +45,14 @@ class ResolvedCommand:
     argv: tuple[str, ...]
     env: dict[str, str]
     cwd: str
+
+
+def resolve(spec: ProcessSpec, argv: Sequence[str]) -> ResolvedCommand:
+    """Resolve *argv* with the environment and mounts of *spec*."""
+    follow = mounts.rewriter(spec.root, [m.target for m in spec.mounts])
+    env = {**spec.base, **{key: follow(value) for key, value in spec.env.items()}}
+    cwd = follow(spec.cwd) if spec.cwd else spec.root
+    return ResolvedCommand(tuple(follow(word) for word in argv), env, cwd)
 
 
 class SupervisedProcess:
@@ -81,12 +90,9 @@ class SupervisedProcess:
 
     def command(self, argv: Sequence[str]) -> ResolvedCommand:
         """Resolve *argv* with this process's environment and mounts."""
-        follow = mounts.rewriter(self.spec.root, [m.target for m in self.spec.mounts])
-        env = {**self.spec.base, **{key: follow(value) for key, value in self.spec.env.items()}}
-        cwd = follow(self.spec.cwd) if self.spec.cwd else self.spec.root
-        return ResolvedCommand(tuple(follow(word) for word in argv), env, cwd)
+        return resolve(self.spec, argv)
 
-    def start(self) -> None:
+    def start(self, fork: Fork | None = None) -> None:
         """Start the process unless it is running. Raises OperationFailed, leaving nothing running."""
         if self._child is not None:
             return
@@ -97,7 +103,7 @@ class SupervisedProcess:
         mounts.materialise(self.spec.root, self.spec.mounts)
         try:
             self._open_ports()
-            self._spawn()
+            self._spawn(fork)
         except OperationFailed:
             self._close_ports()
             raise
@@ -135,10 +141,10 @@ class SupervisedProcess:
             relay.close()
         self._log.close()
 
-    def _spawn(self) -> None:
+    def _spawn(self, fork: Fork | None = None) -> None:
         command = self.command(self.spec.argv)
         env = {**command.env, procfs.MARKER: self._marker}
-        child = spawn.start(self.spec.name, command.argv, env, command.cwd, self.spec.groups)
+        child = spawn.start(self.spec.name, command.argv, env, command.cwd, self.spec.groups, fork=fork)
         self._child = child
         self._ended.clear()
         self._running_since = time.monotonic()

@@ -14,10 +14,13 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from forge.embedded.process import mounts, procfs, record
+from forge.embedded.process import mounts, procfs, record, spawn
+from forge.embedded.process.fork_client import Fork, ForkServer, find_server
 from forge.embedded.process.spec import ProcessPhase, ProcessSpec, ProcessStatus
-from forge.embedded.process.supervised import ResolvedCommand, SupervisedProcess
+from forge.embedded.process.supervised import ResolvedCommand, SupervisedProcess, resolve
 from forge.errors import OperationFailed
+
+_UNUSED_FORK_S = 30.0
 
 
 class Supervisor:
@@ -30,6 +33,7 @@ class Supervisor:
         self._live: dict[str, SupervisedProcess] = {}
         self._recovered = {r.status.name: r for r in record.recover(folder, scope)}
         self._watchers: list[Callable[[ProcessStatus], None]] = []
+        self._forks: dict[str, Fork] = {}
 
     def subscribe(self, watcher: Callable[[ProcessStatus], None]) -> Callable[[], None]:
         """Call *watcher* with every status change, in order. Returns a function that unsubscribes."""
@@ -49,6 +53,28 @@ class Supervisor:
         """Return the log directory of the current instance."""
         status = self.status(name)
         return None if status is None else self._folder / status.id
+
+    def preload(self, spec: ProcessSpec) -> asyncio.Future[None] | None:
+        """Let the next `create` or `start` of *spec* use a fork server. Returns what to wait for first."""
+        if spec.name not in self._forks and (server := _fork_server(spec)):
+            # A cluster daemon carries the marker of its lab's supervisor.
+            lab = os.environ.get(procfs.MARKER, self._scope).partition("/")[0]
+            new = self._forks[spec.name] = Fork(lab, server)
+            asyncio.get_running_loop().call_later(_UNUSED_FORK_S, self._drop_fork, spec.name, new)
+        fork = self._forks.get(spec.name)
+        return None if fork is None or fork.ready.done() else fork.ready
+
+    def _drop_fork(self, name: str, fork: Fork) -> None:
+        if self._forks.get(name) is fork:
+            self._forks.pop(name).close()
+
+    def _start(self, process: SupervisedProcess) -> None:
+        fork = self._forks.pop(process.spec.name, None)
+        try:
+            process.start(fork if fork and fork.server == _fork_server(process.spec) else None)
+        finally:
+            if fork and not fork.pid:
+                fork.close()
 
     def create(self, spec: ProcessSpec) -> ProcessStatus:
         """Create and start a process, cleaning up on failure.
@@ -88,7 +114,7 @@ class Supervisor:
                 and process.spec.publish == spec.publish
             ):
                 process.spec = spec
-            process.start()
+            self._start(process)
             return process.status
         recovered = self._recovered.get(name)
         if recovered is None or spec is None:
@@ -129,6 +155,8 @@ class Supervisor:
 
     async def close(self) -> None:
         """Stop all processes with their own grace periods, keeping their records."""
+        while self._forks:
+            self._forks.popitem()[1].close()
         async with asyncio.TaskGroup() as group:
             for process in self._live.values():
                 group.create_task(_end(process))
@@ -136,7 +164,7 @@ class Supervisor:
     def _begin(self, spec: ProcessSpec, status: ProcessStatus) -> ProcessStatus:
         process = SupervisedProcess(spec, status, self._folder, self._scope, self._notify)
         try:
-            process.start()
+            self._start(process)
         except OperationFailed:
             process.close()
             raise
@@ -158,6 +186,12 @@ class Supervisor:
         with contextlib.suppress(OSError):
             Path(root).parent.rmdir()  # only if empty
         shutil.rmtree(self._folder / identity, ignore_errors=True)
+
+
+def _fork_server(spec: ProcessSpec) -> ForkServer | None:
+    command = resolve(spec, spec.argv)
+    program = spawn.find_program(command.argv[0], command.env, command.cwd) if command.argv else None
+    return find_server(program, command.env) if program else None
 
 
 async def _end(process: SupervisedProcess) -> None:

@@ -229,6 +229,9 @@ class PodWorker:
         if isinstance(spec, process_spec.StartFailure):
             self._report_failure(pod, name, state, spec)
             return containers.RETRY_S
+        if loading := self.deps.supervisor.preload(spec):
+            loading.add_done_callback(lambda _: self.wakeup.set())
+            return None
         status = self.deps.supervisor.status(spec.name)
         if status is not None and containers.has_ended(status):
             state.last = containers.terminated_state(status, state.reason)

@@ -25,5 +25,10 @@ def test_only_essential_variables_are_inherited() -> None:
     }
 
 
+def test_a_nested_supervisor_gets_the_same_environment() -> None:
+    outer = environ.base({"PATH": "/usr/bin"}, "/venv/bin")
+    assert environ.base(outer, "/venv/bin") == outer
+
+
 def test_an_unset_path_gets_the_default() -> None:
     assert environ.base({}, "/venv/bin")["PATH"].startswith("/venv/bin:/usr/local/sbin:")

@@ -1,0 +1,223 @@
+"""Import a Python program's modules once, and fork its processes.
+
+    fork_server.py FD PROGRAM MODULE... [-VARIABLE...]
+
+Each connection to the listening socket FD stands for one process:
+
+1. The server sends a byte once it has imported the modules.
+2. The client sends a byte with three descriptors: stdout, stderr and a private channel.
+3. The server forks. The child reads its argv, environment and directory from the channel and answers with its
+   PID, or exits to decline. The server never reads the channel, so no later child inherits a secret.
+4. When the client stops sending or dies, the server kills the process group and sends the exit code.
+
+The server exits with its last connection. It imports nothing of Forge, which its children would inherit.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import gc
+import importlib
+import json
+import os
+import random
+import runpy
+import select
+import signal
+import socket
+import struct
+import sys
+import time
+from pathlib import Path
+from typing import Any
+
+_IMPORT_TIMEOUT_S = 60
+_PR_SET_PDEATHSIG, _PR_SET_NAME, _PR_SET_MM, _PR_SET_MM_MAP = 1, 15, 35, 14
+_libc = ctypes.CDLL(None)
+_libc.sbrk.restype = _libc.malloc.restype = ctypes.c_void_p
+
+
+class Imports:
+    """Import *modules*, and remember the files, variables and random generators that they used."""
+
+    def __init__(self, modules: list[str], ignored: list[str]) -> None:
+        self._started_ns = time.time_ns()
+        self._variables: dict[str, str | None] = {}
+        self._unseeded: dict[random.Random, bool] = {}
+        plain_seed = random.Random.seed
+        variables, outer, plain, held = self._variables, dict(os.environ), type(os.environ), _resources()
+
+        def record(environ: os._Environ[str], name: str) -> str:
+            if name not in ignored:
+                variables[name] = outer.get(name)
+            return plain.__getitem__(environ, name)
+
+        def seed(generator: random.Random, a: Any = None, version: int = 2) -> None:
+            plain_seed(generator, a, version)
+            self._unseeded[generator] = a is None
+
+        random.Random.seed = seed  # type: ignore[assignment]
+        os.environ.__class__ = type("Recording", (plain,), {"__getitem__": record})
+        for module in modules:
+            importlib.import_module(module)
+        os.environ.__class__ = plain
+        random.Random.seed = plain_seed  # type: ignore[method-assign]
+        if _resources() != held or os.environ != outer:
+            sys.exit("an import left a thread or an open file, or changed the environment")
+        files = (getattr(module, "__dict__", {}).get("__file__") for module in list(sys.modules.values()))
+        self._files = {file: _version(file) for file in files if file}
+
+    def are_current(self) -> bool:
+        """Whether no file has changed since before it was imported."""
+        return all(_version(file) == was and was[0] < self._started_ns for file, was in self._files.items())
+
+    def renew_randomness(self) -> None:
+        """Give a child its own generators and multiprocessing key. Python reseeds only the global one."""
+        for generator in filter(self._unseeded.get, self._unseeded):
+            generator.seed()
+        if module := sys.modules.get("multiprocessing.process"):
+            module.current_process().authkey = os.urandom(32)
+
+    def suit(self, env: dict[str, str]) -> bool:
+        """Whether the imports would have read the same values from *env*."""
+        return all(env.get(name) == value for name, value in self._variables.items())
+
+
+def _resources() -> list[int]:
+    return [len(list(Path("/proc/self", kind).iterdir())) for kind in ("task", "fd")]
+
+
+def _version(file: str) -> tuple[int, int]:
+    try:
+        found = os.stat(file)  # noqa: PTH116 - a thousand calls for each fork
+    except OSError:
+        return 0, 0
+    return found.st_ctime_ns, found.st_ino
+
+
+def _serve(listener: socket.socket, imports: Imports) -> list[int]:
+    """Serve until the last client leaves. Returns only in a child, with its client's descriptors."""
+    clients: dict[int, tuple[socket.socket, int]] = {}
+    poll = select.poll()
+    poll.register(listener)
+    while True:
+        fd = poll.poll()[0][0]
+        if fd == listener.fileno():
+            peer, pid = listener.accept()[0], 0
+            with contextlib.suppress(OSError):
+                if (
+                    struct.unpack("3i", peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[1]
+                    == os.geteuid()
+                ):
+                    peer.send(b"+")
+                    clients[peer.fileno()] = peer, pid
+                    poll.register(peer, select.POLLIN)
+                    continue
+        else:
+            peer, pid = clients[fd]
+            if not pid and (given := _receive(peer)):
+                if listener.fileno() >= 0 and not imports.are_current():
+                    poll.unregister(listener)
+                    listener.close()  # frees the address for a server with the new source
+                if listener.fileno() >= 0:
+                    if (pid := os.fork()) == 0:
+                        for each in (listener, *(client for client, _ in clients.values())):
+                            each.close()
+                        return given
+                    clients[fd] = peer, pid
+                for each_fd in given:
+                    os.close(each_fd)
+                continue
+            poll.unregister(clients.pop(fd)[0])
+        if pid:
+            _reap(peer, pid)
+        if not clients and not poll.poll(0):
+            os._exit(0)  # before closing, so that the last client outlives the server
+        peer.close()
+
+
+def _receive(peer: socket.socket) -> list[int]:
+    try:
+        return socket.recv_fds(peer, 1, 3)[1]
+    except OSError:
+        return []
+
+
+def _reap(peer: socket.socket, pid: int) -> None:
+    for target in (pid, -pid):
+        with contextlib.suppress(OSError):
+            os.kill(target, signal.SIGKILL)
+    code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+    with contextlib.suppress(OSError):
+        peer.send(b"%d" % code)
+
+
+def _become(program: str, imports: Imports, server: int, given: list[int]) -> None:
+    """Turn this child into the requested process, or exit before any of the program runs."""
+    _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+    os.setsid()
+    with socket.socket(fileno=given[2]) as channel, channel.makefile("rb") as lines:
+        job = json.loads(lines.readline())
+        # Python sets LC_CTYPE at start-up in the C locale.
+        env = job["env"] | {name: os.environ[name] for name in ("LC_CTYPE",) if name in os.environ}
+        if os.getppid() != server or not imports.suit(env):
+            os._exit(1)
+        if job["groups"] is not None:
+            os.setgroups(job["groups"])
+        os.chdir(job["cwd"])
+        imports.renew_randomness()
+        os.environ.clear()
+        os.environ.update(env)
+        sys.argv[:] = program, *job["arguments"]
+        sys.orig_argv[1:] = sys.argv
+        _show_in_proc(sys.orig_argv, job["env"])
+        _prctl(_PR_SET_NAME, os.fsencode(Path(program).name))
+        for stream, fd in enumerate(given[:2], 1):
+            os.dup2(fd, stream)
+            os.close(fd)
+        channel.sendall(b"%d\n" % os.getpid())
+
+
+def _show_in_proc(argv: list[str], env: dict[str, str]) -> None:
+    """Set /proc/self/cmdline and environ, by which `ps` and supervisors recognise a process."""
+    bounds: list[int] = []
+    for words in (argv, [f"{name}={value}" for name, value in env.items()]):
+        data = b"".join(os.fsencode(word) + b"\0" for word in words)
+        if data.count(0) != len(words):
+            raise ValueError("embedded null byte")
+        start = ctypes.memmove(_libc.malloc(ctypes.c_size_t(len(data) + 1)), data, len(data))
+        bounds += start, start + len(data)
+    stat = [b"", b"", b"", *Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()]  # as in proc(5)
+    segments = [int(stat[field]) for field in (26, 27, 45, 46, 47)]
+    layout = struct.pack("11QPIi", *segments, _libc.sbrk(ctypes.c_long(0)), int(stat[28]), *bounds, 0, 0, -1)
+    _prctl(_PR_SET_MM, _PR_SET_MM_MAP, layout, len(layout))
+
+
+def _prctl(option: int, *arguments: int | bytes) -> None:
+    padded = (*arguments, 0, 0, 0)[:4]
+    if _libc.prctl(option, *(ctypes.c_ulong(each) if isinstance(each, int) else each for each in padded)):
+        raise OSError(f"prctl {option} failed")
+
+
+def main() -> None:
+    listener, program, server = socket.socket(fileno=int(sys.argv[1])), sys.argv[2], os.getpid()
+    _show_in_proc(sys.orig_argv, dict(os.environ))  # a kernel that refuses must not cost the imports
+    sys.path.insert(0, str(Path(program).resolve().parent))
+    signal.alarm(_IMPORT_TIMEOUT_S)
+    gc.disable()
+    words = sys.argv[3:]
+    imports = Imports([w for w in words if w[0] != "-"], [w[1:] for w in words if w[0] == "-"])
+    gc.freeze()  # a collection in a child would copy every page
+    gc.enable()
+    signal.alarm(0)
+    given = _serve(listener, imports)
+    try:
+        _become(program, imports, server, given)
+    except (OSError, ValueError):
+        os._exit(1)
+    runpy.run_path(program, run_name="__main__")
+
+
+if __name__ == "__main__":
+    main()
