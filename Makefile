@@ -85,21 +85,21 @@ test: $(TOOLS) ## run the tests that need neither root nor Docker
 	$(PYTEST) $(PARALLEL) -m 'not (long or slow or $(REAL))'
 
 test-slow: $(TOOLS) ## run the slower tests on the embedded runtime
-	$(PYTEST) $(PARALLEL) -m 'slow and not (long or $(REAL))'
+	$(PYTEST) $(PARALLEL) --modules-marked=slow -m 'slow and not (long or $(REAL))'
 
 real-tools: $(TOOLS) ## install Docker, kind, Kubernetes, helm and llama.cpp for test-real (Debian, as root)
 	tests/real/install $(BIN)/python
 
 test-real: real-tools ## run the tests on real Docker, kube-apiserver, helm, llama.cpp and KIND (as root)
-	$(ISOLATED) $(PARALLEL) -m '(docker or apiserver or llama) and not (kind or long)'
+	$(ISOLATED) $(PARALLEL) --modules-marked=docker,apiserver,llama -m '(docker or apiserver or llama) and not (kind or long)'
 	$(ISOLATED) -n 2 -m 'kind and not long' $(DRIVER)
-	$(ISOLATED) -m 'kind and not long' $(addprefix --ignore=,$(DRIVER))
+	$(ISOLATED) --modules-marked=kind -m 'kind and not long' $(addprefix --ignore=,$(DRIVER))
 
 test-long: $(TOOLS) ## run test, test-slow and the exhaustive tests
 	$(PYTEST) $(PARALLEL) --hypothesis-profile random -m 'not ($(REAL))'
 
 test-real-long: real-tools ## run the real-component tests that CI has no time for (as root)
-	$(ISOLATED) -m 'long and ($(REAL))'
+	$(ISOLATED) --modules-marked=docker,kind,apiserver,llama -m 'long and ($(REAL))'
 
 lint: $(TOOLS) ## formatting, lint, types, import contracts
 	$(BIN)/ruff format --check .

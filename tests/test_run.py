@@ -110,3 +110,17 @@ def test_replaying_no_recordings_fails():
     argv = [sys.executable, "-m", "tests.kit.oracle"]
     done = subprocess.run(argv, cwd=ROOT, env=env, capture_output=True, text=True, check=False)
     assert (done.returncode, "set PRAXIS_TEST_CORPUS" in done.stdout) == (1, True)
+
+
+MARKED = ("-p", "tests.kit.marked_modules", "-o", "markers=kind")
+
+
+def test_a_stage_imports_only_modules_with_its_marker(tmp_path):
+    (tmp_path / "test_broken.py").write_text("raise ImportError")
+    code, said = run(tmp_path, "@pytest.mark.kind\ndef test_it(): pass", *MARKED, "--modules-marked=kind")
+    assert (code, "1 passed" in said) == (0, True)
+
+
+def test_a_marker_that_its_stage_would_miss_fails_collection(tmp_path):
+    code, said = run(tmp_path, "@getattr(pytest.mark, 'kind')\ndef test_it(): pass", *MARKED)
+    assert (code, "write `pytest.mark.kind` in this module" in said) == (2, True)

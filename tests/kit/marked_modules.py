@@ -1,0 +1,53 @@
+"""A plugin that spares a stage from importing the modules that hold none of its tests.
+
+`--modules-marked=kind,docker` collects only modules whose text says `mark.kind` or `mark.docker`. Every run
+without the option checks that this would miss no test.
+"""
+
+import re
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+_MARKERS = ("docker", "kind", "apiserver", "llama", "slow")
+
+
+def pytest_addoption(parser):
+    parser.addoption("--modules-marked", help=f"import only modules that name one of {','.join(_MARKERS)}")
+
+
+def pytest_configure(config):
+    if unknown := _wanted(config) - set(_MARKERS):
+        raise pytest.UsageError(f"--modules-marked: {', '.join(sorted(unknown))} is not one of {_MARKERS}")
+
+
+def pytest_ignore_collect(collection_path, config):
+    wanted = _wanted(config)
+    return (
+        True
+        if wanted and collection_path.match("test_*.py") and not wanted & _named(collection_path)
+        else None
+    )
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector):
+    report = yield
+    tests = (each for each in report.result or () if isinstance(each, pytest.Item))
+    used = {mark.name for test in tests for mark in test.iter_markers() if mark.name in _MARKERS}
+    if used and (hidden := used - _named(collector.path)):
+        report.outcome = "failed"
+        report.longrepr = (
+            f"write `pytest.mark.{min(hidden)}` in this module, or its stage will not collect it"
+        )
+    return report
+
+
+def _wanted(config) -> set[str]:
+    return set(filter(None, (config.getoption("modules_marked") or "").split(",")))
+
+
+@cache
+def _named(module: Path) -> set[str]:
+    return set(re.findall(r"\bmark\.(\w+)", module.read_text("utf-8")))
