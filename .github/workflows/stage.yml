@@ -13,12 +13,12 @@ permissions:
   contents: read
 jobs:
   run:
-    # Hosted runners use cgroup v2, where the KIND tests skip; see docs/testing.md.
+    # Hosted runners use cgroup v2, where the KIND tests use the official node; see docs/testing.md.
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ endsWith(inputs.stage, 'long') && 300 || 60 }}
     container:
       image: python:${{ inputs.python }}-bookworm
-      options: --privileged --init --volume /tmp
+      options: --privileged --cgroupns host --init --volume /tmp
     env:
       STAGE: ${{ inputs.stage }}
     steps:

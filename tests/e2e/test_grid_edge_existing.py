@@ -13,6 +13,7 @@ import yaml
 from e2e.lab.grid_lab import CLUSTERS
 from e2e.scenarios import failover
 from tests.kind import metallb
+from tests.kind.fixtures import require_built_node
 from tests.kit.grid_labs import brought_up, copied, run_one, transcript
 from tests.kit.guides import shell
 from tests.kit.praxis_image import prepared
@@ -47,6 +48,7 @@ def create_cluster(folder, node_image, name):
 
 @pytest.fixture
 def config(docker, kind, tmp_path, monkeypatch):
+    require_built_node("the MetalLB stand-in")
     config = copied(tmp_path)
     env = {
         "GRID_BASE": prepared(docker, tmp_path),

@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from forge.host.images.pull import qualify
-from tests.kind import image as node_image
+from tests.kind.fixtures import import_node
 from tests.kit import docker_engine
 from tests.kit.desktop import block_host_to_bridge, without_linux_calls
 from tests.kit.host_contract import PythonPrograms, free_port
@@ -141,7 +141,7 @@ def test_podman_runs_a_lab_and_gc_collects_it(podman, make_lab, tmp_path):
 
 
 def assert_cluster_works(engine, env, kind, make_lab):
-    node_image.build(engine)
+    import_node(engine)
     cluster = {"name": "east", "nodeImage": kind.node_image}
     env = {"FORGE_KIND": kind.env["FORGE_KIND"], **env}
     forge = make_lab(engine.runtime, env, clusters=[cluster], images=[{"name": IMAGE, "load": ["east"]}])

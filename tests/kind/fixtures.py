@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.kind import fetch, image, metallb
+from forge.host.engine import Engine
+from tests.kind import fetch, image, metallb, official
 from tests.kit.docker_api import DockerApi
 
 
@@ -25,7 +26,7 @@ class Kind:
 @pytest.fixture(scope="session")
 def kind(docker: DockerApi) -> Kind:
     """The node image, imported into the test engine. Mark tests that use it `kind`."""
-    if reason := image.unsupported():
+    if reason := unsupported():
         pytest.skip(reason)
     try:
         return prepare(docker)
@@ -33,8 +34,25 @@ def kind(docker: DockerApi) -> Kind:
         pytest.skip(f"{error}; `make test-real` installs it")
 
 
+def unsupported() -> str | None:
+    """Why this machine can run neither node, if so."""
+    reason = None if official.is_chosen() else image.unsupported()
+    return reason and f"{reason}; `make real-tools` has not fetched the official node"
+
+
+def require_built_node(needed: str) -> None:
+    """Skip the running test on the official node."""
+    if official.is_chosen():
+        pytest.skip(f"this machine runs the official KIND node, and the test needs {needed}")
+
+
+def import_node(engine: Engine) -> None:
+    """Give the engine a node image named image.TAG."""
+    (official.load if official.is_chosen() else image.build)(engine)
+
+
 def prepare(engine: DockerApi) -> Kind:
-    image.build(engine)
+    import_node(engine)
     env = {
         "DOCKER_HOST": f"unix://{engine.socket_path}",
         "DOCKER_BUILDKIT": "0",
@@ -45,12 +63,18 @@ def prepare(engine: DockerApi) -> Kind:
 
 
 def use_test_node(config: Path, **metallb_options: int) -> None:
-    """Rewrite a forge.yaml to use the test node image and the MetalLB stand-in."""
+    """Rewrite a forge.yaml to use the test node and its MetalLB. The options are for the stand-in."""
     document = yaml.safe_load(config.read_text())
     for cluster in document["spec"]["clusters"]:
         cluster["nodeImage"] = image.TAG
     document["spec"]["network"]["loadBalancer"]["manifest"] = {"path": "metallb.yaml"}
-    config.with_name("metallb.yaml").write_text(metallb.manifest(**metallb_options))
+    if official.is_chosen():
+        manifest = official.manifest()
+        loaded = [{"name": name, "load": ["all"]} for name in official.images(manifest)]
+        document["spec"]["images"] = [*document["spec"].get("images", ()), *loaded]
+    else:
+        manifest = metallb.manifest(**metallb_options)
+    config.with_name("metallb.yaml").write_text(manifest)
     config.write_text(yaml.safe_dump(document, sort_keys=False))
 
 

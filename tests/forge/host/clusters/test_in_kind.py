@@ -31,6 +31,7 @@ from forge.plan.resources import (
 from forge.plan.values import Key, Owner
 from tests.forge.host.clusters.conftest import SUBNET, an_owner, lab_network
 from tests.kind import fetch, metallb
+from tests.kind.fixtures import require_built_node
 from tests.kit import images as kit
 from tests.kit.clusters_contract import FINGERPRINT, silent
 from tests.kit.docker_api import DockerApi
@@ -189,6 +190,7 @@ class TestMetalLB:
     def test_a_service_gets_an_address_of_the_pool(
         self, cluster: Made, docker: DockerApi, request: pytest.FixtureRequest, tmp_path: Path
     ) -> None:
+        require_built_node("the MetalLB stand-in's slow webhook")
         pool = f"{SUBNET.rpartition('.')[0]}.{int(SUBNET.rpartition('.')[2]) + 2}.10"
         manifest = tmp_path / "metallb.yaml"
         manifest.write_text(metallb.manifest(webhook_delay_s=10))
@@ -297,6 +299,7 @@ def broken(docker: DockerApi, name: str, program: str, code: int = 1) -> Iterato
         ran = docker.exec(name, argv)
         assert ran.code == 0, ran.text
 
+    require_built_node(f"its {program}")
     run("cp", program, "/var/kept")
     only_imports = 'case "$*" in *import*) ;; *) exec /var/kept "$@" ;; esac'
     script = f"#!/bin/sh\\n{only_imports}\\necho no space left on device >&2\\nexit {code}\\n"
