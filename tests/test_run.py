@@ -121,6 +121,10 @@ def test_a_stage_imports_only_modules_with_its_marker(tmp_path):
     assert (code, "1 passed" in said) == (0, True)
 
 
+def test_a_marked_test_can_be_named(tmp_path):
+    assert run(tmp_path, "@pytest.mark.kind\ndef test_it(): pass", *MARKED, "test_toy.py::test_it")[0] == 0
+
+
 def test_a_marker_that_its_stage_would_miss_fails_collection(tmp_path):
     code, said = run(tmp_path, "@getattr(pytest.mark, 'kind')\ndef test_it(): pass", *MARKED)
     assert (code, "write `pytest.mark.kind` in this module" in said) == (2, True)

@@ -34,6 +34,8 @@ def pytest_ignore_collect(collection_path, config):
 @pytest.hookimpl(wrapper=True)
 def pytest_make_collect_report(collector):
     report = yield
+    if isinstance(collector, pytest.Session):  # it repeats the tests named on the command line
+        return report
     tests = (each for each in report.result or () if isinstance(each, pytest.Item))
     used = {mark.name for test in tests for mark in test.iter_markers() if mark.name in _MARKERS}
     if used and (hidden := used - _named(collector.path)):
