@@ -213,7 +213,9 @@ class Exchange(Handler):
 
     def _end_flight(self) -> None:
         flight, self.flight = self.flight, None
-        if flight is not None:
+        if flight is not None and self.fault is not None:
+            flight.refused(self.clock())
+        elif flight is not None:
             flight.end(self.clock())
 
     def _run_body(self, start: int) -> Response | Cluster:

@@ -91,7 +91,7 @@ class Flight:
             self._load.on_room(now - self.sent_at)
 
     def refused(self, now: float) -> None:
-        """End an attempt that the provider gateway refused because the backend is full."""
+        """End an attempt without offering its slot at once: the backend is full, or may be dying."""
         self._leave(now + _FULL_S)
 
     def _leave(self, full_until: float) -> None:

@@ -152,6 +152,7 @@ async def test_a_client_that_leaves_frees_its_place_and_its_slot(hops):
     running, waiting = await occupy(hops, server), await enqueue(hops)
     waiting.cancel()
     await eventually(lambda: hops.edge.process.metrics.queued.value == 0, "the queue is empty")
+    assert (await hops.access_log(1))[0].keys() >= {"queued_ms"}
     running.cancel()
     last = await occupy(hops, server)
     held.release(2)
@@ -209,6 +210,20 @@ async def test_a_request_whose_provider_is_down_waits_for_the_full_one(hops):
     tasks = [await occupy(hops, far), await enqueue(hops)]
     held.release(2)
     assert [(await task).status for task in tasks] == [200, 200]
+
+
+async def test_static_candidates_share_the_load_and_keep_a_conversation_together(hops):
+    servers = [await hops.add_backend() for _ in range(2)]
+    listed = [{"name": "shared-model", "site": "here", "cluster": f"site-{n}"} for n in range(2)]
+    route = {"overlay_file": None, "candidates": listed, "local_site": "here", "prefix_affinity": True}
+    await start(hops, route=route | hops.affinity())
+    for topic in [*range(20)] * 2:
+        body = {"model": "shared-model", "messages": [{"role": "user", "content": f"topic {topic}"}]}
+        assert (await hops.post(body=json.dumps(body).encode())).status == 200
+    first, second = ({each.body for each in server.received} for server in servers)
+    assert first
+    assert second
+    assert not first & second
 
 
 async def test_open_streams_are_counted(hops):

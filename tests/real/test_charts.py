@@ -40,7 +40,7 @@ print(httpx.post("http://consumer:8080/v1/chat/completions", json=body).text)'
 """
 
 
-def render(chart, values, *more):
+def render(chart, values):
     argv = [
         fetch.kubernetes() / "helm",
         "template",
@@ -50,7 +50,6 @@ def render(chart, values, *more):
         "other",
         "--set",
         values,
-        *more,
     ]
     return subprocess.run(argv, capture_output=True, text=True, check=False)
 
@@ -64,6 +63,9 @@ def render(chart, values, *more):
         ("edge", "profile=public", "profile"),
         ("edge", "profile=edge", "localSiteName"),
         ("edge", "profile=provider", "trustedPeers"),
+        ("edge", "site=a,routing.spread=leastconn", "least_request"),
+        ("edge", "site=a,routing.spillToExternal=true", "spillToExternal"),
+        ("edge", "site=a,profile=consumer,routing.prefix_affinity=true", "needs a key"),
         ("edge", "site=a,autoscaling.enabled=true,autoscaling.maxReplicas=1", "at least replicas"),
         (
             "edge",
@@ -94,16 +96,20 @@ def test_the_monitor_and_budget_select_the_pods_in_any_namespace(chart):
 
 
 @pytest.mark.apiserver
-def test_the_autoscaler_owns_the_replicas_and_uses_metrics_that_the_gateway_has(control_plane, tmp_path):
-    (tmp_path / "values.yaml").write_text("autoscaling: {enabled: true, firstTokenSeconds: 2.5}")
-    text = render("edge", "site=a,routing.prefix_affinity=true", "-f", tmp_path / "values.yaml").stdout
+def test_the_autoscaler_owns_the_replicas_and_uses_metrics_that_the_gateway_has(control_plane):
+    values = "site=a,routing.prefix_affinity=true,autoscaling.enabled=true,autoscaling.firstTokenMs=2500"
+    text = render("edge", values).stdout
     objects = {found["kind"]: found for found in yaml.safe_load_all(text) if found}
     autoscaler = objects["HorizontalPodAutoscaler"]
     control_plane.run("kubectl", "create", "--dry-run=server", "-f", "-", stdin=json.dumps(autoscaler))
     assert "replicas" not in objects["Deployment"]["spec"]
     names = [each["pods"]["metric"]["name"] for each in autoscaler["spec"]["metrics"]]
     exported = EdgeMetrics().metrics.scrape().decode()
-    assert len(names) == 3
+    assert [each["pods"]["target"]["averageValue"] for each in autoscaler["spec"]["metrics"]] == [
+        "2.5",
+        "500",
+        "128",
+    ]
     assert all(f"# TYPE {name} " in exported for name in names)
     filters = yaml.safe_load(objects["ConfigMap"]["data"]["praxis.yaml"])["filter_chains"][0]["filters"]
     (route,) = (each for each in filters if each["filter"] == "grid_route")

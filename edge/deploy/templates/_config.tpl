@@ -46,8 +46,11 @@ filter_chains:
           gateway: {{ quote .Release.Name }}
           local_site: {{ required "set site to the gateway's localSiteName" .Values.site | quote }}
         overlay_age: {degraded_after_seconds: 200}  # the default maxAge of 5m is renewed after 150 s
+        {{- if and (.Values.routing).prefix_affinity (not $edge) (not .Values.routing.affinity) }}
+        {{- fail "routing.prefix_affinity needs a key: list its Secret in credentialSecrets, and set routing.affinity.secret_file to /etc/praxis/credentials/SECRET/KEY" }}
+        {{- end }}
         {{- .Values.routing | default (dict "spread" "least_request") | toYaml | nindent 8 }}
-        {{- if $edge }}
+        {{- if and $edge (not (.Values.routing).affinity) }}
         affinity: {session_header: X-Praxis-Session-ID, secret_file: /etc/praxis/keys/affinity-key}
         {{- end }}
       - filter: circuit_breaker

@@ -1,7 +1,7 @@
 {{- if (.Values.autoscaling).enabled }}
 {{- $scaling := .Values.autoscaling }}
-{{- $targets := dict "praxis_open_streams" $scaling.openStreams "praxis_queue_length" $scaling.queueLength "praxis_first_token_seconds" $scaling.firstTokenSeconds }}
-{{- if not (values $targets | compact) }}{{ fail "set one of autoscaling.openStreams, queueLength and firstTokenSeconds" }}{{ end }}
+{{- $targets := dict "praxis_open_streams" $scaling.openStreams "praxis_queue_length" $scaling.queueLength "praxis_first_token_seconds" (divf $scaling.firstTokenMs 1000) }}
+{{- if not (values $targets | compact) }}{{ fail "set one of autoscaling.openStreams, queueLength and firstTokenMs" }}{{ end }}
 {{- if lt (int $scaling.maxReplicas) (int .Values.replicas) }}{{ fail "autoscaling.maxReplicas must be at least replicas" }}{{ end }}
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler

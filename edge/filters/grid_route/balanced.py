@@ -100,6 +100,8 @@ class BalancedFailover(RequestFailover):
 
     def record(self) -> str:
         text = super().record()
+        if self._exchange.decision is Reason.QUEUED:  # the client left
+            self._queued_s = self._routing.now() - self.arrived_at
         return text if self._queued_s < 0 else f'{text},"queued_ms":{round(self._queued_s * 1000)}'
 
     def is_gone(self) -> bool:

@@ -293,8 +293,11 @@ class Options(StrictModel):
     def _one_source(self) -> Options:
         if bool(self.candidates) == (self.overlay_file is not None):
             raise ValueError("needs exactly one of candidates, overlay_file")
-        if self.session_affinity and (self.affinity or self.overlay_file is None):
-            raise ValueError("session_affinity needs overlay_file and cannot be combined with affinity")
+        has_tiers = self.overlay_file is not None or self.spread == "least_request"
+        if self.session_affinity and self.affinity:
+            raise ValueError("session_affinity cannot be combined with affinity")
+        if (self.affinity or self.session_affinity) and not has_tiers:
+            raise ValueError("affinity and session_affinity need overlay_file, or spread: least_request")
         if (
             self.stored_responses
             and self.stored_responses.enabled
@@ -303,8 +306,8 @@ class Options(StrictModel):
             raise ValueError("stored_responses needs affinity, whose secret encrypts the response IDs")
         if self.candidates and not self.local_site:
             raise ValueError("candidates need local_site")
-        if self.overlay_file is None and (self.affinity or self.expected_overlay_scope or self.reload):
-            raise ValueError("affinity, expected_overlay_scope and reload need overlay_file")
+        if self.overlay_file is None and (self.expected_overlay_scope or self.reload):
+            raise ValueError("expected_overlay_scope and reload need overlay_file")
         return self
 
 

@@ -149,12 +149,12 @@ async def test_a_client_that_does_not_read_stops_the_upstream_and_memory_stays_b
         raw.stop_reading()
         await raw.send(post(b"{}"))
         await eventually(lambda: sent > 0, "the first chunk")
-        before = -1
-        while before != sent:
-            before = sent
-            await asyncio.sleep(0.2)
         (connection,) = edge.listener.connections
-        assert connection.paused
+        before = -1
+        while before != sent or not connection.paused:
+            before = sent
+            await eventually(lambda: connection.paused, "the gateway stops writing")
+            await asyncio.sleep(0.2)
         assert connection.buffered < 512 * 1024
         assert sent < 64 * 1024 * 1024
         raw.read_again()
