@@ -1,8 +1,8 @@
-"""Schedule a plan's steps in dependency order with bounded parallelism.
+"""Schedule a plan's actions in dependency order with bounded parallelism.
 
-A failed step skips its dependents while other steps continue. After cancellation no new step starts. Waiting
-for readiness does not count against the parallelism limit. Workers report to a single scheduler thread, so
-the scheduler needs no lock.
+A failed action skips its dependents while the others continue. After cancellation no new action starts.
+Waiting for readiness does not count against the parallelism limit. Workers report to a single scheduler
+thread, so the scheduler needs no lock.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from dataclasses import dataclass
 
 from forge.errors import ForgeError, Interrupted
 from forge.plan.interfaces.progress import Cancel, Progress
-from forge.plan.reports.run import RunOutcome, StepEvent, StepEventType, StepTiming
+from forge.plan.reports.run import ActionEvent, ActionEventType, ActionTiming, RunOutcome
 from forge.plan.reports.text import need_text
-from forge.plan.values import Condition, Desired, Key, Need, Step, Verb
+from forge.plan.values import Action, Condition, Desired, Key, Need, Verb
 
 _EVERY_CONDITION = frozenset(Condition)
 
@@ -26,30 +26,30 @@ _EVERY_CONDITION = frozenset(Condition)
 class SchedulerCallbacks:
     """Callbacks of the scheduler.
 
-    act: executes a step; raises ForgeError.
+    act: executes an action; raises ForgeError.
     await_gate: blocks until a condition holds; raises ForgeError if it never can, Interrupted if cancelled.
     now: a monotonic clock, in seconds.
     """
 
-    act: Callable[[Step, Progress], None]
+    act: Callable[[Action, Progress], None]
     await_gate: Callable[[Key, Condition, Progress], None]
-    on_event: Callable[[StepEvent], None]
+    on_event: Callable[[ActionEvent], None]
     now: Callable[[], float]
 
 
 def apply(
-    steps: tuple[Step, ...],
+    actions: tuple[Action, ...],
     desired: Mapping[Key, Desired],
     work: SchedulerCallbacks,
     *,
     parallel: int,
     cancel: Cancel,
 ) -> RunOutcome:
-    """Run the steps and return the outcome of each.
+    """Run the actions and return the outcome of each.
 
-    ForgeErrors go into the outcome. Any other exception is re-raised once all running steps have ended.
+    ForgeErrors go into the outcome. Any other exception is re-raised once all running actions have ended.
     """
-    scheduler = _Scheduler(steps, desired, work, parallel)
+    scheduler = _Scheduler(actions, desired, work, parallel)
     while True:
         if not (cancel.is_set() or scheduler.bug):
             scheduler.begin_ready()
@@ -72,16 +72,20 @@ class _WorkerResult:
 
 class _Scheduler:
     def __init__(
-        self, steps: tuple[Step, ...], desired: Mapping[Key, Desired], work: SchedulerCallbacks, parallel: int
+        self,
+        actions: tuple[Action, ...],
+        desired: Mapping[Key, Desired],
+        work: SchedulerCallbacks,
+        parallel: int,
     ) -> None:
-        self._steps = {step.change.key: step for step in steps}
-        self._gates = {step.change.key: _gates(step, steps, desired) for step in steps}
-        self._in_order = steps
-        self._candidates = list(range(len(steps)))
-        """A heap of the positions of steps whose dependencies have changed since they were considered."""
+        self._actions = {action.change.key: action for action in actions}
+        self._gates = {action.change.key: _gates(action, actions, desired) for action in actions}
+        self._in_order = actions
+        self._candidates = list(range(len(actions)))
+        """A heap of the positions of actions whose dependencies have changed since they were considered."""
         self._dependents: dict[Key, list[int]] = {}
-        for position, step in enumerate(steps):
-            for need in step.after:
+        for position, action in enumerate(actions):
+            for need in action.after:
                 self._dependents.setdefault(need.key, []).append(position)
         self._work = work
         self._parallel = parallel
@@ -103,49 +107,51 @@ class _Scheduler:
         return not self._acting and not any(self._open.values())
 
     def begin_ready(self) -> None:
-        """Start runnable steps and skip those whose dependencies failed."""
+        """Start runnable actions and skip those whose dependencies failed."""
         while self._candidates and len(self._acting) < self._parallel:
-            step = self._in_order[heapq.heappop(self._candidates)]
-            if step.change.key not in self._started and step.change.key not in self._skipped:
-                self._consider(step)
+            action = self._in_order[heapq.heappop(self._candidates)]
+            if action.change.key not in self._started and action.change.key not in self._skipped:
+                self._consider(action)
 
     def _wake_dependents(self, key: Key) -> None:
         for position in self._dependents.get(key, ()):
             heapq.heappush(self._candidates, position)
 
-    def _consider(self, step: Step) -> None:
-        lost = next((n for n in step.after if n.key in self._failed or n.key in self._skipped), None)
-        if lost is not None and step.change.verb is not Verb.REMOVE:
+    def _consider(self, action: Action) -> None:
+        lost = next((n for n in action.after if n.key in self._failed or n.key in self._skipped), None)
+        if lost is not None and action.change.verb is not Verb.REMOVE:
             fate = "failed" if lost.key in self._failed else "was skipped"
-            self._skip(step, StepEventType.SKIPPED, f"needs {need_text(lost)}, which {fate}")
-            self._wake_dependents(step.change.key)
-        elif all(map(self._is_satisfied, step.after)):
-            self._begin(step)
+            self._skip(action, ActionEventType.SKIPPED, f"needs {need_text(lost)}, which {fate}")
+            self._wake_dependents(action.change.key)
+        elif all(map(self._is_satisfied, action.after)):
+            self._begin(action)
 
     def _is_satisfied(self, need: Need) -> bool:
-        if need.key not in self._steps:
+        if need.key not in self._actions:
             return True
-        if self._steps[need.key].change.verb is Verb.REMOVE:
+        if self._actions[need.key].change.verb is Verb.REMOVE:
             return need.key in self._ended
         return need.condition in self._reached.get(need.key, ())
 
-    def _begin(self, step: Step) -> None:
-        key = step.change.key
+    def _begin(self, action: Action) -> None:
+        key = action.change.key
         self._started[key] = self._elapsed()
-        before = [need.key for need in step.after if need.key in self._ended]
+        before = [need.key for need in action.after if need.key in self._ended]
         if before:
             self._waited_for[key] = max(before, key=lambda k: self._ended[k])
         self._acting.add(key)
-        self._emit(step, StepEventType.STARTED)
-        if step.change.verb is Verb.WAIT:
+        self._emit(action, ActionEventType.STARTED)
+        if action.change.verb is Verb.WAIT:
             self._signals.put(_WorkerResult(key, None, None))
         else:
-            self._spawn(key, None, lambda: self._work.act(step, self._progress(step, StepEventType.PROGRESS)))
+            self._spawn(
+                key, None, lambda: self._work.act(action, self._progress(action, ActionEventType.PROGRESS))
+            )
 
     def handle_next(self) -> None:
         """Handle one worker result: start an action's readiness gates, or record a gate as passed."""
         signal = self._signals.get()
-        step, now = self._steps[signal.key], self._elapsed()
+        action, now = self._actions[signal.key], self._elapsed()
         self._wake_dependents(signal.key)
         if signal.condition is None:
             self._acting.discard(signal.key)
@@ -153,10 +159,10 @@ class _Scheduler:
         else:
             self._open[signal.key] -= 1
         if signal.error is not None:
-            self._handle_error(step, signal.error, now)
+            self._handle_error(action, signal.error, now)
             return
         if signal.condition is None:
-            self._open_gates(step)
+            self._open_gates(action)
         else:
             self._reached[signal.key] = self._reached.get(signal.key, frozenset()) | {signal.condition}
         if (
@@ -165,31 +171,31 @@ class _Scheduler:
             and signal.key not in self._skipped
         ):
             self._ended[signal.key] = now
-            self._emit(step, StepEventType.DONE)
+            self._emit(action, ActionEventType.DONE)
 
-    def _handle_error(self, step: Step, error: BaseException, now: float) -> None:
-        key = step.change.key
+    def _handle_error(self, action: Action, error: BaseException, now: float) -> None:
+        key = action.change.key
         if isinstance(error, Interrupted):
-            self._skip(step, StepEventType.STOPPED, "the run was stopped")
+            self._skip(action, ActionEventType.STOPPED, "the run was stopped")
         elif not isinstance(error, ForgeError):
             self.bug = self.bug or error
         elif key not in self._failed:
             self._failed[key] = error
-            self._emit(step, StepEventType.FAILED, error.why or error.what)
+            self._emit(action, ActionEventType.FAILED, error.why or error.what)
         self._ended.setdefault(key, now)
 
-    def _open_gates(self, step: Step) -> None:
-        key, gates = step.change.key, self._gates[step.change.key]
+    def _open_gates(self, action: Action) -> None:
+        key, gates = action.change.key, self._gates[action.change.key]
         if not gates:
             self._reached[key] = _EVERY_CONDITION
             return
-        self._emit(step, StepEventType.ACTED)
+        self._emit(action, ActionEventType.ACTED)
         self._open[key] = len(gates)
         for condition in sorted(gates):
-            self._spawn(key, condition, lambda c=condition: self._await(step, c))  # type: ignore[misc]
+            self._spawn(key, condition, lambda c=condition: self._await(action, c))  # type: ignore[misc]
 
-    def _await(self, step: Step, condition: Condition) -> None:
-        self._work.await_gate(step.change.key, condition, self._progress(step, StepEventType.GATE))
+    def _await(self, action: Action, condition: Condition) -> None:
+        self._work.await_gate(action.change.key, condition, self._progress(action, ActionEventType.GATE))
 
     def _spawn(self, key: Key, condition: Condition | None, call: Callable[[], None]) -> None:
         def run() -> None:
@@ -202,22 +208,24 @@ class _Scheduler:
 
         threading.Thread(target=run, name=f"{key} {condition or 'action'}", daemon=True).start()
 
-    def _skip(self, step: Step, happening: StepEventType, why: str) -> None:
-        if step.change.key not in self._skipped:
-            self._skipped[step.change.key] = why
-            self._emit(step, happening, why)
+    def _skip(self, action: Action, happening: ActionEventType, why: str) -> None:
+        if action.change.key not in self._skipped:
+            self._skipped[action.change.key] = why
+            self._emit(action, happening, why)
 
-    def _progress(self, step: Step, happening: StepEventType) -> Progress:
-        return lambda text: self._emit(step, happening, text)
+    def _progress(self, action: Action, happening: ActionEventType) -> Progress:
+        return lambda text: self._emit(action, happening, text)
 
-    def _emit(self, step: Step, happening: StepEventType, text: str = "") -> None:
-        self._work.on_event(StepEvent(self._elapsed(), step.change.key, step.change.verb, happening, text))
+    def _emit(self, action: Action, happening: ActionEventType, text: str = "") -> None:
+        self._work.on_event(
+            ActionEvent(self._elapsed(), action.change.key, action.change.verb, happening, text)
+        )
 
     def _elapsed(self) -> float:
         return self._work.now() - self._epoch
 
     def outcome(self, *, cancelled: bool) -> RunOutcome:
-        for key in self._steps:
+        for key in self._actions:
             if key not in self._ended:
                 self._skipped.setdefault(key, "the run was stopped")
         return RunOutcome(
@@ -225,18 +233,22 @@ class _Scheduler:
             failed=dict(self._failed),
             skipped=dict(self._skipped),
             timings={
-                key: StepTiming(self._started[key], self._acted.get(key, end), end, self._waited_for.get(key))
+                key: ActionTiming(
+                    self._started[key], self._acted.get(key, end), end, self._waited_for.get(key)
+                )
                 for key, end in self._ended.items()
             },
             cancelled=cancelled,
         )
 
 
-def _gates(step: Step, steps: tuple[Step, ...], desired: Mapping[Key, Desired]) -> frozenset[Condition]:
+def _gates(
+    action: Action, actions: tuple[Action, ...], desired: Mapping[Key, Desired]
+) -> frozenset[Condition]:
     """Return the conditions to await after a service's action: its dependents' and its own readiness."""
-    key = step.change.key
+    key = action.change.key
     wanted = desired.get(key)
-    if wanted is None or step.change.verb is Verb.REMOVE or key.kind != "service":
+    if wanted is None or action.change.verb is Verb.REMOVE or key.kind != "service":
         return frozenset()
-    asked = {need.condition for other in steps for need in other.after if need.key == key}
+    asked = {need.condition for other in actions for need in other.after if need.key == key}
     return frozenset(asked | {Condition.HEALTHY if wanted.gated else Condition.STARTED})

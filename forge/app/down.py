@@ -17,7 +17,7 @@ from forge.app.clusters import unmerge
 from forge.app.fault import FaultContext, restore_foreign_workloads
 from forge.app.lab import DIRECTORY, NAMED_LABS, Lab, now
 from forge.app.reconcile.desired import RuntimeFactories
-from forge.app.reconcile.executor import ExecutorContext, StepExecutor, StepLimits
+from forge.app.reconcile.executor import ActionLimits, Executor, ExecutorContext
 from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.app.up import DEFAULTS, RunListener, RunOptions
@@ -122,8 +122,8 @@ def _plan(
     observed |= {key: replace(observed[key], kept=True) for key in _newly_kept(lab, observed)}
     changes = tuple(with_data_loss(removal(state.owner, observed), observed, state.resources))
     made_at = {key: record.at for key, record in state.resources.items()}
-    steps = removal_order((change for change in changes if change.verb is Verb.REMOVE), made_at)
-    return Plan(name, state.runtime, steps, tuple(c for c in changes if c.verb is Verb.KEEP)), observed
+    actions = removal_order((change for change in changes if change.verb is Verb.REMOVE), made_at)
+    return Plan(name, state.runtime, actions, tuple(c for c in changes if c.verb is Verb.KEEP)), observed
 
 
 def _newly_kept(lab: Lab, observed: Collection[Key]) -> set[Key]:
@@ -193,9 +193,9 @@ def _remove(
     adapters = factories.adapters(plan.runtime)
     restore_foreign_workloads(FaultContext(journal, host, adapters, listener.note, cancel), observed)
     tools = ExecutorContext(host, adapters)
-    executor = StepExecutor(tools, journal, {}, observed, cancel, StepLimits(timeout_s=120.0))
+    executor = Executor(tools, journal, {}, observed, cancel, ActionLimits(timeout_s=120.0))
     work = SchedulerCallbacks(executor.act, executor.await_gate, listener.event, time.monotonic)
-    return apply(plan.steps, {}, work, parallel=parallel, cancel=cancel)
+    return apply(plan.actions, {}, work, parallel=parallel, cancel=cancel)
 
 
 def _delete_state(store: StateStore, kept: Collection[str]) -> None:

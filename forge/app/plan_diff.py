@@ -28,7 +28,7 @@ from forge.stack.inventory import Identity, identities
 def plan_diff(prepared: PreparedPlan) -> list[ObjectDiff]:
     """Preview the planned steps of every reachable cluster. Changes nothing."""
     lab = prepared.factories.adapters(prepared.plan.runtime)
-    verbs = {step.change.key: step.change.verb for step in prepared.plan.steps}
+    verbs = {action.change.key: action.change.verb for action in prepared.plan.actions}
     found: list[ObjectDiff] = []
     for name in dict.fromkeys(str(key.cluster) for key in verbs if key.kind == "step"):
         key = Key("cluster", name)

@@ -18,7 +18,7 @@ from forge.app.reconcile.desired import (
     plan_context,
     runtime_facts,
 )
-from forge.app.reconcile.executor import ExecutorContext, StepExecutor, StepLimits
+from forge.app.reconcile.executor import ActionLimits, Executor, ExecutorContext
 from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.masking import masked
 from forge.app.reconcile.observed import ObservedState, observe_lab
@@ -35,9 +35,9 @@ from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyResult
 from forge.plan.order import order
-from forge.plan.reports.run import RunOutcome, StepEvent
+from forge.plan.reports.run import ActionEvent, RunOutcome
 from forge.plan.resources import ServiceResource
-from forge.plan.values import Change, Desired, Key, Observed, Owner, Plan, RecordPhase, Step, Verb
+from forge.plan.values import Action, Change, Desired, Key, Observed, Owner, Plan, RecordPhase, Verb
 from forge.scheduler import SchedulerCallbacks, apply
 from forge.state.model import State
 from forge.state.registry import RegistryEntry, register
@@ -52,7 +52,7 @@ class RunListener:
 
     note: Callable[[str], None]
     plan: Callable[[Plan], None]
-    event: Callable[[StepEvent], None]
+    event: Callable[[ActionEvent], None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +127,7 @@ def _preflight(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
 
 def _warn_about_ports(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
     """Warn about every host port conflict now, because `up` stops at the first."""
-    new = [s.change.key for s in prepared.plan.steps if s.change.verb is Verb.CREATE]
+    new = [a.change.key for a in prepared.plan.actions if a.change.verb is Verb.CREATE]
     services = [
         r for k in new if isinstance(r := prepared.desired_state.resources[k].resource, ServiceResource)
     ]
@@ -139,7 +139,7 @@ def _warn_about_ports(prepared: PreparedPlan, note: Callable[[str], None]) -> No
 
 def _unsupported(prepared: PreparedPlan) -> ForgeError | None:
     """Return the error for the first planned resource that the host cannot run."""
-    planned = (prepared.desired_state.resources.get(s.change.key) for s in prepared.plan.steps)
+    planned = (prepared.desired_state.resources.get(a.change.key) for a in prepared.plan.actions)
     return next(filter(None, (prepared.host.unsupported(d.resource) for d in planned if d)), None)
 
 
@@ -148,7 +148,7 @@ def _missing_tool(prepared: PreparedPlan) -> ForgeError | None:
     spec = prepared.desired_state.spec
     if not spec.spec.clusters:
         return None
-    making = {s.change.key for s in prepared.plan.steps if s.change.verb is not Verb.REMOVE}
+    making = {a.change.key for a in prepared.plan.actions if a.change.verb is not Verb.REMOVE}
     return step.missing_tool(
         spec, prepared.factories.adapters(prepared.desired_state.runtime).tools.find, making
     )
@@ -157,9 +157,9 @@ def _missing_tool(prepared: PreparedPlan) -> ForgeError | None:
 def up(
     lab: Lab, listener: RunListener, cancel: Cancel, request: RunOptions = DEFAULTS
 ) -> tuple[Plan, RunOutcome]:
-    """Create or update the lab, journaling every step.
+    """Create or update the lab, journaling every action.
 
-    Raises ForgeError only before the first change; step failures are in the outcome. A cancelled run saves
+    Raises ForgeError only before the first change; failed actions are in the outcome. A cancelled run saves
     its state.
     """
     name = _lock_name(lab)
@@ -329,18 +329,18 @@ def _run(
         prepared.forced,
         prepared.partial,
     )
-    limits = StepLimits(timeout_s=request.timeout_s)
-    executor = StepExecutor(tools, journal, desired_state.resources, prepared.observed, cancel, limits)
-    executor.begin(plan.steps)
-    prepared.restarts.begin(plan.steps)
+    limits = ActionLimits(timeout_s=request.timeout_s)
+    executor = Executor(tools, journal, desired_state.resources, prepared.observed, cancel, limits)
+    executor.begin(plan.actions)
+    prepared.restarts.begin(plan.actions)
 
-    def act(step: Step, progress: Progress) -> None:
-        executor.act(step, progress)
-        prepared.restarts.after(step.change.key, journal.state.resources, progress)
+    def act(action: Action, progress: Progress) -> None:
+        executor.act(action, progress)
+        prepared.restarts.after(action.change.key, journal.state.resources, progress)
 
     work = SchedulerCallbacks(act, executor.await_gate, listener.event, time.monotonic)
     work = masked(work, desired_state.loaded, plan.desired, journal)
-    outcome = apply(plan.steps, desired_state.resources, work, parallel=request.parallel, cancel=cancel)
+    outcome = apply(plan.actions, desired_state.resources, work, parallel=request.parallel, cancel=cancel)
     _clear_restored_faults(journal, prepared, outcome)
     if not no_op:
         _record_outcome(journal, outcome)
@@ -395,7 +395,7 @@ def _repair_records(journal: Journal, prepared: PreparedPlan) -> None:
     """Repair records left stale or missing by a run that was killed between an action and its entry."""
     wanted = prepared.desired_state.resources
     kept = {c.key for c in prepared.plan.kept} | {
-        s.change.key for s in prepared.plan.steps if s.change.verb is Verb.WAIT
+        a.change.key for a in prepared.plan.actions if a.change.verb is Verb.WAIT
     }
     journal.hide_captures(wanted)
     for key in kept & wanted.keys():

@@ -9,7 +9,7 @@ from rich.console import Console as RichConsole
 from rich.live import Live
 
 from forge.cli.console import Console, clock
-from forge.plan.reports.run import StepEvent
+from forge.plan.reports.run import ActionEvent
 from forge.render.live import ProgressTable
 from forge.render.run import event_line
 
@@ -23,7 +23,7 @@ class ProgressDisplay:
         self._board: ProgressTable | None = None
         self._live: Live | None = None
 
-    def __call__(self, event: StepEvent) -> None:
+    def __call__(self, event: ActionEvent) -> None:
         if self._console.is_live:
             self._table().update(event)
             return

@@ -36,7 +36,7 @@ def watch_up(lab: Lab, console: Console, options: RunOptions) -> NoReturn:
             except ForgeError as error:
                 console.error(error)
             except Exit:
-                pass  # the failed steps are already printed
+                pass  # the failed actions are already printed
             if not stop.is_set():
                 console.note("watching for changes; Ctrl-C leaves the lab running")
             for path in watcher.wait(stop):

@@ -21,7 +21,7 @@ from typing import Final
 from forge.plan.values import Change, Desired, Key, Need, Verb
 
 KIND: Final = "fault"
-"""Key kind of the plan step that restores a workload or heals a partition."""
+"""Key kind of the action that restores a workload or heals a partition."""
 
 
 class FaultMode(StrEnum):
@@ -120,7 +120,7 @@ class Fault:
 
     @property
     def key(self) -> Key:
-        """Key of the plan step that restores the target."""
+        """Key of the action that restores the target."""
         target = self.target
         if target.type is TargetType.WORKLOAD or self.mode is FaultMode.PARTITION:
             return Key(KIND, self.name)

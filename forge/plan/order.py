@@ -1,6 +1,6 @@
 """Order changes by their dependencies.
 
-Dependencies are created before their dependents and removed after them. A replacement is one step, which
+Dependencies are created before their dependents and removed after them. A replacement is one action, which
 also waits for the removal of resources that use the old one.
 """
 
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from graphlib import CycleError, TopologicalSorter
 
-from forge.plan.values import Change, Desired, Key, Need, Step, Verb
+from forge.plan.values import Action, Change, Desired, Key, Need, Verb
 
 _APPLY_VERBS = (Verb.CREATE, Verb.START, Verb.UPDATE, Verb.REPLACE, Verb.WAIT)
 
@@ -17,8 +17,8 @@ _REMOVED_LAST = ("step", "certificate-secret")
 """Kinds that are removed only after the rest of their cluster has been applied."""
 
 
-def order(changes: Iterable[Change], desired: Mapping[Key, Desired]) -> tuple[Step, ...]:
-    """Return the changes as topologically sorted steps, omitting KEEPs.
+def order(changes: Iterable[Change], desired: Mapping[Key, Desired]) -> tuple[Action, ...]:
+    """Return the changes as topologically sorted actions, omitting KEEPs.
 
     A dependency on a kept resource is already met and is dropped. A kept stack step passes on its own
     dependencies, so the steps around it stay in order.
@@ -30,14 +30,14 @@ def order(changes: Iterable[Change], desired: Mapping[Key, Desired]) -> tuple[St
     # Waiting for the last step of a cluster is waiting for all of them.
     inner = {n.key for k in needs for n in needs[k] if (k.kind, k.cluster) == (n.key.kind, n.key.cluster)}
     last = {k: c for k, c in active.items() if _is_applied(c) and k not in inner}
-    steps = {
-        key: Step(change, tuple(sorted({*needs.get(key, ()), *_before_removal(change, active, last)})))
+    actions = {
+        key: Action(change, tuple(sorted({*needs.get(key, ()), *_before_removal(change, active, last)})))
         for key, change in active.items()
     }
-    return tuple(steps[key] for key in _topological(steps))
+    return tuple(actions[key] for key in _topological(actions))
 
 
-def removal_order(changes: Iterable[Change], made_at: Mapping[Key, float]) -> tuple[Step, ...]:
+def removal_order(changes: Iterable[Change], made_at: Mapping[Key, float]) -> tuple[Action, ...]:
     """Order removals so that dependents go first.
 
     Resources inside a cluster go in reverse creation order (`made_at`), because forge.yaml may no longer
@@ -57,10 +57,11 @@ def removal_order(changes: Iterable[Change], made_at: Mapping[Key, float]) -> tu
             return [successor[key]] if key in successor else []
         return (user for user in active if _is_used_by(key, user))
 
-    steps = {
-        key: Step(change, tuple(sorted(Need(user) for user in users(key)))) for key, change in active.items()
+    actions = {
+        key: Action(change, tuple(sorted(Need(user) for user in users(key))))
+        for key, change in active.items()
     }
-    return tuple(steps[key] for key in _topological(steps))
+    return tuple(actions[key] for key in _topological(actions))
 
 
 def _before_removal(change: Change, active: Mapping[Key, Change], last: Mapping[Key, Change]) -> list[Need]:
@@ -111,14 +112,14 @@ def _is_applied(change: Change | None) -> bool:
     return change is not None and change.verb in _APPLY_VERBS
 
 
-def _topological(steps: Mapping[Key, Step]) -> list[Key]:
+def _topological(actions: Mapping[Key, Action]) -> list[Key]:
     """Sort by dependencies, keeping input order for ties.
 
     Validation rejects cycles, so one found here is a bug and raises ValueError.
     """
-    position = {key: index for index, key in enumerate(steps)}
+    position = {key: index for index, key in enumerate(actions)}
     sorter = TopologicalSorter(
-        {key: [n.key for n in step.after if n.key in steps] for key, step in steps.items()}
+        {key: [n.key for n in action.after if n.key in actions] for key, action in actions.items()}
     )
     try:
         sorter.prepare()

@@ -1,7 +1,7 @@
 """Immutable, comparable values for desired, observed and recorded state, and for plans.
 
 desire(spec) -> Desired      observe(host) -> Observed      state file -> Recorded
-diff(desired, observed, recorded) -> Change                 order(changes) -> Step
+diff(desired, observed, recorded) -> Change                 order(changes) -> Action
 """
 
 from __future__ import annotations
@@ -232,10 +232,10 @@ class Change:
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class Action:
     """A change and the dependencies that it waits for.
 
-    For a REMOVE, `after` lists the steps that must finish first, and their conditions are ignored.
+    For a REMOVE, `after` lists the actions that must finish first, and their conditions are ignored.
     """
 
     change: Change
@@ -244,14 +244,25 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The steps of a run in dependency order, and the resources that stay unchanged."""
+    """The actions of a run in dependency order, and the resources that stay unchanged.
+
+    Read `actions`. The field keeps its released name, `steps`, for callers that construct or copy a plan.
+    """
 
     environment: str
     runtime: str
-    steps: tuple[Step, ...] = ()
+    steps: tuple[Action, ...] = ()
     kept: tuple[Change, ...] = ()
     desired: Mapping[Key, Desired] = field(default_factory=dict)
 
     @property
+    def actions(self) -> tuple[Action, ...]:
+        return self.steps
+
+    @property
     def is_empty(self) -> bool:
-        return not self.steps
+        return not self.actions
+
+
+Step = Action
+"""The released name."""

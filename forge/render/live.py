@@ -10,17 +10,17 @@ from typing import Final
 
 from rich.text import Text
 
-from forge.plan.reports.run import StepEvent, StepEventType
+from forge.plan.reports.run import ActionEvent, ActionEventType
 from forge.plan.values import Key
 from forge.render.run import describe_event
 from forge.render.style import seconds
 
 _SPINNER: Final = "⠋⠙⠹⠸⠼⠴⠦⠧⠇⠏"
 _ENDED: Final = {
-    StepEventType.DONE: ("✓", "green"),
-    StepEventType.FAILED: ("✗", "red"),
-    StepEventType.SKIPPED: ("!", "yellow"),
-    StepEventType.STOPPED: ("!", "yellow"),
+    ActionEventType.DONE: ("✓", "green"),
+    ActionEventType.FAILED: ("✗", "red"),
+    ActionEventType.SKIPPED: ("!", "yellow"),
+    ActionEventType.STOPPED: ("!", "yellow"),
 }
 MAX_ROWS: Final = 30
 """Maximum rows; a table taller than the screen would scroll and flicker."""
@@ -28,20 +28,20 @@ MAX_ROWS: Final = 30
 
 @dataclass(slots=True)
 class _Row:
-    event: StepEvent
+    event: ActionEvent
     started: float
     ended: float | None = None
 
 
 class ProgressTable:
-    """Thread-safe table of each step's latest event. *now* is a monotonic clock in seconds."""
+    """Thread-safe table of each action's latest event. *now* is a monotonic clock in seconds."""
 
     def __init__(self, now: Callable[[], float] = time.monotonic) -> None:
         self._now = now
         self._rows: dict[Key, _Row] = {}
         self._lock = threading.Lock()
 
-    def update(self, event: StepEvent) -> None:
+    def update(self, event: ActionEvent) -> None:
         with self._lock:
             row = self._rows.setdefault(event.key, _Row(event, self._now()))
             row.event = event
@@ -49,7 +49,7 @@ class ProgressTable:
                 row.ended = self._now()
 
     def text(self) -> Text:
-        """Render the table, with running steps first if not all rows fit."""
+        """Render the table, with running actions first if not all rows fit."""
         with self._lock:
             rows = [(key, replace(row)) for key, row in self._rows.items()]
         hidden = 0

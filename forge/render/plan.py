@@ -31,7 +31,7 @@ _COLOURS: Final = {
 
 def plan_lines(plan: Plan, style: Style, *, with_kept: bool = True) -> tuple[str, ...]:
     """Format one line per change, followed by the totals. Many unchanged resources would bury a change."""
-    changes = [step.change for step in plan.steps]
+    changes = [action.change for action in plan.actions]
     if with_kept and (not changes or len(plan.kept) <= _MAX_KEPT):
         changes += plan.kept
     width = max((len(str(c.key)) for c in changes), default=0)
@@ -41,7 +41,7 @@ def plan_lines(plan: Plan, style: Style, *, with_kept: bool = True) -> tuple[str
 
 def counts(plan: Plan) -> str:
     """Format the totals line of a plan."""
-    verbs = [step.change.verb for step in plan.steps]
+    verbs = [action.change.verb for action in plan.actions]
     if not verbs and not plan.kept:
         return "Nothing to do."
     if not verbs:
@@ -62,18 +62,18 @@ def plan_json(plan: Plan) -> dict[str, Any]:
         "runtime": plan.runtime,
         "changes": [
             {
-                "verb": step.change.verb.value,
-                "kind": step.change.key.kind,
-                "name": step.change.key.name,
-                "cause": step.change.cause,
-                "dataLoss": step.change.data_loss or None,
-                "after": [need_text(need) for need in step.after],
+                "verb": action.change.verb.value,
+                "kind": action.change.key.kind,
+                "name": action.change.key.name,
+                "cause": action.change.cause,
+                "dataLoss": action.change.data_loss or None,
+                "after": [need_text(need) for need in action.after],
             }
-            for step in plan.steps
+            for action in plan.actions
         ],
         "unchanged": [{"kind": c.key.kind, "name": c.key.name, "cause": c.cause} for c in plan.kept],
         "counts": {
-            verb.value: sum(step.change.verb is verb for step in plan.steps)
+            verb.value: sum(action.change.verb is verb for action in plan.actions)
             for verb in Verb
             if verb is not Verb.KEEP
         }

@@ -7,7 +7,7 @@ from itertools import groupby
 from typing import Any, Final
 
 from forge.errors import ForgeError
-from forge.plan.reports.run import RunOutcome, StepEvent, StepEventType, critical_path
+from forge.plan.reports.run import ActionEvent, ActionEventType, RunOutcome, critical_path
 from forge.plan.values import Key, Verb
 from forge.render.style import Style, seconds
 
@@ -31,36 +31,36 @@ _COMPLETED: Final = {
 }
 
 
-def describe_event(event: StepEvent) -> str:
+def describe_event(event: ActionEvent) -> str:
     """Describe an event, such as `creating` or `waiting: connection refused`."""
     match event.type:
-        case StepEventType.STARTED:
+        case ActionEventType.STARTED:
             return _IN_PROGRESS[event.verb]
-        case StepEventType.PROGRESS:
+        case ActionEventType.PROGRESS:
             return f"{_IN_PROGRESS[event.verb]}: {event.text}"
-        case StepEventType.ACTED:
+        case ActionEventType.ACTED:
             return (
                 f"{'' if event.verb is Verb.WAIT else _COMPLETED[event.verb] + ', '}waiting until it is ready"
             )
-        case StepEventType.GATE:
+        case ActionEventType.GATE:
             return f"waiting: {event.text}"
-        case StepEventType.DONE:
+        case ActionEventType.DONE:
             return _COMPLETED[event.verb]
-        case StepEventType.FAILED:
+        case ActionEventType.FAILED:
             return f"failed: {event.text}"
-        case StepEventType.SKIPPED:
+        case ActionEventType.SKIPPED:
             return f"skipped: {event.text}"
-        case StepEventType.STOPPED:
+        case ActionEventType.STOPPED:
             return "stopped"
 
 
-def event_line(event: StepEvent, clock: str, style: Style) -> str:
+def event_line(event: ActionEvent, clock: str, style: Style) -> str:
     """Format an event for logs and CI. *clock* is the time of day."""
     text = describe_event(event)
     match event.type:
-        case StepEventType.DONE:
+        case ActionEventType.DONE:
             text = style.paint(text, "green")
-        case StepEventType.FAILED | StepEventType.SKIPPED | StepEventType.STOPPED:
+        case ActionEventType.FAILED | ActionEventType.SKIPPED | ActionEventType.STOPPED:
             text = style.paint(text, "red")
         case _:
             text = style.paint(text, "dim")
@@ -68,7 +68,7 @@ def event_line(event: StepEvent, clock: str, style: Style) -> str:
 
 
 def summary_lines(verb: str, outcome: RunOutcome, took: float, style: Style) -> tuple[str, ...]:
-    """Format the step timings (slowest first), the critical path and the result."""
+    """Format the action timings (slowest first), the critical path and the result."""
     lines = [*_timing_lines(outcome, style)] if len(outcome.timings) > 1 else []
     if outcome.is_complete:
         lines.append(style.paint(f"{verb} done in {seconds(took)}", "green"))

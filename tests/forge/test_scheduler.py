@@ -11,8 +11,8 @@ import pytest
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
 from forge.plan.interfaces.progress import Progress
 from forge.plan.order import order
-from forge.plan.reports.run import RunOutcome, StepEvent, StepEventType
-from forge.plan.values import Change, Condition, Desired, Key, Step, Verb
+from forge.plan.reports.run import ActionEvent, ActionEventType, RunOutcome
+from forge.plan.values import Action, Change, Condition, Desired, Key, Verb
 from forge.scheduler import SchedulerCallbacks, apply
 from tests.kit.plans import need, service, svc
 
@@ -22,20 +22,20 @@ class Recording:
 
     def __init__(self) -> None:
         self.calls: list[str] = []
-        self.events: list[StepEvent] = []
+        self.events: list[ActionEvent] = []
         self.on_act: dict[Key, Callable[[], None]] = {}
         self.on_gate: dict[tuple[Key, Condition], Callable[[], None]] = {}
         self.acting = 0
         self.most = 0
         self._lock = threading.Lock()
 
-    def act(self, step: Step, progress: Progress) -> None:
+    def act(self, action: Action, progress: Progress) -> None:
         with self._lock:
-            self.calls.append(f"{step.change.verb} {step.change.key.name}")
+            self.calls.append(f"{action.change.verb} {action.change.key.name}")
             self.acting += 1
             self.most = max(self.most, self.acting)
         try:
-            self.on_act.get(step.change.key, lambda: None)()
+            self.on_act.get(action.change.key, lambda: None)()
         finally:
             with self._lock:
                 self.acting -= 1
@@ -105,7 +105,7 @@ def test_a_failure_fails_what_depends_on_it_and_nothing_else() -> None:
         svc("web"): "needs service/api, which was skipped",
     }
     assert outcome.done == (svc("cron"),)
-    assert [e.text for e in recording.events if e.type is StepEventType.FAILED] == ["port 5432 is held"]
+    assert [e.text for e in recording.events if e.type is ActionEventType.FAILED] == ["port 5432 is held"]
 
 
 def test_a_failed_gate_fails_its_service() -> None:
@@ -163,8 +163,8 @@ def test_removal_continues_after_a_failure() -> None:
     recording = Recording()
     recording.on_act[svc("a")] = _raise(OperationFailed("FG0302", "a is stuck"))
     steps = (
-        Step(Change(Verb.REMOVE, svc("a"), "down")),
-        Step(Change(Verb.REMOVE, svc("b"), "down"), (need("a"),)),
+        Action(Change(Verb.REMOVE, svc("a"), "down")),
+        Action(Change(Verb.REMOVE, svc("b"), "down"), (need("a"),)),
     )
     outcome = apply(steps, {}, recording.work, parallel=4, cancel=threading.Event())
     assert set(outcome.failed) == {svc("a")}

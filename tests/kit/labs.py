@@ -12,7 +12,7 @@ from forge.app import up as up_case
 from forge.app.lab import Lab, LabOptions, find
 from forge.app.up import RunListener, RunOptions
 from forge.plan.interfaces.host import Host
-from forge.plan.reports.run import RunOutcome, StepEvent
+from forge.plan.reports.run import ActionEvent, RunOutcome
 from forge.plan.reports.text import plan_text
 from forge.plan.values import Plan
 from tests.kit.fake_host import FakeHost, Machine
@@ -48,7 +48,7 @@ class FakeLab:
     folder: Path
     machine: Machine = field(default_factory=Machine)
     notes: list[str] = field(default_factory=list)
-    events: list[StepEvent] = field(default_factory=list)
+    events: list[ActionEvent] = field(default_factory=list)
     cancel: threading.Event = field(default_factory=threading.Event)
     parallel: int = 8
 

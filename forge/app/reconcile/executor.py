@@ -1,4 +1,4 @@
-"""Execute plan steps, journaling each action before and after, and wait for services to become ready."""
+"""Execute actions, journaling each before and after, and wait for services to become ready."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, LabAdapters
 from forge.plan.objects import ObjectRef
 from forge.plan.resources import ServiceResource, StepResource
-from forge.plan.values import Change, Condition, Desired, Key, Observed, Phase, Step, Verb
+from forge.plan.values import Action, Change, Condition, Desired, Key, Observed, Phase, Verb
 from forge.spec.fields import seconds
 
 T = TypeVar("T")
@@ -57,7 +57,7 @@ class StepCancel:
 
 
 @dataclass(frozen=True, slots=True)
-class StepLimits:
+class ActionLimits:
     """`timeout_s` applies to each action and each readiness wait; `retries` to transient failures."""
 
     timeout_s: float = 600.0
@@ -66,7 +66,7 @@ class StepLimits:
 
 @dataclass(frozen=True, slots=True)
 class ExecutorContext:
-    """Dependencies of a StepExecutor.
+    """Dependencies of an Executor.
 
     resolve: resolves a resource's late values; raises ForgeError if they are still unknown.
     is_outdated: whether a service's image or watched files changed.
@@ -82,8 +82,8 @@ class ExecutorContext:
     partial: bool = False
 
 
-class StepExecutor:
-    """Executes the steps of one run, from several threads. `desired` gains late values as they resolve."""
+class Executor:
+    """Executes the actions of one run, from several threads. `desired` gains late values as they resolve."""
 
     def __init__(
         self,
@@ -92,7 +92,7 @@ class StepExecutor:
         desired: Mapping[Key, Desired],
         observed: Mapping[Key, Observed],
         cancel: Cancel,
-        limits: StepLimits = StepLimits(),
+        limits: ActionLimits = ActionLimits(),
     ) -> None:
         self._host = tools.host
         self._tools = tools
@@ -105,10 +105,10 @@ class StepExecutor:
         self._last_step: dict[str | None, Key] = {}
         self._with_leftovers: dict[str | None, dict[Key, ApplyResult]] = {}
 
-    def begin(self, steps: Iterable[Step]) -> None:
-        """Prepare a run that applies these steps, which are in dependency order."""
+    def begin(self, actions: Iterable[Action]) -> None:
+        """Prepare a run that applies these actions, which are in dependency order."""
         keys = [
-            s.change.key for s in steps if s.change.key.kind == "step" and s.change.verb is not Verb.REMOVE
+            a.change.key for a in actions if a.change.key.kind == "step" and a.change.verb is not Verb.REMOVE
         ]
         self._last_step = {key.cluster: key for key in keys}
         self._journal.mark_pending([key for key in keys if self._must_run(self.desired[key])])
@@ -116,16 +116,16 @@ class StepExecutor:
     def _must_run(self, desired: Desired) -> bool:
         return desired.key in self._tools.forced or catalog.always_reruns(desired)
 
-    def act(self, step: Step, progress: Progress) -> None:
-        """Execute one step. Raises ForgeError, or Interrupted if the run was cancelled."""
-        key = step.change.key
+    def act(self, action: Action, progress: Progress) -> None:
+        """Execute one action. Raises ForgeError, or Interrupted if the run was cancelled."""
+        key = action.change.key
         limit_s = max(self._limits.timeout_s, _step_timeout_s(self.desired.get(key)))
         cancel = StepCancel(self._cancel, time.monotonic() + limit_s)
         try:
-            if step.change.verb is Verb.REMOVE:
+            if action.change.verb is Verb.REMOVE:
                 self._remove(key, progress, cancel)
             else:
-                self._create_or_update(step, progress, cancel)
+                self._create_or_update(action, progress, cancel)
             if self._last_step.get(key.cluster) == key:
                 self._prune_leftovers(key, progress, cancel)
         except ForgeError as error:
@@ -164,19 +164,19 @@ class StepExecutor:
         refs = {ref for record in records for ref in record.objects if ref.uid == fault.uid}
         return observe_objects(self._tools.lab.kube(fault.target.cluster), refs)
 
-    def _create_or_update(self, step: Step, progress: Progress, cancel: Cancel) -> None:
-        if step.change.key.kind == FAULT:
-            self._restore(step.change.key, progress, cancel)
+    def _create_or_update(self, action: Action, progress: Progress, cancel: Cancel) -> None:
+        if action.change.key.kind == FAULT:
+            self._restore(action.change.key, progress, cancel)
             return
-        desired = self.desired[step.change.key]
-        if desired.resource is None or step.change.verb is Verb.UPDATE or desired.follows:
-            desired = self.desired[step.change.key] = self._tools.resolve(desired)
-        if step.change.verb is Verb.UPDATE and self._is_up_to_date(desired):
+        desired = self.desired[action.change.key]
+        if desired.resource is None or action.change.verb is Verb.UPDATE or desired.follows:
+            desired = self.desired[action.change.key] = self._tools.resolve(desired)
+        if action.change.verb is Verb.UPDATE and self._is_up_to_date(desired):
             progress("unchanged")
             return
         apply_context = self._with_record(desired.key, self._apply_context(progress, cancel))
         self._journal.mark_creating(desired)
-        change = _effective_change(step.change, desired, self._observed.get(desired.key))
+        change = _effective_change(action.change, desired, self._observed.get(desired.key))
         made = self._retry(lambda: self._apply(change, desired, apply_context), progress, cancel)
         self._journal.mark_created(desired, made)
         if made.leftovers:

@@ -10,7 +10,7 @@ from forge.app.reconcile.journal import Journal
 from forge.errors import ForgeError
 from forge.plan.interfaces.progress import Progress
 from forge.plan.resources import StepResource
-from forge.plan.values import Condition, Desired, Key, Step
+from forge.plan.values import Action, Condition, Desired, Key
 from forge.scheduler import SchedulerCallbacks
 from forge.spec.load import Loaded
 from forge.spec.redaction.origins import known_inputs, known_values
@@ -41,9 +41,9 @@ def masked(
             error.detail = tuple(map(known.redactor().text, error.detail))
             raise
 
-    def act(step: Step, progress: Progress) -> None:
-        with masking(step.change.key, progress) as report:
-            work.act(step, report)
+    def act(action: Action, progress: Progress) -> None:
+        with masking(action.change.key, progress) as report:
+            work.act(action, report)
 
     def gate(key: Key, condition: Condition, progress: Progress) -> None:
         with masking(key, progress) as report:

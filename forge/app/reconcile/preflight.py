@@ -30,7 +30,7 @@ def preflight(
     adapters: LabAdapters,
 ) -> Iterator[str]:
     """Yield warnings. Raises FG0734 or FG0748 for an invalid manifest, FG0709 for a renamed cluster."""
-    verbs = {step.change.key: step.change.verb for step in plan.steps}
+    verbs = {action.change.key: action.change.verb for action in plan.actions}
     yield from _ignored_settings(spec, plan.runtime)
     if not verbs:
         return

@@ -13,7 +13,7 @@ from forge.host.clusters.input_digests import InputDigests
 from forge.host.file_times import changed_since
 from forge.plan.interfaces.progress import Progress
 from forge.plan.restarts import RestartTrigger
-from forge.plan.values import Desired, Key, Observed, Phase, Recorded, Step
+from forge.plan.values import Action, Desired, Key, Observed, Phase, Recorded
 
 _FILE_WRITERS = ("authority", "certificate", "secret", "step")
 
@@ -55,8 +55,8 @@ class RestartTracker:
         """Whether a service's inputs differ, at this point of the run, from those it started with."""
         return any(trigger.changed for trigger in self._of_service(desired))
 
-    def begin(self, steps: Iterable[Step]) -> None:
-        self._pending = {step.change.key for step in steps}
+    def begin(self, actions: Iterable[Action]) -> None:
+        self._pending = {action.change.key for action in actions}
         for cluster in self._clusters.values():
             cluster.save_baseline()
 

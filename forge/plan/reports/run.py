@@ -10,8 +10,8 @@ from forge.errors import ForgeError
 from forge.plan.values import Key, Verb
 
 
-class StepEventType(StrEnum):
-    """The stages of a plan step, in chronological order."""
+class ActionEventType(StrEnum):
+    """The stages of an action, in chronological order."""
 
     STARTED = "started"
     PROGRESS = "progress"
@@ -24,21 +24,21 @@ class StepEventType(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class StepEvent:
+class ActionEvent:
     """A progress event. at: seconds since the run began. text: progress, wait reason or failure."""
 
     at: float
     key: Key
     verb: Verb
-    type: StepEventType
+    type: ActionEventType
     text: str = ""
 
 
 @dataclass(frozen=True, slots=True)
-class StepTiming:
-    """When a step started, finished its action and passed its gate, in seconds since the run began.
+class ActionTiming:
+    """When an action started, was applied and passed its gate, in seconds since the run began.
 
-    waited_for: the step whose completion unblocked it.
+    waited_for: the action whose completion unblocked it.
     """
 
     started: float
@@ -53,16 +53,16 @@ class StepTiming:
 
 @dataclass(frozen=True, slots=True)
 class RunOutcome:
-    """The steps of a run, by result.
+    """The actions of a run, by result.
 
-    cancelled: a signal or the run's timeout stopped it. skipped: steps that never started or were
+    cancelled: a signal or the run's timeout stopped it. skipped: actions that never started or were
     cancelled.
     """
 
     done: tuple[Key, ...]
     failed: Mapping[Key, ForgeError]
     skipped: Mapping[Key, str]
-    timings: Mapping[Key, StepTiming]
+    timings: Mapping[Key, ActionTiming]
     cancelled: bool = False
 
     @property
@@ -70,8 +70,8 @@ class RunOutcome:
         return not (self.failed or self.skipped or self.cancelled)
 
 
-def critical_path(timings: Mapping[Key, StepTiming]) -> tuple[Key, ...]:
-    """Return the dependency chain that determined the run's duration, first step first."""
+def critical_path(timings: Mapping[Key, ActionTiming]) -> tuple[Key, ...]:
+    """Return the dependency chain that determined the run's duration, first action first."""
     if not timings:
         return ()
     chain: list[Key] = []

@@ -38,7 +38,9 @@ def test_plans_unmodified(file: Path, tmp_path: Path) -> None:
     assert all(line.startswith("create ") for line in steps)
     assert prepared.desired_state.spec is not None
     asked = prepared.desired_state.spec.spec.clusters
-    made = [step.change.key.name for step in prepared.plan.steps if step.change.key.kind == "cluster"]
+    made = [action.change.key.name for action in prepared.plan.actions if action.change.key.kind == "cluster"]
     assert sorted(made) == sorted(cluster.name for cluster in asked)
-    stacked = {step.change.key.cluster for step in prepared.plan.steps if step.change.key.kind == "step"}
+    stacked = {
+        action.change.key.cluster for action in prepared.plan.actions if action.change.key.kind == "step"
+    }
     assert stacked == {cluster.name for cluster in asked if cluster.stacks}

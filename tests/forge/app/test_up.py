@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from forge.errors import ForgeError, NotOurs, UsageError
-from forge.plan.reports.run import StepEventType
+from forge.plan.reports.run import ActionEventType
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Key, Owner
 from forge.state.store import StateStore
@@ -384,7 +384,7 @@ def test_created_resources_are_owned_by_this_environment(lab: FakeLab) -> None:
 
 def test_events_tell_what_a_service_waits_for(lab: FakeLab) -> None:
     lab.up()
-    gates = [e.text for e in lab.events if e.type is StepEventType.GATE and e.key == svc("db")]
+    gates = [e.text for e in lab.events if e.type is ActionEventType.GATE and e.key == svc("db")]
     assert gates[0] == "starting"
 
 

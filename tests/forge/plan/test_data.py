@@ -78,8 +78,8 @@ def test_the_plan_names_data_in_clusters_that_it_deletes(tmp_path):
 
     def losses(*replaced):
         plan = up.plan(lab.lab, print, replace(lab.request, replace=replaced)).plan
-        assert plan.steps
-        return {str(s.change.key): s.change.data_loss for s in plan.steps if s.change.data_loss}
+        assert plan.actions
+        return {str(a.change.key): a.change.data_loss for a in plan.actions if a.change.data_loss}
 
     lab.write(clusters % "{type: manifest, path: m.yaml}")
     (lab.folder / "m.yaml").write_text(CLAIM)

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from forge.plan.order import order, removal_order
 from forge.plan.reports.text import plan_text
-from forge.plan.values import Change, Condition, Desired, Need, Plan, Step, Verb
+from forge.plan.values import Action, Change, Condition, Desired, Need, Plan, Verb
 from tests.kit.plans import NET, need, network, service, svc
 
 
@@ -74,5 +74,5 @@ def test_every_step_comes_after_all_it_waits_for(graph: tuple[int, set[tuple[int
     assert all(place[need.key] < place[step.change.key] for step in steps for need in step.after)
 
 
-def _text(steps: tuple[Step, ...]) -> str:
+def _text(steps: tuple[Action, ...]) -> str:
     return plan_text(Plan("lab", "docker", steps))

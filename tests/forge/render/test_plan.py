@@ -2,14 +2,14 @@
 
 import pytest
 
-from forge.plan.values import Change, Key, Plan, Step, Verb
+from forge.plan.values import Action, Change, Key, Plan, Verb
 from forge.render.plan import plan_lines
 from forge.render.style import Style
 
 
 @pytest.mark.parametrize(("changed", "kept", "listed"), [(1, 20, 21), (1, 21, 1), (0, 21, 21)])
 def test_unchanged_resources_do_not_bury_a_change(changed, kept, listed):
-    steps = (Step(Change(Verb.CREATE, Key("service", "new"), "not found")),) * changed
+    steps = (Action(Change(Verb.CREATE, Key("service", "new"), "not found")),) * changed
     others = tuple(Change(Verb.KEEP, Key("service", f"s{n}"), "running") for n in range(kept))
     *rows, totals = plan_lines(Plan("lab", "embedded", steps, others), Style())
     assert len(rows) == listed

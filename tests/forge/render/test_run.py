@@ -1,6 +1,6 @@
 """The summary of a run."""
 
-from forge.plan.reports.run import RunOutcome, StepTiming
+from forge.plan.reports.run import ActionTiming, RunOutcome
 from forge.plan.values import Key
 from forge.render.run import summary_lines
 from forge.render.style import Style
@@ -15,6 +15,6 @@ def test_the_critical_path_names_each_stack_once():
         "service/web",
     )
     keys = tuple(map(Key.parse, names))
-    timings = {key: StepTiming(n, n + 1, n + 1, keys[n - 1] if n else None) for n, key in enumerate(keys)}
+    timings = {key: ActionTiming(n, n + 1, n + 1, keys[n - 1] if n else None) for n, key in enumerate(keys)}
     lines = summary_lines("up", RunOutcome(keys, {}, {}, timings), 5, Style())
     assert "  critical path: cluster/a -> stack/a/base -> stack/a/app -> service/web" in lines

@@ -79,7 +79,7 @@ class EmbeddedLab:
         assert up.up(self.lab, QUIET, self.cancel, self.request)[1].failed == {}
 
     def causes(self):
-        return [step.change.cause for step in up.plan(self.lab, QUIET.note, self.request).plan.steps]
+        return [action.change.cause for action in up.plan(self.lab, QUIET.note, self.request).plan.actions]
 
     def templates(self):
         return {one["metadata"]["name"]: one["spec"]["template"] for one in self.kube.find("deploy", None)}
