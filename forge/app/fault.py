@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 
 from forge.app.lab import Lab, now
-from forge.app.reconcile.executor import StepCancel
 from forge.app.reconcile.journal import Journal
 from forge.app.up import DEFAULTS, RunListener, RunOptions, up
 from forge.errors import ForgeError, UsageError
@@ -24,6 +22,7 @@ from forge.plan.objects import Object
 from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import Driver
 from forge.plan.values import PAUSED, Key, Observed, Phase, Plan
+from forge.retry import Deadline
 from forge.state.model import State
 
 
@@ -72,7 +71,7 @@ def inject(
     injected before a failure stay active.
     """
     command = f"praxis-forge fault {how}"
-    limit = StepCancel(cancel, time.monotonic() + timeout_s)
+    limit = Deadline(cancel, timeout_s)
     with _locked_context(lab, command, listener, limit, grace_s, request) as context:
         acts = [_prepare_injection(context, name, how) for name in dict.fromkeys(names)]
         return tuple(act() for act in acts)

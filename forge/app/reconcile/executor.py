@@ -26,6 +26,7 @@ from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, LabAd
 from forge.plan.objects import ObjectRef
 from forge.plan.resources import ServiceResource, StepResource
 from forge.plan.values import Action, Change, Condition, Desired, Key, Observed, Phase, Verb
+from forge.retry import Deadline, retry
 from forge.spec.fields import seconds
 
 T = TypeVar("T")
@@ -33,27 +34,6 @@ T = TypeVar("T")
 _FIRST_POLL_S = 0.02
 _MAX_POLL_S = 0.2
 """Polling starts fast, as most programs start in milliseconds, and always sees an exit within a second."""
-
-
-class StepCancel:
-    """A cancellation token that is set by the run's token or by a deadline."""
-
-    def __init__(self, cancel: Cancel, deadline: float | None) -> None:
-        self._cancel = cancel
-        self._deadline = deadline
-
-    @property
-    def timed_out(self) -> bool:
-        return self._deadline is not None and time.monotonic() >= self._deadline
-
-    def is_set(self) -> bool:
-        return self._cancel.is_set() or self.timed_out
-
-    def wait(self, timeout: float | None = None) -> bool:
-        if self._deadline is not None:
-            left = max(0.0, self._deadline - time.monotonic())
-            timeout = left if timeout is None else min(timeout, left)
-        return self._cancel.wait(timeout) or self.timed_out
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +100,7 @@ class Executor:
         """Execute one action. Raises ForgeError, or Interrupted if the run was cancelled."""
         key = action.change.key
         limit_s = max(self._limits.timeout_s, _step_timeout_s(self.desired.get(key)))
-        cancel = StepCancel(self._cancel, time.monotonic() + limit_s)
+        cancel = Deadline(self._cancel, limit_s)
         try:
             if action.change.verb is Verb.REMOVE:
                 self._remove(key, progress, cancel)
@@ -131,7 +111,7 @@ class Executor:
         except ForgeError as error:
             if self._cancel.is_set() and not isinstance(error, OperationFailed):
                 raise _interrupt_error(key) from error
-            if cancel.timed_out:
+            if cancel.has_passed:
                 raise _timeout_error(key, limit_s, error) from error
             raise
 
@@ -224,15 +204,13 @@ class Executor:
         return made if isinstance(made, ApplyResult) else ApplyResult(made)
 
     def _retry(self, call: Callable[[], T], progress: Progress, cancel: Cancel) -> T:
-        for attempt in range(self._limits.retries):
-            try:
-                return call()
-            except OperationFailed as error:
-                if not error.may_pass or cancel.is_set():
-                    raise
-                progress(f"{error.why or error.what}; retrying")
-                cancel.wait(0.5 * 2**attempt)
-        return call()
+        return retry(
+            call,
+            retries=self._limits.retries,
+            cancel=cancel,
+            is_retriable=lambda error: isinstance(error, OperationFailed) and error.may_pass,
+            on_retry=lambda reason, _: progress(f"{reason}; retrying"),
+        )
 
     def _apply_context(self, progress: Progress, cancel: Cancel) -> ApplyContext:
         owner = self._journal.state.owner

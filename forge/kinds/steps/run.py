@@ -14,15 +14,16 @@ from forge.kinds.steps.embedded_limits import embedded_limit
 from forge.kinds.steps.exec import exec_
 from forge.kinds.steps.files import kubeconfig, template_file
 from forge.kinds.steps.recreate import is_immutable_error
-from forge.kinds.steps.task import StepDeadline, StepResult, StepTask
+from forge.kinds.steps.task import StepResult, StepTask
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
 from forge.plan.resources import Driver, StepResource
+from forge.retry import Deadline, retry
 from forge.spec import steps
 from forge.spec.fields import seconds
 from forge.stack.expand import RenderedStep, expand_step
 from forge.stack.template import Scope
 
-_LONGEST_PAUSE_S = 10.0
+_TIMED_OUT = "FG0758"
 
 
 def run(
@@ -32,7 +33,7 @@ def run(
     context = _tracking_releases(context)
     captured: dict[str, str] = {}
     done = StepResult()
-    deadline = StepDeadline(
+    deadline = Deadline(
         context.cancel, _timeout_s(resource.step) if isinstance(resource.step, steps.ForEachStep) else None
     )
     for rendered in expand_step(resource.step, lambda: _scope(resource, captured)):
@@ -69,43 +70,57 @@ def _timeout_s(step: steps.BaseStep) -> float | None:
 
 
 def _run_with_retries(
-    rendered: RenderedStep, task: Callable[[StepDeadline], StepTask], outer: StepDeadline
+    rendered: RenderedStep, task: Callable[[Deadline], StepTask], outer: Deadline
 ) -> StepResult:
     """Run a rendered step, retrying up to `retries` times.
 
     Attempts share one timeout. It restarts only when an attempt fails after using it up, as a wait does.
     """
-    attempt = 0
-    deadline = StepDeadline(outer, _timeout_s(rendered.step))
-    while True:
-        attempt += 1
-        now = task(deadline)
+    step, is_retry = rendered.step, False
+    current = task(Deadline(outer, _timeout_s(step)))
+
+    def attempt() -> StepResult:
+        nonlocal current, is_retry
+        if is_retry and outer.is_set():
+            raise current.stopped()
+        if is_retry and current.deadline.is_set():
+            current = task(Deadline(outer, _timeout_s(step)))
+        is_retry = True
         try:
-            return _dispatch(now)
-        except (OperationFailed, Unhealthy) as error:
-            if attempt > rendered.step.retries or outer.is_set():
-                if is_immutable_error(error) and not now.context.recreate:
-                    error.hint = f"recreate the step's objects with `praxis-forge up --replace {now.key}`"
-                elif error.code == "FG0733" and now.view.lab.clusters.driver(now.cluster) is Driver.EMBEDDED:
-                    general = f"{error.hint}; the embedded runtime also lacks some built-in kinds"
-                    error.hint = embedded_limit(now.resource, now.view.lab, outer) or general
-                raise
-            now.context.progress(
-                f"{error.why or error.what}; trying again ({attempt} of {rendered.step.retries})"
-            )
+            return _dispatch(current)
         except ForgeError as error:
-            if deadline.is_late or outer.is_late:
-                raise _timeout_error(now, error) from error
+            if not _is_failure(error) and (current.deadline.is_late or outer.is_late):
+                raise _timeout_error(current, error) from error
             raise
-        if outer.wait(min(0.5 * 2 ** (attempt - 1), _LONGEST_PAUSE_S)):
-            raise now.stopped()
-        if deadline.is_set():
-            deadline = StepDeadline(outer, _timeout_s(rendered.step))
+
+    def report(reason: str, number: int) -> None:
+        current.context.progress(f"{reason}; trying again ({number} of {step.retries})")
+
+    try:
+        return retry(attempt, retries=step.retries, cancel=outer, is_retriable=_is_failure, on_retry=report)
+    except ForgeError as error:
+        if _is_failure(error):
+            error.hint = _hint(error, current, outer)
+        raise
+
+
+def _is_failure(error: ForgeError) -> bool:
+    """Whether the step itself failed, and was neither refused nor stopped."""
+    return isinstance(error, OperationFailed | Unhealthy) and error.code != _TIMED_OUT
+
+
+def _hint(error: ForgeError, task: StepTask, cancel: Deadline) -> str:
+    if is_immutable_error(error) and not task.context.recreate:
+        return f"recreate the step's objects with `praxis-forge up --replace {task.key}`"
+    if error.code == "FG0733" and task.view.lab.clusters.driver(task.cluster) is Driver.EMBEDDED:
+        general = f"{error.hint}; the embedded runtime also lacks some built-in kinds"
+        return embedded_limit(task.resource, task.view.lab, cancel) or general
+    return error.hint
 
 
 def _timeout_error(task: StepTask, error: ForgeError) -> Unhealthy:
     return Unhealthy(
-        "FG0758",
+        _TIMED_OUT,
         f"{task.name} timed out",
         why=f"it was stopped after its timeout of {task.step.timeout or 'the for-each'}: {error.what}",
         hint="give the step a longer timeout",

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -10,36 +9,12 @@ from forge.errors import Interrupted
 from forge.kinds.steps.cluster_view import ClusterView
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.kube import Kube
-from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import HelmRelease, ObjectRef, StepOutput
 from forge.plan.resources import StepResource
+from forge.retry import Deadline
 from forge.spec.steps import Step
 from forge.stack.expand import RenderedStep
-
-
-class StepDeadline:
-    """A cancellation signal that also fires after `seconds` (None for no limit)."""
-
-    def __init__(self, cancel: Cancel, seconds: float | None) -> None:
-        self._cancel = cancel
-        self._deadline = None if seconds is None else time.monotonic() + seconds
-
-    @property
-    def left(self) -> float:
-        """Seconds remaining; one hour if there is no limit."""
-        return 3600.0 if self._deadline is None else max(0.0, self._deadline - time.monotonic())
-
-    @property
-    def is_late(self) -> bool:
-        """Whether the deadline passed without a cancellation."""
-        return self.left <= 0.0 and not self._cancel.is_set()
-
-    def is_set(self) -> bool:
-        return self._cancel.is_set() or self.left <= 0.0
-
-    def wait(self, timeout: float | None = None) -> bool:
-        return self._cancel.wait(self.left if timeout is None else min(timeout, self.left)) or self.is_set()
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +31,7 @@ class StepTask:
     context: ApplyContext
     view: ClusterView
     identity: str
-    deadline: StepDeadline
+    deadline: Deadline
 
     @property
     def step(self) -> Step:

@@ -1,0 +1,66 @@
+"""The deadline and the retry loop that actions and stack steps share."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+from forge.errors import ForgeError
+from forge.plan.interfaces.progress import Cancel
+
+T = TypeVar("T")
+
+_FIRST_PAUSE_S = 0.5
+_LONGEST_PAUSE_S = 10.0
+
+
+class Deadline:
+    """A cancellation signal that also fires after `seconds` (None for no limit)."""
+
+    def __init__(self, cancel: Cancel, seconds: float | None) -> None:
+        self._cancel = cancel
+        self._end = None if seconds is None else time.monotonic() + seconds
+
+    @property
+    def left(self) -> float:
+        """Seconds remaining; one hour if there is no limit."""
+        return 3600.0 if self._end is None else max(0.0, self._end - time.monotonic())
+
+    @property
+    def has_passed(self) -> bool:
+        return self.left <= 0.0
+
+    @property
+    def is_late(self) -> bool:
+        """Whether the deadline passed without a cancellation."""
+        return self.has_passed and not self._cancel.is_set()
+
+    def is_set(self) -> bool:
+        return self._cancel.is_set() or self.has_passed
+
+    def wait(self, timeout: float | None = None) -> bool:
+        return self._cancel.wait(self.left if timeout is None else min(timeout, self.left)) or self.is_set()
+
+
+def retry(
+    call: Callable[[], T],
+    *,
+    retries: int,
+    cancel: Cancel,
+    is_retriable: Callable[[ForgeError], bool],
+    on_retry: Callable[[str, int], None],
+) -> T:
+    """Call up to `retries` more times, with doubling pauses. `on_retry` gets the reason and a count from 1.
+
+    A cancellation makes a failure final. One during a pause ends the pause, and the next call sees it.
+    """
+    for attempt in range(retries):
+        try:
+            return call()
+        except ForgeError as error:
+            if not is_retriable(error) or cancel.is_set():
+                raise
+            on_retry(error.why or error.what, attempt + 1)
+        cancel.wait(min(_FIRST_PAUSE_S * 2**attempt, _LONGEST_PAUSE_S))
+    return call()
