@@ -19,13 +19,13 @@ from forge.kinds import (
     service,
     volume,
 )
-from forge.kinds.steps import kind as step
 from forge.plan.fingerprint import keyed
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.resource_kind import PlanContext, ResourceKind
 from forge.plan.resources import ClusterResource, StepResource
 from forge.plan.values import Desired, Key
 from forge.spec.model import Environment
+from forge.stack import kind as step
 from forge.stack.dependencies import reruns, with_dependencies
 from forge.stack.flatten import flatten
 

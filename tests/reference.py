@@ -15,8 +15,8 @@ from edge.filters.registry import FILTERS
 from edge.telemetry.metrics import EdgeMetrics, register_worker_metrics
 from forge.cli.main import app
 from forge.cli.options import GLOBAL_FLAGS
-from forge.spec import steps
 from forge.spec.schema import schema as forge_schema
+from forge.spec.steps import STEP_TYPES
 from grid.mesh.metrics import MeshMetrics
 from grid.reconcile.metrics import OperatorMetrics
 from grid.sync.metrics import SyncMetrics
@@ -98,9 +98,10 @@ def fields(node, definitions, prefix=""):
 
 def forge_yaml():
     schema = forge_schema()
+    templated_fields = {shape.__name__: shape.TEMPLATED for shape in STEP_TYPES}
     for name, node in {"Environment": schema, **schema["$defs"]}.items():
         text = node.get("description")
-        if templated := getattr(getattr(steps, name, None), "TEMPLATED", ()):
+        if templated := templated_fields.get(name):
             text += f" Templates work in {', '.join(f'`{to_camel(field)}`' for field in templated)}."
         yield section(name, text, FIELDS, fields(node, {}))
 

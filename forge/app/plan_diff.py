@@ -8,21 +8,22 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from threading import Event
 
-from forge.app.reconcile.step_drift import steps_of
 from forge.app.up import PreparedPlan
 from forge.errors import ForgeError, OperationFailed
-from forge.kinds.steps.cluster_view import ClusterView
-from forge.kinds.steps.helm_handover import ReleaseObjects
-from forge.kinds.steps.recreate import is_immutable_error, is_recreatable
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import FIELD_MANAGER, HelmRelease, Object, ObjectRef
 from forge.plan.ownership import is_owned
 from forge.plan.reports.object_diff import ObjectDiff, field_changes, secret_values
 from forge.plan.resources import Driver, StepResource
-from forge.plan.values import Key, Owner, Phase, Verb
+from forge.plan.values import Desired, Key, Owner, Phase, Verb
+from forge.spec.steps import ForEachStep
+from forge.stack.cluster_view import ClusterView
 from forge.stack.handover import HELM_MANAGER, has_forge_fields, release_of
+from forge.stack.helm_handover import ReleaseObjects
 from forge.stack.inventory import Identity, identities
+from forge.stack.recreate import is_immutable_error, is_recreatable
+from forge.stack.step_drift import steps_of
 
 
 def plan_diff(prepared: PreparedPlan) -> list[ObjectDiff]:
@@ -117,7 +118,7 @@ class _ClusterPreview:
                 ref = ObjectRef.of(manifest)
                 live = self._kube.get(*ref.address) or {}
                 self._writes[ref.identity, release is None] = _Write(key, manifest, release, live)
-        for target in view.targets_of(step, "delete"):
+        for target in view.deleted_by(step):
             for by_forge in (True, False):
                 self._writes.pop((target.identity, by_forge), None)
             if not target.name or self._kube.get(*target.address):
@@ -125,12 +126,10 @@ class _ClusterPreview:
 
     def _changing_inputs(self, key: Key, step: StepResource) -> list[Key]:
         """Return the planned resources that may write a value or file that the step reads."""
-        writers = ("exec", "template-file", "kubeconfig", *(("capture", "for-each") if step.reads else ()))
         return [
             source
             for source in self._desired[key].follows
-            if source in self._verbs
-            and (source.kind in ("secret", "certificate") or source.name.endswith(writers))
+            if source in self._verbs and _may_write_input(self._desired[source], step)
         ]
 
     def _preview(self, write: _Write, view: ClusterView, secrets: Collection[str]) -> ObjectDiff | None:
@@ -175,6 +174,15 @@ class _ClusterPreview:
                 if ref.identity not in kept:
                     kept.add(ref.identity)
                     yield ObjectDiff(key, Verb.REMOVE, ref, note=note)
+
+
+def _may_write_input(source: Desired, reader: StepResource) -> bool:
+    if not isinstance(source.resource, StepResource):
+        return source.key.kind in ("secret", "certificate")
+    step = source.resource.step
+    if isinstance(step, ForEachStep) or step.capture_key():
+        return bool(reader.reads)
+    return step.RUNS_COMMAND or bool(step.output_files())
 
 
 def _manager(write: _Write, view: ClusterView) -> str:

@@ -25,7 +25,6 @@ from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.app.reconcile.preflight import preflight
 from forge.app.reconcile.restarts import RestartTracker
 from forge.errors import ForgeError, UsageError
-from forge.kinds.steps import kind as step
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import KIND as FAULT
 from forge.plan.faults import Fault, faulted_uids, with_fault_causes, with_faults_restored
@@ -39,6 +38,7 @@ from forge.plan.reports.run import ActionEvent, RunOutcome
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Action, Change, Desired, Key, Observed, Owner, Plan, RecordPhase, Verb
 from forge.scheduler import SchedulerCallbacks, apply
+from forge.stack import kind as step
 from forge.state.model import State
 from forge.state.registry import RegistryEntry, register
 

@@ -21,6 +21,7 @@ from forge.spec.rules import (
     ports,
     references,
     services,
+    step_types,
     templates,
     writes,
 )
@@ -30,7 +31,7 @@ from forge.spec.source import Source
 RULES: tuple[Callable[[Environment, Source], Iterable[Problem]], ...] = (
     names.names_are_unique,
     names.mount_targets_are_unique,
-    names.entries_have_one_source,
+    step_types.steps_pass_their_own_checks,
     names.derived_names_fit,
     references.stacks_exist,
     references.clusters_exist,
@@ -50,9 +51,7 @@ RULES: tuple[Callable[[Environment, Source], Iterable[Problem]], ...] = (
     images.images_have_a_process_without_an_engine,
     clusters.settings_match_driver,
     clusters.node_counts_take_effect,
-    clusters.forwarding_needs_a_shared_network,
     clusters.subnet_is_large_enough,
-    clusters.capture_keys_have_no_dots,
     clusters.warn_about_podman_networks,
     templates.templates_are_in_rendered_fields,
 )

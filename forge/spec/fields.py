@@ -14,6 +14,10 @@ from pydantic import AfterValidator, BaseModel, ConfigDict, Field, Strict, WithJ
 from pydantic.alias_generators import to_camel
 from pydantic_core import PydanticCustomError
 
+DEFAULT_ZONE = "forge.test"
+MAX_ITEMS = 256
+"""Items of a for-each."""
+
 
 class SpecModel(BaseModel):
     """A frozen model with camelCase keys that rejects unknown ones, except `x-` extensions."""

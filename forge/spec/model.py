@@ -13,6 +13,7 @@ from pydantic import Field, model_validator
 
 from forge.spec.certificates import Certificates, GeneratedSecret, Input
 from forge.spec.fields import (
+    DEFAULT_ZONE,
     Flag,
     HttpsUrl,
     ImageName,
@@ -32,7 +33,6 @@ from forge.spec.services import NamedVolume, PortMapping, Service
 from forge.spec.steps import Stack
 
 API_VERSION = "forge.praxis.dev/v1alpha1"
-DEFAULT_ZONE = "forge.test"
 
 
 class Metadata(SpecModel):

@@ -13,8 +13,9 @@ from pydantic_core import ErrorDetails
 
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, at, display_key, kind_of
 from forge.spec.problems import Problem
+from forge.spec.schema_lookup import description_at, keys_at, step_types
 from forge.spec.source import Source
-from forge.spec.suggestions import description_at, did_you_mean, keys_at, nearest, step_types
+from forge.spec.suggestions import did_you_mean, nearest
 
 UNSUPPORTED_KEYS = {"profiles": "profiles are not supported yet"}
 """Reserved keys, with the message to show instead of `unknown key`."""

@@ -8,8 +8,9 @@ from typing import Any
 
 import yaml
 
+from forge.spec.fields import DEFAULT_ZONE
 from forge.spec.load import Loaded
-from forge.spec.model import DEFAULT_ZONE, Environment
+from forge.spec.model import Environment
 from forge.spec.parser.nodes import plain
 from forge.spec.parser.scalars import resolve
 from forge.spec.redaction.values import without_secrets

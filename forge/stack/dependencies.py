@@ -23,16 +23,11 @@ from forge.plan.values import Desired, Key, Need
 from forge.spec.expression import bound_expressions
 from forge.spec.model import Cluster, Environment
 from forge.spec.services import Service
-from forge.spec.steps import ForEachStep, SecretStep, Step
+from forge.spec.steps import ForEachStep, Step
 from forge.stack.expand import leaf_steps
 from forge.stack.load_balancer import may_install_cni, needs_load_balancer
 from forge.stack.service_env import env_sources
 from forge.stack.template import Scope, TemplateFailed, render
-
-RERUN_TYPES = frozenset({"wait", "capture", "exec", "http-wait", "helm", "kustomize", "url"})
-"""Step types that may rerun with an unchanged fingerprint, because they depend on live state or, for helm,
-kustomize and url, on remote files.
-"""
 
 _KEY_MATERIAL = frozenset({"authority", "certificate", "secret"})
 _BEFORE_STACKS = frozenset({"load", "certificate-secret"})
@@ -47,8 +42,8 @@ class _Edges:
 def reruns(step: Step) -> bool:
     """Whether the step runs again whenever an earlier one of its stack does."""
     if isinstance(step, ForEachStep):
-        return any(inner.type in ("wait", "capture", "http-wait") for inner in leaf_steps(step))
-    return step.type in RERUN_TYPES
+        return any(inner.ONLY_WAITS for inner in leaf_steps(step))
+    return step.RERUNS
 
 
 def with_dependencies(
@@ -128,7 +123,7 @@ def _add_step_edges(
             made = producers.get(capture, ())
             edges.needs |= {Need(k) for k in made if k != key}
             edges.follows |= {k for k in made if k != key}
-        if step.step.type in ("template-manifest", "template-file", "for-each"):
+        if isinstance(step.step, ForEachStep) or any(one.IS_TEMPLATE for one in step.step.inputs()):
             edges.follows |= material
         before.append(key)
 
@@ -149,17 +144,13 @@ def _add_file_edges(
             found[key].follows.update(k for k in writers if k in found and k not in later)
             if step.stack in last_command:
                 found[key].follows.add(last_command[step.stack])
-        if step.step.type == "exec":
+        if not isinstance(step.step, ForEachStep) and step.step.RUNS_COMMAND:
             last_command[step.stack] = key
         later.remove(key)
 
 
 def _input_paths(step: Step) -> Iterator[str]:
-    for leaf in leaf_steps(step):
-        yield from filter(None, (getattr(leaf, name, None) for name in ("path", "source", "chart", "ca")))
-        yield from (*getattr(leaf, "files", {}).values(), *getattr(leaf, "values_files", ()))
-        if isinstance(leaf, SecretStep):
-            yield from (f".forge/secrets/{name}" for name in leaf.secrets.values())
+    return (one.name for leaf in leaf_steps(step) for one in leaf.inputs() if one.IS_PATH)
 
 
 def _installs_metallb(balancer: Desired) -> bool:
@@ -276,8 +267,7 @@ def _output_paths(spec: Environment, steps: Sequence[tuple[Key, StepResource]]) 
         yield f".forge/secrets/{secret.name}", Key("secret", secret.name)
     clusters = {c.name: c for c in spec.spec.clusters}
     for key, step in steps:
-        target = getattr(step.step, "target", None)
-        if isinstance(target, str):
+        for target in () if isinstance(step.step, ForEachStep) else step.step.output_files().values():
             path = _render_static(target, clusters[step.cluster], step.stack)
             if path is not None:
                 yield _normal(path), key

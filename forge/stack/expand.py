@@ -6,21 +6,46 @@ The scope is fetched again for each inner step, so it sees earlier captures.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from typing import TYPE_CHECKING
 
-from forge.spec.rules.template_uses import MAX_ITEMS
-from forge.spec.steps import ForEachStep, Step
-from forge.stack.template import Scope, TemplateFailed, render, render_step, should_run, with_item
+from pydantic import ValidationError
+from pydantic.alias_generators import to_camel
+
+from forge.errors import ForgeError
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.resources import StepResource
+from forge.spec.fields import MAX_ITEMS
+from forge.stack.step import StepSources, StepType
+from forge.stack.template import Scope, TemplateFailed, render, render_deep, should_run, with_item
+
+if TYPE_CHECKING:  # the registry imports the step types, which use this module
+    from forge.spec.steps import ForEachStep, Step
 
 
 @dataclass(frozen=True, slots=True)
 class RenderedStep:
     """A rendered step, the scope for its template files, and a display name such as `capture, item 2`."""
 
-    step: Step
+    step: StepType
     scope: Scope
     name: str
+
+    def sources(self, resource: StepResource, lab: LabAdapters, cancel: Cancel) -> StepSources:
+        return StepSources(resource, lab, lab.files.within(resource.root), cancel, self.scope, self.name)
+
+
+def expand_resource(resource: StepResource) -> Iterator[RenderedStep]:
+    return expand_step(resource.step, lambda: resource.scope)
+
+
+def rendered_so_far(resource: StepResource) -> Iterator[RenderedStep]:
+    """Yield the step's parts up to the first that cannot be rendered yet."""
+    with suppress(ForgeError):
+        yield from expand_resource(resource)
 
 
 def expand_step(step: Step, scope: Callable[[], Scope], suffix: str = "") -> Iterator[RenderedStep]:
@@ -28,7 +53,7 @@ def expand_step(step: Step, scope: Callable[[], Scope], suffix: str = "") -> Ite
     values = scope()
     if not should_run(step.when, values):
         return
-    if not isinstance(step, ForEachStep):
+    if isinstance(step, StepType):
         yield RenderedStep(render_step(step, values), values, f"{step.type}{suffix}")
         return
     for number, item in enumerate(_items(step, values), 1):
@@ -36,11 +61,28 @@ def expand_step(step: Step, scope: Callable[[], Scope], suffix: str = "") -> Ite
             yield from expand_step(inner, partial(_item_scope, scope, item), f"{suffix}, item {number}")
 
 
-def leaf_steps(step: Step) -> list[Step]:
+def leaf_steps(step: Step) -> list[StepType]:
     """Return the step itself, or the unrendered steps inside a for-each."""
-    if isinstance(step, ForEachStep):
-        return [leaf for inner in step.steps for leaf in leaf_steps(inner)]
-    return [step]
+    if isinstance(step, StepType):
+        return [step]
+    return [leaf for inner in step.steps for leaf in leaf_steps(inner)]
+
+
+def render_step(step: StepType, values: Scope) -> StepType:
+    """Render a step's templated fields and revalidate it, since a value may make a path or URL invalid.
+
+    Raises TemplateFailed.
+    """
+    whole = step.model_dump(by_alias=True, exclude_unset=True)
+    for name in type(step).TEMPLATED:
+        key = to_camel(name)
+        if key in whole:
+            whole[key] = render_deep(whole[key], values)
+    try:
+        return type(step).model_validate(whole)
+    except ValidationError as error:
+        wrong = [f"{'.'.join(map(str, e['loc']))}: {e['msg']}" for e in error.errors(include_url=False)]
+    raise TemplateFailed("FG0131", f"a {step.type} step is invalid once it is rendered", why="; ".join(wrong))
 
 
 def _item_scope(scope: Callable[[], Scope], item: object) -> Scope:

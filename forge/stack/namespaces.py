@@ -7,7 +7,6 @@ from dataclasses import replace
 
 from forge.plan.objects import HelmRelease, Object, ObjectRef
 from forge.plan.values import Recorded
-from forge.spec.steps import HelmStep
 
 
 class DefaultNamespaces:
@@ -36,9 +35,9 @@ class DefaultNamespaces:
         namespace = self.ref(ObjectRef.of(manifest)).namespace
         return {**manifest, "metadata": {**manifest["metadata"], "namespace": namespace}}
 
-    def release(self, step: HelmStep) -> HelmRelease:
-        namespace = step.namespace or self._releases.get(step.release, self.current)
-        return HelmRelease(namespace, step.release, defaulted=not step.namespace)
+    def release(self, release: HelmRelease) -> HelmRelease:
+        namespace = release.namespace or self._releases.get(release.name, self.current)
+        return HelmRelease(namespace, release.name, defaulted=not release.namespace)
 
     def recorded(self, release: HelmRelease) -> HelmRelease:
         """Fill in the namespace that an older Forge left to helm."""

@@ -1,4 +1,4 @@
-"""Render {{ }} templates in strings, steps and `when` conditions.
+"""Render {{ }} templates in strings, files, services and `when` conditions.
 
 The syntax is defined in forge/spec/expression.py. An undefined path fails the step before it changes
 anything.
@@ -7,12 +7,11 @@ anything.
 from __future__ import annotations
 
 from collections.abc import Mapping
-
-from pydantic import ValidationError
-from pydantic.alias_generators import to_camel
+from typing import TYPE_CHECKING
 
 from forge.errors import OperationFailed
 from forge.plan.facts import RuntimeFacts
+from forge.plan.interfaces.files import Files
 from forge.spec.expression import (
     Expression,
     TemplateSyntaxError,
@@ -24,9 +23,11 @@ from forge.spec.expression import (
     parse,
 )
 from forge.spec.expression import evaluate_when as condition
-from forge.spec.model import DEFAULT_ZONE, Cluster, Environment
+from forge.spec.fields import DEFAULT_ZONE
 from forge.spec.services import Service
-from forge.spec.steps import Step
+
+if TYPE_CHECKING:  # the model holds the step types, which use this module
+    from forge.spec.model import Cluster, Environment
 
 MAX_FIELD_BYTES = 8192
 """Size limit of a rendered step field. Longer content belongs in a file."""
@@ -122,21 +123,18 @@ def render_deep(value: object, values: Scope) -> object:
     return value
 
 
-def render_step(step: Step, values: Scope) -> Step:
-    """Render a step's templated fields and revalidate it, since a value may make a path or URL invalid.
-
-    Steps inside a for-each are rendered later, once per item. Raises TemplateFailed.
-    """
-    whole = step.model_dump(by_alias=True, exclude_unset=True)
-    for name in type(step).TEMPLATED:
-        key = to_camel(name)
-        if key in whole:
-            whole[key] = render_deep(whole[key], values)
+def render_file(path: str, values: Scope, files: Files) -> bytes:
+    """Render a template file. Raises TemplateFailed, or OperationFailed if it is unreadable."""
+    data = files.read(path)
     try:
-        return type(step).model_validate(whole)
-    except ValidationError as error:
-        wrong = [f"{'.'.join(map(str, e['loc']))}: {e['msg']}" for e in error.errors(include_url=False)]
-    raise TemplateFailed("FG0131", f"a {step.type} step is invalid once it is rendered", why="; ".join(wrong))
+        text = data.decode("utf-8-sig")
+    except UnicodeDecodeError:
+        raise TemplateFailed("FG0130", f"the template {path!r} is not UTF-8 text") from None
+    try:
+        return render(text, values, max_bytes=MAX_FILE_BYTES).encode()
+    except TemplateFailed as error:
+        error.what = f"{error.what} (in {path})"
+        raise
 
 
 def render_service(service: Service, environment: Environment, facts: RuntimeFacts) -> Service:

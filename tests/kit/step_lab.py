@@ -11,7 +11,6 @@ from typing import Any
 from forge.errors import OperationFailed
 from forge.host.files import LabFiles
 from forge.host.tools.adapter import LabTools
-from forge.kinds.steps import kind
 from forge.plan.facts import RuntimeFacts
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.kube import Kube
@@ -21,6 +20,7 @@ from forge.plan.resources import Driver, SecretResource
 from forge.plan.values import Allocation, Change, Desired, Key, Observed, Owner, Phase, Verb
 from forge.spec.load import load_text
 from forge.spec.model import Environment
+from forge.stack import kind
 from forge.stack.flatten import flatten
 from tests.kit.embedded_cluster import EmbeddedCluster
 from tests.kit.fake_host import FakeHost, Machine

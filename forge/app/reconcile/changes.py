@@ -9,16 +9,16 @@ from functools import cache
 from threading import Event
 
 from forge.app.reconcile.observed import ObservedState
-from forge.app.reconcile.overlaps import StepOverlaps
-from forge.app.reconcile.step_drift import steps_of
 from forge.errors import UsageError
-from forge.kinds.steps.cluster_view import ClusterView
 from forge.plan.data import with_data_loss
 from forge.plan.diff import diff
 from forge.plan.objects import ObjectRef
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.restarts import RestartTrigger
 from forge.plan.values import Change, Desired, Key, Observed, Phase, Recorded, Verb
+from forge.stack.cluster_view import ClusterView
+from forge.stack.overlaps import StepOverlaps
+from forge.stack.step_drift import steps_of
 
 _REQUESTED = "requested with --replace"
 

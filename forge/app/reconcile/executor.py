@@ -11,11 +11,8 @@ from typing import Any, TypeVar
 from forge import catalog
 from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.service_monitor import ServiceMonitor, last_log_lines
-from forge.app.reconcile.step_drift import check_drift
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
 from forge.kinds import fault as faults
-from forge.kinds.steps.drift import observe_objects
-from forge.kinds.steps.kind import prune_leftovers
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import KIND as FAULT
 from forge.plan.faults import Fault, faulted_uids
@@ -28,6 +25,9 @@ from forge.plan.resources import ServiceResource, StepResource
 from forge.plan.values import Action, Change, Condition, Desired, Key, Observed, Phase, Verb
 from forge.retry import Deadline, retry
 from forge.spec.fields import seconds
+from forge.stack.drift import observe_objects
+from forge.stack.kind import prune_leftovers
+from forge.stack.step_drift import check_drift
 
 T = TypeVar("T")
 

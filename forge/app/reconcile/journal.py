@@ -16,7 +16,6 @@ from forge.plan.interfaces.resource_kind import ApplyIntent, ApplyResult
 from forge.plan.objects import HelmRelease, ObjectRef
 from forge.plan.resources import StepResource
 from forge.plan.values import Allocation, Desired, Key, Recorded, RecordPhase
-from forge.spec.steps import CaptureStep
 from forge.stack.expand import leaf_steps
 from forge.state.model import Operation, State
 from forge.state.store import StateStore
@@ -197,7 +196,7 @@ class Journal:
 
 def _captures_secrets(desired: Desired) -> bool:
     steps = leaf_steps(desired.resource.step) if isinstance(desired.resource, StepResource) else ()
-    return any(isinstance(step, CaptureStep) and step.is_secret for step in steps)
+    return any(step.captures_secret() for step in steps)
 
 
 def _take_over_releases(state: State, key: Key, releases: tuple[HelmRelease, ...]) -> State:

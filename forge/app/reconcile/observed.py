@@ -10,15 +10,15 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 
-from forge.app.reconcile.step_drift import check_drift
 from forge.errors import ForgeError
-from forge.kinds.steps.drift import PENDING
 from forge.plan.data import is_named_volume, with_retention
 from forge.plan.fingerprint import has_other_key, keyed
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.resources import ClusterResource
 from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase
+from forge.stack.drift import PENDING
+from forge.stack.step_drift import check_drift
 
 _ON_DISK = frozenset({"authority", "certificate", "secret"})
 

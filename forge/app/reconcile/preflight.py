@@ -7,8 +7,6 @@ from contextlib import suppress
 from threading import Event
 
 from forge.errors import OperationFailed, UsageError
-from forge.kinds.steps.cluster_view import ClusterView
-from forge.kinds.steps.embedded_limits import embedded_limit
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
@@ -16,7 +14,9 @@ from forge.plan.ownership import is_owned
 from forge.plan.resources import ClusterResource, Driver, StepResource
 from forge.plan.values import Key, Observed, Phase, Plan, Verb
 from forge.spec.model import Environment
-from forge.spec.steps import SecretStep
+from forge.spec.steps import StepType
+from forge.stack.cluster_view import ClusterView
+from forge.stack.embedded_limits import embedded_limit
 from forge.stack.inventory import identities
 from forge.stack.lint import lint_steps
 from forge.state.model import State
@@ -99,6 +99,6 @@ def _foreign_objects(
             if not recorded.isdisjoint(identities([ref])):
                 continue
             if (live := kube.get(*ref.address)) and not (state is not None and is_owned(live, state.owner)):
-                refused = isinstance(step.step, SecretStep) and not step.step.overwrite
+                refused = isinstance(step.step, StepType) and step.step.refuses_foreign_objects()
                 effect = "refuse it without `overwrite: true`" if refused else "modify it but never delete it"
                 yield f"{ObjectRef.of(live)} in cluster {cluster} is not this lab's; `up` will {effect}"

@@ -12,8 +12,10 @@ from forge.app.reconcile.workload_restarts import WorkloadRestarts
 from forge.host.clusters.input_digests import InputDigests
 from forge.host.file_times import changed_since
 from forge.plan.interfaces.progress import Progress
+from forge.plan.resources import StepResource
 from forge.plan.restarts import RestartTrigger
 from forge.plan.values import Action, Desired, Key, Observed, Phase, Recorded
+from forge.spec.steps import ForEachStep
 
 _FILE_WRITERS = ("authority", "certificate", "secret", "step")
 
@@ -71,7 +73,8 @@ class RestartTracker:
         cluster = self._clusters[key.cluster]
         if key.kind == "load":
             cluster.set_image(record.name, record.id)
-        keys = dict.fromkeys([*cluster.readers_of(record), key])
+        readers = cluster.readers_of(record, writes_anything=_runs_commands(self._desired.get(key)))
+        keys = dict.fromkeys([*readers, key])
         steps = [
             records[k]
             for k in keys
@@ -102,3 +105,10 @@ class RestartTracker:
         for path in desired.watched:
             changed = found.started_at is not None and changed_since(Path(path), found.started_at)
             yield RestartTrigger(desired.key, f"volume {path}", changed, writers)
+
+
+def _runs_commands(desired: Desired | None) -> bool:
+    if desired is None or not isinstance(desired.resource, StepResource):
+        return False
+    step = desired.resource.step
+    return isinstance(step, ForEachStep) or step.RUNS_COMMAND

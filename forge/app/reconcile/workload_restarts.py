@@ -84,11 +84,10 @@ class WorkloadRestarts:
         for workload in self._observed:
             self._store.put(workload.uid, {**workload.digests, **workload.started})
 
-    def readers_of(self, record: Recorded) -> list[Key]:
+    def readers_of(self, record: Recorded, *, writes_anything: bool) -> list[Key]:
         """Return the steps whose workloads read an input that the resource may have written."""
-        runs_commands = bool(record.releases) or record.key.name.endswith(("-exec", "-for-each"))
         with self._lock:
-            anything = runs_commands or record.key.kind == "load"
+            anything = writes_anything or record.releases or record.key.kind == "load"
             written = self._readers if anything else [(ref.kind, ref.name) for ref in record.objects]
             return [key for one in written for key in self._readers.get(one, ())]
 

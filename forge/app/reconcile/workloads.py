@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterator
 from typing import TypeVar
 
 from forge.errors import OperationFailed
-from forge.kinds.steps.drift import is_helm_ref
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import HelmRelease, Object
 from forge.plan.values import Recorded
+from forge.stack.drift import is_helm_ref
 from forge.stack.rollout import KINDS
 
 T = TypeVar("T")

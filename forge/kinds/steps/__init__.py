@@ -1,1 +1,1 @@
-"""Stack steps: `kind` plans them, `run` executes one, and the other modules implement the step types."""
+"""Released names only. Steps are in forge/stack."""

@@ -78,7 +78,7 @@ class ApplyContext:
     facts, records: return the current runtime values and state records. previous, installed, outputs: the
     objects, Helm releases and outputs that this resource created earlier. known: releases recorded for the
     whole cluster. intend: records objects before they are created, so a partial failure leaks none. cache:
-    lives as long as the run. recreate: a step deletes its objects before applying them.
+    lives as long as the run.
     """
 
     host: Host
@@ -94,7 +94,6 @@ class ApplyContext:
     intend: Callable[[ApplyIntent], None] = lambda _: None
     records: Callable[[], Mapping[Key, Recorded]] = dict
     cache: dict[str, Any] = field(default_factory=dict)
-    recreate: bool = False
 
     @property
     def clusters(self) -> Clusters:

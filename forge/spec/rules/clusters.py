@@ -8,9 +8,7 @@ from ipaddress import IPv4Network
 from forge.spec.model import Cluster, Environment, LoadBalancer
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
-from forge.spec.rules.walk import all_steps
 from forge.spec.source import Source
-from forge.spec.steps import CaptureStep, CoreDnsForwardStep
 
 _RESERVED = 3  # the network's own address, its broadcast, the gateway
 
@@ -61,20 +59,6 @@ def node_counts_take_effect(environment: Environment, source: Source) -> Iterato
             yield source.warning("FG0125", message, path, help="list every node in kindConfig.nodes only")
 
 
-def forwarding_needs_a_shared_network(environment: Environment, source: Source) -> Iterator[Problem]:
-    network = environment.spec.network
-    if network is not None and (
-        network.cross_cluster or source.is_damaged(("spec", "network", "crossCluster"))
-    ):
-        return
-    for path, step in all_steps(environment):
-        if isinstance(step, CoreDnsForwardStep):
-            message = "core-dns-forward needs a network the clusters share"
-            yield source.problem(
-                "FG0126", message, (*path, "type"), help="set spec.network.crossCluster: true"
-            )
-
-
 def subnet_is_large_enough(environment: Environment, source: Source) -> Iterator[Problem]:
     """The subnet must fit every pool, node and attached service, plus the gateway."""
     spec = environment.spec
@@ -94,14 +78,6 @@ def subnet_is_large_enough(environment: Environment, source: Source) -> Iterator
         )
         help_ = "use a larger subnet, or reduce loadBalancer.poolSize"
         yield source.problem("FG0114", message, ("spec", "network", "subnet"), help=help_)
-
-
-def capture_keys_have_no_dots(environment: Environment, source: Source) -> Iterator[Problem]:
-    for path, step in all_steps(environment):
-        if isinstance(step, CaptureStep) and "{{" not in step.key and "." in step.key:
-            message = f'the key "{step.key}" must not contain a dot, which separates captures.CLUSTER.KEY'
-            help_ = f'try "{step.key.replace(".", "-")}"'
-            yield source.problem("FG0104", message, (*path, "key"), help=help_)
 
 
 def warn_about_podman_networks(environment: Environment, source: Source) -> Iterator[Problem]:

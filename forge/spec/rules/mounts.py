@@ -13,9 +13,8 @@ from dataclasses import dataclass
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
-from forge.spec.rules.walk import all_steps
+from forge.spec.rules.walk import all_leaf_steps
 from forge.spec.source import Source
-from forge.spec.steps import KubeconfigStep, TemplateFileStep
 
 CERTIFICATE_FOLDER = ".forge/runtime/certs"
 _LOOKS_LIKE_A_FILE = re.compile(r".*\.(json|ya?ml|toml|conf|cfg|ini|crt|pem|key|txt|env|properties|sock)")
@@ -74,9 +73,9 @@ def _folders_of(path: str) -> Iterator[str]:
 
 def _output_patterns(environment: Environment, source: Source) -> Iterator[tuple[re.Pattern[str], str]]:
     """Yield (path pattern, writer) for each file that Forge replaces by rename."""
-    for path, step in all_steps(environment):
-        if isinstance(step, (TemplateFileStep, KubeconfigStep)):
-            yield _any_rendering(step.target), f"the {step.type} step in line {source.place(path).line}"
+    for path, step in all_leaf_steps(environment):
+        for target in step.output_files().values():
+            yield _any_rendering(target), f"the {step.type} step in line {source.place(path).line}"
     certificates = environment.spec.certificates
     for leaf in certificates.leaves if certificates else ():
         folder = leaf.directory or f"{CERTIFICATE_FOLDER}/{leaf.name}"

@@ -8,9 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from forge.spec.model import Cluster, Environment
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
-from forge.spec.rules.walk import all_steps
 from forge.spec.source import Source
-from forge.spec.steps import ConfigMapStep, SecretStep
 
 MAX_DERIVED = 63
 """Names of containers and nodes are host names on the lab network: one DNS label (RFC 1035, 2.3.4)."""
@@ -57,19 +55,6 @@ def mount_targets_are_unique(environment: Environment, source: Source) -> Iterat
                 path = ("spec", "services", index, "volumes", entry, "target")
                 yield source.problem("FG0115", message, path, help="give each its own target")
             seen.add(target)
-
-
-def entries_have_one_source(environment: Environment, source: Source) -> Iterator[Problem]:
-    """An entry of a ConfigMap or Secret step comes from data, a file or a secret, not from two."""
-    for path, step in all_steps(environment):
-        if isinstance(step, (ConfigMapStep, SecretStep)):
-            seen: dict[str, str] = {}
-            for origin in ("data", "files", "secrets"):
-                for key in getattr(step, origin, ()):
-                    if key in seen:
-                        message = f'the entry "{key}" is also defined under {seen[key]}'
-                        yield source.problem("FG0115", message, (*path, origin, key), on_key=True)
-                    seen.setdefault(key, origin)
 
 
 def derived_names_fit(environment: Environment, source: Source) -> Iterable[Problem]:

@@ -14,22 +14,10 @@ from forge.spec.files import Files, Found, escapes_root
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
-from forge.spec.rules.walk import all_steps
+from forge.spec.rules.walk import all_leaf_steps
 from forge.spec.services import Service
 from forge.spec.source import Source
-from forge.spec.steps import (
-    ConfigMapStep,
-    DeleteStep,
-    HelmStep,
-    HttpWaitStep,
-    KubeconfigStep,
-    KustomizeStep,
-    ManifestStep,
-    SecretStep,
-    Step,
-    TemplateFileStep,
-    TemplateManifestStep,
-)
+from forge.spec.steps import StepType
 
 _TEMPLATE = re.compile(r"\{\{.*?\}\}")
 
@@ -88,7 +76,7 @@ def used_paths(environment: Environment) -> Iterator[PathReference]:
     spec = environment.spec
     for index, service in enumerate(spec.services):
         yield from _service_paths(service, ("spec", "services", index))
-    for path, step in all_steps(environment):
+    for path, step in all_leaf_steps(environment):
         yield from _step_paths(step, path)
     for index, image in enumerate(spec.images):
         if image.build:
@@ -113,26 +101,9 @@ def _service_paths(service: Service, path: Path) -> Iterator[PathReference]:
         yield PathReference((*path, "envFile", index), file, text=True)
 
 
-def _step_paths(step: Step, path: Path) -> Iterator[PathReference]:
-    match step:
-        case ManifestStep() | KustomizeStep():
-            yield PathReference((*path, "path"), step.path)
-        case TemplateManifestStep():
-            yield PathReference((*path, "path"), step.path, text=True)
-        case TemplateFileStep():
-            yield PathReference((*path, "source"), step.source, text=True)
-            yield PathReference((*path, "target"), step.target, made=True)
-        case ConfigMapStep() | SecretStep():
-            for key, file in step.files.items():
-                yield PathReference((*path, "files", key), file, text=True)
-        case HelmStep():
-            for index, file in enumerate(step.values_files):
-                yield PathReference((*path, "valuesFiles", index), file, text=True)
-        case KubeconfigStep():
-            yield PathReference((*path, "target"), step.target, made=True)
-        case DeleteStep() if step.path is not None:
-            yield PathReference((*path, "path"), step.path)
-        case HttpWaitStep() if step.ca is not None:
-            yield PathReference((*path, "ca"), step.ca, text=True)
-        case _:
-            return
+def _step_paths(step: StepType, path: Path) -> Iterator[PathReference]:
+    for one in step.inputs():
+        if one.field:
+            yield PathReference((*path, *one.field), one.name, text=one.IS_FILE)
+    for key, file in step.output_files().items():
+        yield PathReference((*path, key), file, made=True)

@@ -10,9 +10,7 @@ from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
 from forge.spec.rules.mounts import CERTIFICATE_FOLDER
 from forge.spec.rules.paths import used_paths
-from forge.spec.rules.walk import all_steps
 from forge.spec.source import Source
-from forge.spec.steps import SecretStep
 from forge.spec.suggestions import did_you_mean
 
 _CLUSTERS: Path = ("spec", "clusters")
@@ -72,12 +70,6 @@ def authorities_exist(environment: Environment, source: Source) -> Iterator[Prob
 
 def secrets_exist(environment: Environment, source: Source) -> Iterator[Problem]:
     declared = source.names(("spec", "secrets"))
-    for path, step in all_steps(environment):
-        if isinstance(step, SecretStep):
-            for key, name in step.secrets.items():
-                if name not in declared:
-                    message = "no such secret in spec.secrets"  # not quoted: it may be the secret itself
-                    yield _unknown(source, message, name, declared, (*path, "secrets", key))
     binary = {secret.name for secret in environment.spec.secrets if secret.encoding == "raw"}
     for index, service in enumerate(environment.spec.services):
         for variable, name in service.secrets.items():

@@ -20,21 +20,14 @@ from forge.spec.expression import (
     look_up,
     parse,
 )
+from forge.spec.fields import DEFAULT_ZONE, MAX_ITEMS
 from forge.spec.files import Files
-from forge.spec.model import DEFAULT_ZONE, Cluster, Environment
+from forge.spec.model import Cluster, Environment
 from forge.spec.parser.nodes import Path
 from forge.spec.rules.walk import templated_fields, texts
 from forge.spec.source import Source
-from forge.spec.steps import (
-    CaptureStep,
-    ForEachStep,
-    KubeconfigStep,
-    Step,
-    TemplateFileStep,
-    TemplateManifestStep,
-)
+from forge.spec.steps import ForEachStep, Step, StepType
 
-MAX_ITEMS = 256
 MAX_STEPS = 50_000
 """Maximum steps to analyse, since nested for-each steps multiply. The rest are checked at run time."""
 
@@ -243,21 +236,20 @@ class _StackWalker:
                 if not self.found.complete:
                     return
                 self._steps(step.steps, (*path, "steps"), {**scope, "item": item})
-        elif isinstance(step, TemplateManifestStep):
-            self._file(step.path, (*path, "path"), scope)
-        elif isinstance(step, TemplateFileStep):
-            text = self._file(step.source, (*path, "source"), scope)
-            own = "{{" in text  # the output may differ by cluster
-            self._write(
-                step.target, path, scope, (step.source, *([self.instance.cluster or ""] if own else []))
-            )
-        elif isinstance(step, KubeconfigStep):
-            self._write(step.target, path, scope, (self.instance.cluster or "",))
-        elif isinstance(step, CaptureStep):
-            self.found.captures.append(
-                Capture(self.instance, render_static(step.key, scope), self.order, path)
-            )
+        else:
+            self._leaf(step, path, scope)
         self.order += 1
+
+    def _leaf(self, step: StepType, path: Path, scope: Scope) -> None:
+        templates = [one for one in step.inputs() if one.IS_TEMPLATE]
+        contents = [self._file(one.name, (*path, *one.field), scope) for one in templates]
+        content = tuple(one.name for one in templates)
+        if not templates or any("{{" in text for text in contents):  # the output may differ by cluster
+            content += (self.instance.cluster or "",)
+        for field_name, target in step.output_files().items():
+            self._write(target, (*path, field_name), scope, content)
+        if (key := step.capture_key()) is not None:
+            self.found.captures.append(Capture(self.instance, render_static(key, scope), self.order, path))
 
     def _use(self, path: Path, text: str, scope: Scope, file: str | None = None) -> None:
         self.found.uses.append(TemplateUse(path, text, scope, self.instance, self.order, file))
@@ -265,9 +257,7 @@ class _StackWalker:
     def _write(self, target: str, path: Path, scope: Scope, content: tuple[str, ...]) -> None:
         name = render_static(target, scope)
         if name is not None:
-            self.found.writes.append(
-                FileWrite(self.instance, (*path, "target"), posixpath.normpath(name), content)
-            )
+            self.found.writes.append(FileWrite(self.instance, path, posixpath.normpath(name), content))
 
     def _file(self, template: str, path: Path, scope: Scope) -> str:
         """Record a template file's use and return its text, or an empty string if it is unreadable."""

@@ -9,13 +9,18 @@ from pydantic.alias_generators import to_camel
 
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path
-from forge.spec.steps import BaseStep, ForEachStep, Step
+from forge.spec.steps import BaseStep, ForEachStep, Step, StepType
 
 
 def all_steps(environment: Environment) -> Iterator[tuple[Path, Step]]:
     """Every step of every stack, those inside for-each too, outer ones first."""
     for name, stack in environment.spec.stacks.items():
         yield from _walk_steps(("spec", "stacks", name, "steps"), stack.steps)
+
+
+def all_leaf_steps(environment: Environment) -> Iterator[tuple[Path, StepType]]:
+    """Every step that is not a for-each."""
+    return ((path, step) for path, step in all_steps(environment) if isinstance(step, StepType))
 
 
 def _walk_steps(path: Path, steps: tuple[Step, ...]) -> Iterator[tuple[Path, Step]]:

@@ -17,12 +17,26 @@ from forge.spec.rules import (
     ports,
     references,
     services,
+    step_types,
     templates,
     writes,
 )
 from tests.forge.spec.reading import problems
 
-MODULES = (captures, clusters, images, mounts, names, paths, ports, references, services, templates, writes)
+MODULES = (
+    captures,
+    clusters,
+    images,
+    mounts,
+    names,
+    paths,
+    ports,
+    references,
+    services,
+    step_types,
+    templates,
+    writes,
+)
 
 
 def _rules(module: ModuleType) -> set[str]:

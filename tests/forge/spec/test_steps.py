@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from forge.spec.steps import BaseStep
-from forge.spec.suggestions import step_types
+from forge.spec.schema_lookup import step_types
+from forge.spec.steps import STEP_TYPES
 from tests.forge.spec.reading import problems
 
 NEEDS = {
@@ -41,7 +41,7 @@ def test_every_step_type_is_covered() -> None:
 
 
 def test_templated_fields_exist_on_their_step() -> None:
-    for shape in BaseStep.__subclasses__():
+    for shape in STEP_TYPES:
         assert set(shape.TEMPLATED) <= set(shape.model_fields), shape.__name__
 
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from forge.spec.suggestions import description_at, did_you_mean, keys_at, nearest, step_types
+from forge.spec.schema_lookup import description_at, keys_at, step_types
+from forge.spec.suggestions import did_you_mean, nearest
 
 
 @pytest.mark.parametrize(

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from forge.errors import OperationFailed
-from forge.kinds.steps import kind
 from forge.plan.facts import RuntimeFacts
 from forge.plan.values import Key
+from forge.stack import kind
 from tests.kit.fake_kube_api import FakeCluster, FakeKube
 from tests.kit.step_lab import StepLab
 

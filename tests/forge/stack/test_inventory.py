@@ -8,11 +8,10 @@ from pathlib import Path
 import pytest
 
 from forge.errors import OperationFailed
-from forge.kinds.steps import kind
 from forge.plan.facts import RuntimeFacts
 from forge.plan.objects import ObjectRef
 from forge.plan.resources import StepResource
-from forge.spec.steps import KustomizeStep, UrlStep
+from forge.stack import kind
 from forge.stack.inventory import StepInventory, build_inventory
 from forge.stack.namespaces import DefaultNamespaces
 from tests.kit.fake_kube_api import FakeCluster, FakeKube
@@ -24,6 +23,7 @@ OBJECT = "apiVersion: {}\nkind: {}\nmetadata: {{name: {}}}\n"
 @pytest.fixture
 def lab(tmp_path: Path) -> StepLab:
     lab = StepLab(tmp_path, lambda name: FakeKube(FakeCluster(), name))
+    lab.tools = OfflineTools()
     lab.write("d/a.yaml", OBJECT.format("v1", "Secret", "a"))
     lab.write("d/b.yaml", OBJECT.format("lab.test/v1", "Widget", "b"))
     lab.write("t.yaml", OBJECT.format("v1", "ConfigMap", '"t-{{ cluster.name }}"'))
@@ -31,16 +31,20 @@ def lab(tmp_path: Path) -> StepLab:
     return lab
 
 
-def built(step: UrlStep | KustomizeStep) -> bytes:
-    if isinstance(step, KustomizeStep):
+class OfflineTools:
+    """Downloads one Namespace, and fails every command."""
+
+    def download(self, url, sha256, *, cancel) -> bytes:
+        return OBJECT.format("v1", "Namespace", "from-url").encode()
+
+    def run(self, argv, **options):
         raise OperationFailed("FG0740", "kubectl says no")
-    return OBJECT.format("v1", "Namespace", "from-url").encode()
 
 
 def found(lab: StepLab, *steps: str) -> StepInventory:
     desired = kind.desire(lab.spec(*steps), replace(lab.context(), facts=RuntimeFacts(pools={"east": "a-b"})))
     resources = [d.resource for d in desired if isinstance(d.resource, StepResource)]
-    return build_inventory(resources, lab.files, built, DefaultNamespaces())
+    return build_inventory(resources, lab, lab.cancel, DefaultNamespaces())
 
 
 CAPTURE = '{type: capture, resource: svc/a, jsonpath: "{.x}", key: x, timeout: 1s, interval: 1s}'
@@ -75,7 +79,7 @@ CAPTURE = '{type: capture, resource: svc/a, jsonpath: "{.x}", key: x, timeout: 1
 def test_objects_declared_by_a_step(lab: StepLab, step: str, objects: set[tuple[str, str, str, str]]) -> None:
     inventory = found(lab, step)
     assert objects <= inventory.objects
-    assert (len(set(inventory.refs)), inventory.unknown) == (len(objects), set())
+    assert (len(set(inventory.refs)), inventory.unknown) == (len(objects), ())
 
 
 def test_unresolvable_steps_are_reported_by_type(lab: StepLab) -> None:
@@ -85,7 +89,7 @@ def test_unresolvable_steps_are_reported_by_type(lab: StepLab) -> None:
         "{type: kustomize, path: d}",
         "{type: configmap, name: c}",
     )
-    assert found(lab, *steps).unknown == {"template-manifest", "kustomize"}
+    assert [step.type for step in found(lab, *steps).unknown] == ["template-manifest", "kustomize"]
 
 
 @pytest.mark.parametrize(

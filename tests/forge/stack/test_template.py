@@ -10,12 +10,15 @@ from forge.plan.facts import RuntimeFacts
 from forge.spec.load import load_text
 from forge.spec.model import Environment
 from forge.spec.services import Service
-from forge.spec.steps import CaptureStep, ForEachStep, HelmStep, ManifestStep
+from forge.spec.steps import ForEachStep
+from forge.stack.expand import render_step
+from forge.stack.steps.capture import CaptureStep
+from forge.stack.steps.helm import HelmStep
+from forge.stack.steps.manifest import ManifestStep
 from forge.stack.template import (
     TemplateFailed,
     render,
     render_service,
-    render_step,
     scope,
     should_run,
     with_item,

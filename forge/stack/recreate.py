@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 
 from forge.errors import ForgeError
-from forge.kinds.steps.task import StepTask
 from forge.plan.objects import ObjectRef
+from forge.stack.task import StepTask
 
 _NEVER_RECREATED = ("Namespace", "CustomResourceDefinition", "PersistentVolumeClaim", "PersistentVolume")
 """Deleting one of these would destroy more than the step can restore."""
@@ -19,7 +19,7 @@ def is_recreatable(ref: ObjectRef) -> bool:
 
 def delete_for_recreation(task: StepTask, ref: ObjectRef) -> bool:
     """Delete one of the lab's objects if the step is being replaced, and return whether it is gone."""
-    if not task.context.recreate:
+    if not task.recreate:
         return False
     if not is_recreatable(ref):
         task.context.progress(f"keeping {ref}: to recreate it, delete it yourself")

@@ -5,10 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
-from forge.kinds.steps import helm
-from forge.kinds.steps.cluster_view import ClusterView
-from forge.kinds.steps.dns import remove_zone
-from forge.kinds.steps.helm_handover import ReleaseObjects
 from forge.plan.interfaces.files import ANY_ROOT
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
@@ -16,8 +12,10 @@ from forge.plan.objects import ObjectRef, StepOutput
 from forge.plan.ownership import APPLIED_BY, annotation, is_owned
 from forge.plan.resources import StepResource
 from forge.plan.values import Key, RecordPhase
-
-_DECLARE_NOTHING = frozenset({"wait", "capture", "http-wait", "exec", "delete"})
+from forge.stack.cluster_view import ClusterView
+from forge.stack.coredns import remove_zone
+from forge.stack.helm_client import uninstall
+from forge.stack.helm_handover import ReleaseObjects
 
 
 def prune(
@@ -31,7 +29,7 @@ def prune(
     declared = view.inventory
     unclaimed = [ref for ref in objects if not declared.has(ref)]
     later = view.releases_after(step) if unclaimed else []
-    if declared.unknown - _DECLARE_NOTHING or any(view.chart(release) is None for release in later):
+    if not declared.is_complete or any(view.chart(release) is None for release in later):
         return dropped
     charted = view.charted(later)
     unclaimed = [ref for ref in unclaimed if ref.identity not in charted]
@@ -43,7 +41,7 @@ def prune(
             releases.append(recorded)
         else:
             objects += ReleaseObjects(release, view.kube).offer(view, step, str(key), context)
-            helm.uninstall(release, step.cluster, context)
+            uninstall(release, step.cluster, context)
     gone = set(unclaimed)
     left = ApplyIntent(
         dropped.cluster,
@@ -57,7 +55,7 @@ def prune(
 def remove_all(key: Key, dropped: ApplyIntent, context: ApplyContext) -> None:
     """Remove whatever no other step has taken over."""
     for release in dropped.releases:
-        helm.uninstall(release, str(key.cluster), context)
+        uninstall(release, str(key.cluster), context)
     if dropped.objects or dropped.outputs:
         kube = context.kube(str(key.cluster))
         _delete(_applied_by(key, dropped.objects, kube, context), kube, context)

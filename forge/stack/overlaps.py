@@ -8,11 +8,11 @@ from contextlib import suppress
 from dataclasses import replace
 
 from forge.errors import ForgeError
-from forge.kinds.steps.cluster_view import ClusterView
-from forge.kinds.steps.drift import is_helm_ref
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.resources import StepResource
 from forge.plan.values import Key, Recorded
+from forge.stack.cluster_view import ClusterView
+from forge.stack.drift import is_helm_ref
 from forge.stack.inventory import identities
 
 
@@ -32,7 +32,7 @@ class StepOverlaps:
         for key, step in steps.items():
             for item in self._recorded(key):
                 self._writers[item].append(key)
-            for ref in (*view.targets_of(step, "delete"), *view.targets_of(step, "capture")):
+            for ref in (*view.deleted_by(step), *view.captured_by(step)):
                 self._followers[view.namespaces.ref(ref).identity].append(key)
 
     def affected_by(self, key: Key, *, is_edited: bool) -> Iterator[Key]:
@@ -44,7 +44,7 @@ class StepOverlaps:
             is_last = self._position[key] == len(self._steps) - 1
             releases = inventory.releases if is_edited and not is_last else ()
             charted = [ObjectRef.of(one) for release in releases for one in self._view.chart(release) or ()]
-            deleted = self._view.targets_of(step, "delete")
+            deleted = self._view.deleted_by(step)
             for item in declared | identities((*charted, *deleted)):
                 later = (other for other in self._writers.get(item, ()) if self._is_later(other, key))
                 yield from (other for other in later if not self._is_identical(item, key, other))

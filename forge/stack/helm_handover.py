@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from forge.kinds.steps.cluster_view import ClusterView
-from forge.kinds.steps.task import StepTask
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
 from forge.plan.objects import HelmRelease, Object, ObjectRef
 from forge.plan.ownership import annotation, is_owned
 from forge.plan.resources import StepResource
 from forge.plan.values import Owner
+from forge.stack.cluster_view import ClusterView
 from forge.stack.handover import has_forge_fields, release_of, to_forge, to_helm
 from forge.stack.helm_storage import decode, release_objects, without_objects
 from forge.stack.inventory import identities
+from forge.stack.task import StepTask
 
 
 class ReleaseObjects:

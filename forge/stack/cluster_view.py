@@ -2,30 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
 
 from forge.errors import ForgeError, Interrupted
-from forge.kinds.steps.documents import build_manifest, read_path, step_documents
-from forge.kinds.steps.helm_chart import render_chart
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import HelmRelease, Object, ObjectRef
 from forge.plan.resources import StepResource
 from forge.plan.values import Key, Recorded
-from forge.spec.steps import CaptureStep, DeleteStep, HelmStep
-from forge.stack.expand import RenderedStep, expand_step, leaf_steps
+from forge.stack.expand import RenderedStep, expand_resource, leaf_steps, rendered_so_far
 from forge.stack.inventory import Identity, StepInventory, build_inventory, identities
 from forge.stack.namespaces import DefaultNamespaces
-
-
-def rendered_steps(resource: StepResource, *types: str) -> Iterator[RenderedStep]:
-    """Yield the step's parts of these types, as far as they can be rendered yet."""
-    if any(leaf.type in types for leaf in leaf_steps(resource.step)):
-        with suppress(ForgeError):
-            yield from (r for r in expand_step(resource.step, lambda: resource.scope) if r.step.type in types)
+from forge.stack.step import StepType
 
 
 class ClusterView:
@@ -60,29 +51,25 @@ class ClusterView:
         return self.inventory_of(self._steps)
 
     def inventory_of(self, steps: Iterable[StepResource]) -> StepInventory:
-        return build_inventory(
-            steps,
-            self.files,
-            lambda step: build_manifest(step, self.lab, self.files, self._cancel, step.type),
-            self.namespaces,
-        )
+        return build_inventory(steps, self.lab, self._cancel, self.namespaces)
 
     def manifests(self, step: StepResource) -> list[Object]:
         """Return the objects that a step applies itself. Raises ForgeError if they are not known yet."""
         return [
             self.namespaces.manifest(document.object)
-            for rendered in expand_step(step.step, lambda: step.scope)
-            for document in step_documents(rendered, self.lab, self.files, self._cancel, rendered.name)
+            for rendered in expand_resource(step)
+            for document in rendered.step.documents(rendered.sources(step, self.lab, self._cancel))
         ]
 
     def chart(self, release: HelmRelease) -> list[Object] | None:
         """Return the objects of a release's chart: none if no step has it, None if it cannot be rendered."""
         if release not in self._helm_steps:
-            return None if self.inventory.unknown & {"helm", "for-each"} else []
+            return [] if self.inventory.has_every_release else None
         if release not in self._charts:
-            resource, step = self._helm_steps[release]
+            resource, rendered = self._helm_steps[release]
+            sources = rendered.sources(resource, self.lab, self._cancel)
             try:
-                self._charts[release] = render_chart(step, release, resource, self.lab, self._cancel)
+                self._charts[release] = rendered.step.chart_objects(release, sources)
             except Interrupted:
                 raise
             except ForgeError:
@@ -117,23 +104,16 @@ class ClusterView:
         candidates = dict.fromkeys((self.namespace_for(resource, None), *self.namespaces.in_use))
         return next(filter(None, (self.kube.find(resource, one) for one in candidates)), ())
 
-    def targets(self, step: DeleteStep | CaptureStep) -> list[ObjectRef]:
-        """Return the objects that a step names. A bare type gives a ref without a name."""
-        if isinstance(step, DeleteStep) and step.path is not None:
-            documents = read_path(step.path, self.files)
-            return [self.namespaces.ref(ObjectRef.of(d.object, step.namespace or "")) for d in documents]
-        resource = step.resource or ""
-        ref = self.kube.resolve(resource, self.namespace_for(resource, step.namespace))
+    def resolve(self, resource: str, namespace: str | None) -> list[ObjectRef]:
+        """Return the object that `deploy/web` means, if its kind exists. A bare kind has an empty name."""
+        ref = self.kube.resolve(resource, self.namespace_for(resource, namespace))
         return [ref] if ref else []
 
-    def targets_of(self, resource: StepResource, step_type: str) -> list[ObjectRef]:
-        """Return the known targets of the step's `delete` or `capture` parts."""
-        found: list[ObjectRef] = []
-        for rendered in rendered_steps(resource, step_type):
-            if isinstance(rendered.step, DeleteStep | CaptureStep):
-                with suppress(ForgeError):
-                    found += self.targets(rendered.step)
-        return found
+    def deleted_by(self, resource: StepResource) -> list[ObjectRef]:
+        return _known_refs(resource, lambda step: step.deleted_objects(self))
+
+    def captured_by(self, resource: StepResource) -> list[ObjectRef]:
+        return _known_refs(resource, lambda step: step.captured_objects(self))
 
     @cached_property
     def _steps(self) -> Sequence[StepResource]:
@@ -144,10 +124,20 @@ class ClusterView:
         return {(step.stack, step.index): position for position, step in enumerate(self._steps)}
 
     @cached_property
-    def _helm_steps(self) -> dict[HelmRelease, tuple[StepResource, HelmStep]]:
+    def _helm_steps(self) -> dict[HelmRelease, tuple[StepResource, RenderedStep]]:
         return {
-            self.namespaces.release(rendered.step): (resource, rendered.step)
+            self.namespaces.release(release): (resource, rendered)
             for resource in self._steps
-            for rendered in rendered_steps(resource, "helm")
-            if isinstance(rendered.step, HelmStep)
+            if any(leaf.helm_release() for leaf in leaf_steps(resource.step))
+            for rendered in rendered_so_far(resource)
+            if (release := rendered.step.helm_release())
         }
+
+
+def _known_refs(resource: StepResource, ask: Callable[[StepType], list[ObjectRef]]) -> list[ObjectRef]:
+    """Collect the answers of the step's parts that can give one yet."""
+    found: list[ObjectRef] = []
+    for rendered in rendered_so_far(resource):
+        with suppress(ForgeError):
+            found += ask(rendered.step)
+    return found

@@ -11,29 +11,20 @@ from dataclasses import replace
 from typing import Final
 
 from forge.errors import ForgeError, ToolMissing
-from forge.kinds.steps.cluster_view import ClusterView
-from forge.kinds.steps.drift import PENDING
-from forge.kinds.steps.prune import prune, remove_all
-from forge.kinds.steps.run import run
-from forge.kinds.steps.wait import awaits_deleted_job
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent, ApplyResult, PlanContext
 from forge.plan.resources import StepResource
 from forge.plan.values import Change, Desired, Key, Observed, Phase, Verb
 from forge.spec.expression import evaluate_when
 from forge.spec.model import Cluster, Environment
 from forge.spec.rules.template_uses import render_static
-from forge.spec.steps import (
-    ExecStep,
-    ForEachStep,
-    HelmStep,
-    KubeconfigStep,
-    KustomizeStep,
-    Step,
-    TemplateFileStep,
-)
-from forge.stack.expand import expand_step, leaf_steps
+from forge.spec.steps import ForEachStep
+from forge.stack.cluster_view import ClusterView
+from forge.stack.drift import PENDING
+from forge.stack.expand import expand_resource, leaf_steps
 from forge.stack.fingerprint import fingerprint
 from forge.stack.flatten import flatten
+from forge.stack.prune import prune, remove_all
+from forge.stack.run import run
 from forge.stack.template import scope
 
 KIND: Final = "step"
@@ -96,10 +87,8 @@ def _target(resource: StepResource) -> str:
     """The file that the step writes; empty for none, and for a for-each, which may write several."""
     if isinstance(resource.step, ForEachStep):
         return ""
-    for rendered in expand_step(resource.step, lambda: resource.scope):
-        if isinstance(rendered.step, (TemplateFileStep, KubeconfigStep)):
-            return rendered.step.target
-    return ""
+    files = (path for rendered in expand_resource(resource) for path in rendered.step.output_files().values())
+    return next(files, "")
 
 
 def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> ApplyResult:
@@ -108,13 +97,11 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
         raise TypeError(f"{desired.key} is not a step")
     view = _view(resource, context)
     identity = view.kube.identity()
-    if _has_passed(desired, observed) and awaits_deleted_job(resource, view):
+    if _has_passed(desired, observed) and _cannot_repeat(resource, view):
         return ApplyResult(identity)
     if desired.name:
         context.intend(ApplyIntent(identity))  # record the cluster, so a failed step's file is cleaned up
-    done = run(
-        str(desired.key), resource, replace(context, recreate=change.verb is Verb.REPLACE), view, identity
-    )
+    done = run(str(desired.key), resource, context, view, identity, recreate=change.verb is Verb.REPLACE)
     wanted = {ref.identity for ref in done.objects}
     dropped = ApplyIntent(
         identity,
@@ -123,7 +110,7 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
         tuple(output for output in context.outputs if output not in done.outputs),
     )
     left = prune(desired.key, dropped, resource, view, context)
-    if done.captures or done.outputs or any(leaf.type == "exec" for leaf in leaf_steps(resource.step)):
+    if done.captures or done.outputs or any(leaf.RUNS_COMMAND for leaf in leaf_steps(resource.step)):
         del context.cache[resource.cluster]  # later steps may now render differently
     return ApplyResult(
         identity,
@@ -141,6 +128,12 @@ def _has_passed(desired: Desired, observed: Observed | None) -> bool:
     if observed is None or observed.fingerprint != desired.fingerprint:
         return False
     return observed.phase is Phase.PRESENT or observed.detail == PENDING
+
+
+def _cannot_repeat(resource: StepResource, view: ClusterView) -> bool:
+    if isinstance(resource.step, ForEachStep):
+        return False
+    return any(rendered.step.cannot_repeat(view) for rendered in expand_resource(resource))
 
 
 def _view(resource: StepResource, context: ApplyContext) -> ClusterView:
@@ -200,7 +193,7 @@ def tools(spec: Environment, among: Collection[Key] | None = None) -> Mapping[st
     clusters = {c.name: c for c in spec.spec.clusters}
     for key, resource in flatten(spec):
         if (among is None or key in among) and not _is_skipped(resource, clusters[resource.cluster]):
-            for program in _programs(resource.step):
+            for program in (one for leaf in leaf_steps(resource.step) for one in leaf.programs()):
                 found.setdefault(program, str(key))
     return found
 
@@ -213,17 +206,3 @@ def _is_skipped(resource: StepResource, cluster: Cluster) -> bool:
     }
     when = resource.step.when
     return when is not None and evaluate_when(when, lambda text: render_static(text, known)) is False
-
-
-def _programs(step: Step) -> tuple[str, ...]:
-    match step:
-        case HelmStep():
-            return ("helm",)
-        case KustomizeStep():
-            return ("kubectl",)
-        case ExecStep() if "{{" not in step.command[0] and "/" not in step.command[0]:
-            return (step.command[0],)
-        case ForEachStep():
-            return tuple(p for inner in step.steps for p in _programs(inner))
-        case _:
-            return ()

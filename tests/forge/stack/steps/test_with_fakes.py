@@ -14,12 +14,12 @@ import yaml
 
 from forge.errors import ForgeError, OperationFailed, ToolMissing, Unhealthy
 from forge.host.kube import errors
-from forge.kinds.steps import kind
 from forge.plan import metallb
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.tools import CommandResult, HttpResponse
 from forge.plan.objects import StepOutput
 from forge.plan.values import Change, Observed, Phase, Verb
+from forge.stack import kind
 from forge.stack.flatten import flatten
 from tests.kit.fake_kube_api import FakeCluster, FakeKube
 from tests.kit.kube_contract import widget_definition

@@ -10,15 +10,13 @@ import threading
 from base64 import b64decode
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, get_args
+from typing import Any
 
 import pytest
 
 from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.host.kube.client import open_kube
-from forge.kinds.steps.run import HANDLERS
 from forge.plan.interfaces.clusters import ClusterAccess
-from forge.spec.steps import ForEachStep, Step
 from tests.kit.embedded_node import PORT, eventually, fetch
 from tests.kit.kube_contract import deployment, thing, widget_definition
 from tests.kit.step_lab import StepLab
@@ -28,11 +26,6 @@ CONFIG = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: %s}\ndata: {k: v}\n"
 
 def get(lab: StepLab, kind: str, name: str, namespace: str = "default", api_version: str = "v1") -> Any:
     return lab.kube("east").get(api_version, kind, namespace, name)
-
-
-def test_every_step_type_has_a_handler() -> None:
-    types = set(get_args(get_args(Step)[0]))
-    assert types == {*HANDLERS, ForEachStep}
 
 
 def test_manifest(lab: StepLab) -> None:

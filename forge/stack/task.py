@@ -1,4 +1,4 @@
-"""The input and result of a step handler."""
+"""The input and result of `StepType.run`."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from forge.errors import Interrupted
-from forge.kinds.steps.cluster_view import ClusterView
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.kube import Kube
-from forge.plan.interfaces.resource_kind import ApplyContext
+from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
 from forge.plan.objects import HelmRelease, ObjectRef, StepOutput
 from forge.plan.resources import StepResource
 from forge.retry import Deadline
-from forge.spec.steps import Step
+from forge.stack.cluster_view import ClusterView
 from forge.stack.expand import RenderedStep
+from forge.stack.step import StepSources, StepType
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +22,7 @@ class StepTask:
     """One rendered step, or one for-each iteration, ready to run.
 
     key: the step's resource key. identity: the cluster's id. deadline: the run's cancel plus the step's
-    timeout.
+    timeout. recreate: it deletes its objects before applying them.
     """
 
     rendered: RenderedStep
@@ -32,9 +32,10 @@ class StepTask:
     view: ClusterView
     identity: str
     deadline: Deadline
+    recreate: bool = False
 
     @property
-    def step(self) -> Step:
+    def step(self) -> StepType:
         return self.rendered.step
 
     @property
@@ -53,6 +54,18 @@ class StepTask:
     def name(self) -> str:
         """The step's name in errors, such as `wait in stack base of cluster east`."""
         return f"{self.rendered.name} in stack {self.resource.stack} of cluster {self.cluster}"
+
+    @property
+    def sources(self) -> StepSources:
+        return StepSources(
+            self.resource, self.context.lab, self.files, self.deadline, self.rendered.scope, self.name
+        )
+
+    def intend_outputs(self) -> tuple[StepOutput, ...]:
+        """Record the step's outputs before it writes them, and return them."""
+        outputs = tuple(self.step.outputs().values())
+        self.context.intend(ApplyIntent(self.identity, outputs=outputs))
+        return outputs
 
     def stopped(self) -> Interrupted:
         return Interrupted("FG0757", f"{self.name} was interrupted", signal_number=2)

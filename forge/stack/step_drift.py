@@ -9,17 +9,14 @@ from functools import cache
 from threading import Event
 
 from forge.errors import ForgeError
-from forge.kinds.steps.cluster_view import ClusterView, rendered_steps
-from forge.kinds.steps.dns import read_corefile
-from forge.kinds.steps.drift import observe_objects
 from forge.plan.interfaces.files import ANY_ROOT
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
 from forge.plan.resources import StepResource
 from forge.plan.values import Desired, Key, Recorded
-from forge.spec.steps import CoreDnsForwardStep, TemplateFileStep
-from forge.stack.corefile import with_forward_zone
-from forge.stack.fingerprint import render_file
+from forge.stack.cluster_view import ClusterView
+from forge.stack.drift import observe_objects
+from forge.stack.expand import expand_resource, leaf_steps
 from forge.stack.inventory import Identity, identities
 
 
@@ -55,9 +52,7 @@ def check_drift(
     @cache
     def deletions() -> dict[Identity, int]:
         view = ClusterView(next(iter(steps.values())), lab, lab.kube(cluster), records, Event())
-        return {
-            one: position[k] for k, s in steps.items() for one in identities(view.targets_of(s, "delete"))
-        }
+        return {one: position[k] for k, s in steps.items() for one in identities(view.deleted_by(s))}
 
     def is_intact(key: Key, ref: ObjectRef) -> bool:
         if live := now.get(ref):
@@ -84,17 +79,7 @@ def check_drift(
 
 def _is_edited(resource: StepResource, lab: LabAdapters) -> bool:
     """Whether a file or DNS zone differs from what the step writes."""
-    files = lab.files.within(resource.root)
     with suppress(ForgeError):
-        for rendered in rendered_steps(resource, "template-file", "core-dns-forward"):
-            if isinstance(step := rendered.step, TemplateFileStep):
-                if files.read(step.target) != render_file(step.source, rendered.scope, files).encode():
-                    return True
-            elif isinstance(step, CoreDnsForwardStep):
-                corefile = read_corefile(lab.kube(resource.cluster))
-                if (
-                    corefile is not None
-                    and with_forward_zone(corefile, step.zone, step.upstreams) != corefile
-                ):
-                    return True
+        if any(leaf.outputs() for leaf in leaf_steps(resource.step)):
+            return any(r.step.is_edited(r.sources(resource, lab, Event())) for r in expand_resource(resource))
     return False

@@ -5,29 +5,31 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Any
 
 from forge.errors import ForgeError, OperationFailed, Unhealthy
-from forge.kinds.steps import dns, helm, objects, wait
-from forge.kinds.steps.cluster_view import ClusterView
-from forge.kinds.steps.embedded_limits import embedded_limit
-from forge.kinds.steps.exec import exec_
-from forge.kinds.steps.files import kubeconfig, template_file
-from forge.kinds.steps.recreate import is_immutable_error
-from forge.kinds.steps.task import StepResult, StepTask
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
 from forge.plan.resources import Driver, StepResource
 from forge.retry import Deadline, retry
 from forge.spec import steps
 from forge.spec.fields import seconds
+from forge.stack.cluster_view import ClusterView
+from forge.stack.embedded_limits import embedded_limit
 from forge.stack.expand import RenderedStep, expand_step
+from forge.stack.recreate import is_immutable_error
+from forge.stack.task import StepResult, StepTask
 from forge.stack.template import Scope
 
 _TIMED_OUT = "FG0758"
 
 
 def run(
-    key: str, resource: StepResource, context: ApplyContext, view: ClusterView, identity: str
+    key: str,
+    resource: StepResource,
+    context: ApplyContext,
+    view: ClusterView,
+    identity: str,
+    *,
+    recreate: bool,
 ) -> StepResult:
     """Run the step. `identity` is the cluster id."""
     context = _tracking_releases(context)
@@ -37,7 +39,7 @@ def run(
         context.cancel, _timeout_s(resource.step) if isinstance(resource.step, steps.ForEachStep) else None
     )
     for rendered in expand_step(resource.step, lambda: _scope(resource, captured)):
-        whole = partial(StepTask, rendered, resource, key, context, view, identity)
+        whole = partial(StepTask, rendered, resource, key, context, view, identity, recreate=recreate)
         result = _run_with_retries(rendered, whole, deadline)
         captured.update(result.captures)
         done += result
@@ -87,7 +89,7 @@ def _run_with_retries(
             current = task(Deadline(outer, _timeout_s(step)))
         is_retry = True
         try:
-            return _dispatch(current)
+            return step.run(current)
         except ForgeError as error:
             if not _is_failure(error) and (current.deadline.is_late or outer.is_late):
                 raise _timeout_error(current, error) from error
@@ -110,7 +112,7 @@ def _is_failure(error: ForgeError) -> bool:
 
 
 def _hint(error: ForgeError, task: StepTask, cancel: Deadline) -> str:
-    if is_immutable_error(error) and not task.context.recreate:
+    if is_immutable_error(error) and not task.recreate:
         return f"recreate the step's objects with `praxis-forge up --replace {task.key}`"
     if error.code == "FG0733" and task.view.lab.clusters.driver(task.cluster) is Driver.EMBEDDED:
         general = f"{error.hint}; the embedded runtime also lacks some built-in kinds"
@@ -126,30 +128,3 @@ def _timeout_error(task: StepTask, error: ForgeError) -> Unhealthy:
         hint="give the step a longer timeout",
         changed=True,
     )
-
-
-def _dispatch(task: StepTask) -> StepResult:
-    return HANDLERS[type(task.step)](task, task.step)
-
-
-HANDLERS: Mapping[type[steps.BaseStep], Callable[[StepTask, Any], StepResult]] = {
-    steps.ManifestStep: objects.apply_objects,
-    steps.TemplateManifestStep: objects.apply_objects,
-    steps.KustomizeStep: objects.apply_objects,
-    steps.UrlStep: objects.apply_objects,
-    steps.DeleteStep: objects.delete,
-    steps.DeploymentStep: objects.apply_objects,
-    steps.ServiceStep: objects.apply_objects,
-    steps.ConfigMapStep: objects.apply_objects,
-    steps.SecretStep: objects.apply_objects,
-    steps.MetallbAutoPoolStep: objects.apply_objects,
-    steps.WaitStep: wait.wait,
-    steps.CaptureStep: wait.capture,
-    steps.HttpWaitStep: wait.http_wait,
-    steps.ExecStep: exec_,
-    steps.HelmStep: helm.helm,
-    steps.TemplateFileStep: template_file,
-    steps.KubeconfigStep: kubeconfig,
-    steps.CoreDnsForwardStep: dns.core_dns_forward,
-}
-"""Handler for each step type. A for-each is expanded beforehand (forge/stack/expand.py)."""

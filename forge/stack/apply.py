@@ -1,0 +1,135 @@
+"""Bases of the step types that apply Kubernetes objects."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import lru_cache, partial
+
+from forge.errors import ForgeError, NotOurs
+from forge.plan.interfaces.files import Files
+from forge.plan.interfaces.resource_kind import ApplyIntent
+from forge.plan.objects import Object, ObjectRef, StepOutput
+from forge.plan.ownership import APPLIED_BY, is_owned
+from forge.spec.parser.nodes import Path
+from forge.spec.problems import Problem
+from forge.spec.source import Source
+from forge.stack.directories import list_manifests
+from forge.stack.embedded_limits import unserved_kinds
+from forge.stack.helm_handover import take_from_chart
+from forge.stack.manifests import ManifestDocument, read
+from forge.stack.recreate import delete_for_recreation
+from forge.stack.step import StepSources, StepType
+from forge.stack.task import StepResult, StepTask
+
+
+class ApplyStep(StepType):
+    """A step that applies its `documents`."""
+
+    @abstractmethod
+    def documents(self, sources: StepSources) -> tuple[ManifestDocument, ...]: ...
+
+    def outputs(self) -> Mapping[str, StepOutput]:
+        return {}
+
+    def programs(self) -> Iterable[str]:
+        return ()
+
+    def run(self, task: StepTask) -> StepResult:
+        return apply_documents(task, self.documents(task.sources))
+
+    def missing_on_embedded(self, sources: StepSources) -> Iterable[str]:
+        return unserved_kinds(one.object for one in self.documents(sources))
+
+
+class ManifestFilesStep(ApplyStep):
+    """A step whose documents are YAML or JSON that it reads, builds or downloads."""
+
+    @abstractmethod
+    def manifests(self, sources: StepSources) -> Iterable[tuple[str, bytes]]:
+        """Each manifest's name in errors, and its content."""
+
+    def documents(self, sources: StepSources) -> tuple[ManifestDocument, ...]:
+        return read(self.manifests(sources))
+
+    def objects(self, sources: StepSources) -> Iterable[ObjectRef]:
+        return (ref for _, data in self.manifests(sources) for ref in _manifest_objects(data))
+
+
+@lru_cache(maxsize=512)  # every step that prunes parses the same files
+def _manifest_objects(data: bytes) -> tuple[ObjectRef, ...]:
+    return tuple(ObjectRef.of(document.object) for document in read([("manifest", data)]))
+
+
+def document(ref: ObjectRef, sources: StepSources, **content: object) -> ManifestDocument:
+    """Build the manifest of an object that a step generates."""
+    meta = {"name": ref.name, **({"namespace": ref.namespace} if ref.namespace else {})}
+    manifest = {"apiVersion": ref.api_version, "kind": ref.kind, "metadata": meta, **content}
+    return ManifestDocument(manifest, sources.name)
+
+
+def duplicate_entries(source: Source, path: Path, **origins: Iterable[str]) -> Iterator[Problem]:
+    """Report the entries of a ConfigMap or Secret that several fields of the step define."""
+    seen: dict[str, str] = {}
+    for origin, keys in origins.items():
+        for key in keys:
+            if key in seen:
+                message = f'the entry "{key}" is also defined under {seen[key]}'
+                yield source.problem("FG0115", message, (*path, origin, key), on_key=True)
+            seen.setdefault(key, origin)
+
+
+def mentions_metallb(path: str, files: Files | None) -> bool:
+    """Whether the manifests at *path* do, or cannot be read yet."""
+    try:
+        return files is None or any(b"metallb" in files.read(name) for name in list_manifests(path, files))
+    except ForgeError:
+        return True  # the path is a template, or an earlier step writes the file
+
+
+def apply_documents(task: StepTask, documents: Sequence[ManifestDocument]) -> StepResult:
+    """Apply the documents, annotated with this step's key."""
+    namespaces = task.view.namespaces
+    defaulted = {ref.identity for d in documents if (ref := namespaces.ref(ObjectRef.of(d.object))).defaulted}
+
+    def marked(refs: Iterable[ObjectRef]) -> tuple[ObjectRef, ...]:
+        return tuple(replace(ref, defaulted=ref.identity in defaulted) for ref in refs)
+
+    refs = task.kube.apply(
+        [_annotate(namespaces.manifest(d.object), task.key) for d in documents],
+        owner=task.context.owner,
+        places=[d.place for d in documents],
+        intend=lambda refs: task.context.intend(ApplyIntent(task.identity, marked(refs))),
+        on_existing=partial(_prepare_existing, task),
+        progress=task.context.progress,
+        cancel=task.deadline,
+    )
+    return StepResult(marked(ref.with_ttl_of(d.object) for ref, d in zip(refs, documents, strict=True)))
+
+
+def _annotate(manifest: Object, key: str) -> Object:
+    meta = manifest["metadata"]
+    return {
+        **manifest,
+        "metadata": {**meta, "annotations": {**(meta.get("annotations") or {}), APPLIED_BY: key}},
+    }
+
+
+def _prepare_existing(task: StepTask, manifest: Object, live: Object) -> Object | None:
+    """Take over or delete an object that is about to be applied. Raises FG0776 for a foreign Secret."""
+    meta = live["metadata"]
+    ref = replace(ObjectRef.of(manifest), namespace=meta.get("namespace", ""), uid=meta["uid"])
+    live = take_from_chart(task, ref, manifest, live)
+    if is_owned(live, task.context.owner):
+        return None if delete_for_recreation(task, ref) else live
+    is_protected = task.step.refuses_foreign_objects()
+    if is_protected and all(recorded.uid != ref.uid for recorded in task.context.previous):
+        raise NotOurs(
+            "FG0776",
+            f"{task.name}: {ref} does not belong to this lab",
+            why="it already exists, and `down` could not restore its values",
+            hint="choose another name, or set `overwrite: true` on the step",
+            changed=False,
+        )
+    return live

@@ -1,0 +1,68 @@
+"""What a step reads besides its own fields. A step type may add an input that only it has."""
+
+from __future__ import annotations
+
+import hashlib
+from abc import ABC, abstractmethod
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import ClassVar
+
+from forge.plan.interfaces.files import Files
+from forge.spec.parser.nodes import Path
+from forge.stack.directories import list_manifests
+from forge.stack.template import Scope, render_file
+
+
+@dataclass(frozen=True)
+class StepInput(ABC):
+    """`field` locates `name` within the step, if validation is to check that the path exists in spec.root."""
+
+    IS_PATH: ClassVar[bool] = True
+    """The step follows earlier steps that may write to `name`."""
+    IS_FILE: ClassVar[bool] = False
+    """It must not be a directory."""
+    IS_TEMPLATE: ClassVar[bool] = False
+    """Its content may read captures, certificates and secrets."""
+
+    name: str
+    field: Path = ()
+
+    @abstractmethod
+    def hashes(self, scope: Scope, files: Files) -> Iterator[tuple[str, str]]:
+        """Yield the names and hashes that go into the step's fingerprint. Raises ForgeError."""
+
+
+class File(StepInput):
+    IS_FILE = True
+
+    def hashes(self, scope: Scope, files: Files) -> Iterator[tuple[str, str]]:
+        yield self.name, digest(files.read(self.name))
+
+
+class Template(StepInput):
+    """A file that counts as rendered, so that the values it reads are inputs too."""
+
+    IS_FILE = True
+    IS_TEMPLATE = True
+
+    def hashes(self, scope: Scope, files: Files) -> Iterator[tuple[str, str]]:
+        yield self.name, digest(render_file(self.name, scope, files))
+
+
+class Manifests(StepInput):
+    """A manifest, or a directory of them."""
+
+    def hashes(self, scope: Scope, files: Files) -> Iterator[tuple[str, str]]:
+        return ((name, digest(files.read(name))) for name in list_manifests(self.name, files))
+
+
+def digest(data: bytes) -> str:
+    return hashlib.sha256(data).hexdigest()
+
+
+def is_local(text: str, files: Files) -> bool:
+    """Whether an argument names an existing relative path, and not a flag or something remote."""
+    if not text or text.startswith(("/", "-")) or "://" in text or len(text) > 255:
+        return False
+    return files.exists(text)

@@ -1,0 +1,174 @@
+"""What every step type states. The types are in forge/stack/steps, and forge/spec/steps.py registers them.
+
+A step's dump is its fingerprint. Give a new field `exclude_if`, so that recorded steps do not run again.
+"""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Annotated, ClassVar
+
+from pydantic import Field
+
+from forge.plan.interfaces.files import Files
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.objects import HelmRelease, Object, ObjectRef, StepOutput
+from forge.plan.resources import StepResource
+from forge.spec.fields import Duration, Integer, NonBlank, SpecModel
+from forge.spec.parser.nodes import Path
+from forge.spec.problems import Problem
+from forge.spec.source import Source
+from forge.stack.inputs import StepInput
+from forge.stack.manifests import ManifestDocument
+from forge.stack.template import Scope
+
+if TYPE_CHECKING:  # these hold steps themselves
+    from forge.spec.model import Environment
+    from forge.stack.cluster_view import ClusterView
+    from forge.stack.task import StepResult, StepTask
+
+
+class BaseStep(SpecModel):
+    """Fields common to all steps. TEMPLATED lists the attributes that may contain {{ }} templates."""
+
+    TEMPLATED: ClassVar[tuple[str, ...]] = ()
+
+    retries: Annotated[Integer, Field(ge=0, le=100)] = Field(
+        default=0, description="Number of retries after a failure, 0 to 100."
+    )
+    timeout: Duration | None = Field(default=None, description="Total time limit of the step.")
+    when: NonBlank | None = Field(
+        default=None,
+        description="Run only if this is true: `a == b`, `a != b`, or a single template.",
+    )
+    type: str
+
+
+@dataclass(frozen=True, slots=True)
+class StepSources:
+    """What a rendered step may read to work out its objects. `name` identifies it in errors."""
+
+    resource: StepResource
+    lab: LabAdapters
+    files: Files
+    cancel: Cancel
+    scope: Scope
+    name: str
+
+
+class StepType(BaseStep):
+    """Any step but for-each. Mark a type `@final`, so that mypy reports an abstract method that it lacks.
+
+    Methods that get a task, sources, a view or a scope are called on the rendered step. The others may also
+    see its templates.
+    """
+
+    RERUNS: ClassVar[bool] = False
+    """It depends on live state or remote files, so it runs whenever an earlier step of its stack does."""
+    ONLY_WAITS: ClassVar[bool] = False
+    """It changes nothing, so repeating it is worth a rerun of a whole for-each."""
+    RUNS_COMMAND: ClassVar[bool] = False
+    """It may change any file or object."""
+    DECLARES_NOTHING: ClassVar[bool] = False
+    """It never has objects or outputs, so pruning need not wait until it can be rendered."""
+
+    @abstractmethod
+    def inputs(self) -> Iterable[StepInput]:
+        """What it reads besides its fields. Inputs are validated, fingerprinted and watched."""
+
+    @abstractmethod
+    def outputs(self) -> Mapping[str, StepOutput]:
+        """The files and DNS zones that it writes, by the key in forge.yaml that names each."""
+
+    @abstractmethod
+    def objects(self, sources: StepSources) -> Iterable[ObjectRef]:
+        """The objects that it applies itself, which pruning spares. Raises ForgeError if not known yet."""
+
+    @abstractmethod
+    def programs(self) -> Iterable[str]:
+        """The commands that must be on PATH."""
+
+    @abstractmethod
+    def run(self, task: StepTask) -> StepResult:
+        """Make one attempt. Announce objects and outputs with `task.context.intend` before creating them."""
+
+    def output_files(self) -> dict[str, str]:
+        return {key: output.name for key, output in self.outputs().items() if output.kind == "file"}
+
+    # Checks before anything changes
+
+    def problems(self, environment: Environment, source: Source, path: Path) -> Iterable[Problem]:
+        """Validate it against the rest of forge.yaml, in which it is at *path*."""
+        return ()
+
+    def warnings(self, files: Files) -> Iterable[str]:
+        return ()
+
+    def local_manifests(self, scope: Scope, files: Files) -> Iterable[tuple[str, bytes]]:
+        """The name and content of each manifest that can be checked without a tool or the network."""
+        return ()
+
+    def missing_on_embedded(self, sources: StepSources) -> Iterable[str]:
+        """The kinds and commands that it needs and the embedded runtime lacks. Must not use the network."""
+        return ()
+
+    def may_write_manifests(self) -> bool:
+        """Whether a manifest that is invalid now may be valid once this step has run."""
+        return self.RUNS_COMMAND or bool(self.output_files())
+
+    def refuses_foreign_objects(self) -> bool:
+        """Whether it fails instead of modifying an object that is not the lab's."""
+        return False
+
+    # Order
+
+    def needs_load_balancer(self, files: Files | None) -> bool:
+        """Whether it may need an assigned address or MetalLB's CRDs. When in doubt, it does.
+
+        Creating a LoadBalancer Service does not: it gets its address once the pool exists.
+        """
+        return True
+
+    def may_install_cni(self) -> bool:
+        """Whether it can be part of a CNI's installation, even though it may need the load balancer."""
+        return False
+
+    def capture_key(self) -> str | None:
+        """The name of the value that it captures."""
+        return None
+
+    def captures_secret(self) -> bool:
+        return False
+
+    # Previews, drift and overlaps with other steps
+
+    def documents(self, sources: StepSources) -> tuple[ManifestDocument, ...]:
+        """The manifests of its `objects`."""
+        return ()
+
+    def helm_release(self) -> HelmRelease | None:
+        """The release that it installs, with an empty namespace if it names none."""
+        return None
+
+    def chart_objects(self, release: HelmRelease, sources: StepSources) -> list[Object]:
+        """The objects of its release. Raises ForgeError if they are not known yet."""
+        return []
+
+    def deleted_objects(self, view: ClusterView) -> list[ObjectRef]:
+        """The objects that it deletes. A ref without a name stands for all of its kind."""
+        return []
+
+    def captured_objects(self, view: ClusterView) -> list[ObjectRef]:
+        """The objects from which it reads a value. A ref without a name stands for all of its kind."""
+        return []
+
+    def is_edited(self, sources: StepSources) -> bool:
+        """Whether an output now differs from what it would write."""
+        return False
+
+    def cannot_repeat(self, view: ClusterView) -> bool:
+        """Whether its earlier success must stand, because what it acted on is gone."""
+        return False

@@ -1,0 +1,1 @@
+"""One module for each step type. forge/stack/step.py says what a type states."""

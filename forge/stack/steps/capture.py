@@ -1,0 +1,114 @@
+"""The `capture` step."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Literal, final
+
+from pydantic import Field
+
+from forge.errors import OperationFailed, Unhealthy
+from forge.jsonpath import InvalidJsonPath, parse
+from forge.plan.interfaces.files import Files
+from forge.plan.objects import Object, ObjectRef, StepOutput
+from forge.spec.fields import Duration, Label, NonBlank, seconds
+from forge.spec.parser.nodes import Path
+from forge.spec.problems import Problem
+from forge.spec.redaction.excerpts import MASK
+from forge.spec.source import Source
+from forge.stack.cluster_view import ClusterView
+from forge.stack.conditions import WaitState
+from forge.stack.inputs import StepInput
+from forge.stack.polling import poll
+from forge.stack.step import StepSources, StepType
+from forge.stack.task import StepResult, StepTask
+
+if TYPE_CHECKING:
+    from forge.spec.model import Environment
+
+
+@final
+class CaptureStep(StepType):
+    """Waits for a value in a resource and stores it as captures.<cluster>.<key>."""
+
+    TEMPLATED = ("resource", "jsonpath", "key")
+    RERUNS = True
+    ONLY_WAITS = True
+    DECLARES_NOTHING = True
+
+    type: Literal["capture"] = Field(description="Capture a value from a resource.")
+    resource: NonBlank = Field(description="Resource as kind/name.")
+    namespace: Label | None = Field(default=None, description="Namespace.")
+    jsonpath: NonBlank = Field(description="JSONPath of the value, such as {.status.x}.")
+    key: NonBlank = Field(description="Name of the value, without dots; for-each items may be part of it.")
+    timeout: Duration = Field(description="How long to wait for a value that is not empty.")
+    interval: Duration = Field(description="Polling interval.")
+
+    def inputs(self) -> Iterable[StepInput]:
+        return ()
+
+    def outputs(self) -> Mapping[str, StepOutput]:
+        return {}
+
+    def objects(self, sources: StepSources) -> Iterable[ObjectRef]:
+        return ()
+
+    def programs(self) -> Iterable[str]:
+        return ()
+
+    def run(self, task: StepTask) -> StepResult:
+        """Capture a JSONPath value from an object. Raises Unhealthy FG0742 on timeout."""
+        try:
+            path = parse(self.jsonpath)
+        except InvalidJsonPath as error:
+            raise OperationFailed(
+                "FG0743",
+                f"{task.name}: invalid jsonpath {self.jsonpath!r}",
+                why=str(error),
+                hint="for example {.status.loadBalancer.ingress[0].ip}",
+                changed=False,
+            ) from None
+        found: list[str] = []
+
+        def check() -> tuple[WaitState, str]:
+            objects = task.view.find(self.resource, self.namespace)
+            if not objects:
+                return WaitState.WAITING, f"{self.resource} does not exist yet"
+            whole: Object = objects[0] if "/" in self.resource else {"kind": "List", "items": list(objects)}
+            text = path.text(whole).strip()
+            if not text:
+                return WaitState.WAITING, f"{self.resource} has nothing at {self.jsonpath} yet"
+            found[:] = [text]
+            return WaitState.MET, ""
+
+        _, reason = poll(task, check, seconds(self.interval))
+        if not found:
+            raise Unhealthy(
+                "FG0742",
+                f"{task.name}: there is no value for {self.key!r}",
+                why=f"after {self.timeout}: {reason}",
+                hint="check resource, namespace and jsonpath, or give it a longer timeout",
+                changed=True,
+            )
+        task.context.progress(f"{self.key} = {MASK if self.captures_secret() else found[0]}")
+        return StepResult(captures={self.key: found[0]})
+
+    def capture_key(self) -> str:
+        return self.key
+
+    def captures_secret(self) -> bool:
+        """Whether it reads a Secret, or may because its kind is a template."""
+        kind = self.resource.partition("/")[0].lower()
+        return "{{" in kind or kind.partition(".")[0] in ("secret", "secrets")
+
+    def captured_objects(self, view: ClusterView) -> list[ObjectRef]:
+        return view.resolve(self.resource, self.namespace)
+
+    def needs_load_balancer(self, files: Files | None) -> bool:
+        return not (self.resource.startswith("service/") and self.jsonpath == "{.spec.clusterIP}")
+
+    def problems(self, environment: Environment, source: Source, path: Path) -> Iterable[Problem]:
+        if "{{" not in self.key and "." in self.key:
+            message = f'the key "{self.key}" must not contain a dot, which separates captures.CLUSTER.KEY'
+            help_ = f'try "{self.key.replace(".", "-")}"'
+            yield source.problem("FG0104", message, (*path, "key"), help=help_)

@@ -1,0 +1,70 @@
+"""The `delete` step."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import Literal, Self, final
+
+from pydantic import Field, model_validator
+
+from forge.plan.objects import ObjectRef, StepOutput
+from forge.spec.fields import Label, NonBlank, RelativePath, field_error
+from forge.stack.cluster_view import ClusterView
+from forge.stack.directories import list_manifests
+from forge.stack.inputs import Manifests, StepInput
+from forge.stack.manifests import read
+from forge.stack.step import StepSources, StepType
+from forge.stack.task import StepResult, StepTask
+
+
+@final
+class DeleteStep(StepType):
+    """Deletes a resource, or those in a manifest. Missing resources are ignored."""
+
+    TEMPLATED = ("resource", "path")
+    DECLARES_NOTHING = True
+
+    type: Literal["delete"] = Field(description="Delete a resource.")
+    resource: NonBlank | None = Field(default=None, description="Resource as kind/name.")
+    path: RelativePath | None = Field(default=None, description="Manifest of the resources to delete.")
+    namespace: Label | None = Field(default=None, description="Namespace.")
+
+    @model_validator(mode="after")
+    def _one(self) -> Self:
+        if (self.resource is None) == (self.path is None):
+            raise field_error("FG0105", "a delete step needs either resource or path")
+        return self
+
+    def inputs(self) -> Iterable[StepInput]:
+        if self.path is not None:
+            yield Manifests(self.path, ("path",))
+
+    def outputs(self) -> Mapping[str, StepOutput]:
+        return {}
+
+    def objects(self, sources: StepSources) -> Iterable[ObjectRef]:
+        return ()
+
+    def programs(self) -> Iterable[str]:
+        return ()
+
+    def run(self, task: StepTask) -> StepResult:
+        """Delete the named objects. Missing objects and kinds are not errors."""
+        if self.resource is None:
+            refs = self.deleted_objects(task.view)
+        else:
+            found = task.kube.find(self.resource, task.view.namespace_for(self.resource, self.namespace))
+            refs = [replace(ObjectRef.of(one), uid=one["metadata"]["uid"]) for one in found]
+        gone = task.kube.delete(refs, cancel=task.deadline)
+        task.context.progress(f"deleted {len(gone)} of {len(refs)} objects" if refs else "nothing to delete")
+        return StepResult()
+
+    def deleted_objects(self, view: ClusterView) -> list[ObjectRef]:
+        if self.path is None:
+            return view.resolve(self.resource or "", self.namespace)
+        documents = read((name, view.files.read(name)) for name in list_manifests(self.path, view.files))
+        return [view.namespaces.ref(ObjectRef.of(d.object, self.namespace or "")) for d in documents]
+
+    def may_install_cni(self) -> bool:
+        return True

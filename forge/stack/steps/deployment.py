@@ -1,0 +1,46 @@
+"""The `deployment` step."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Literal, final
+
+from pydantic import Field
+
+from forge.plan.interfaces.files import Files
+from forge.plan.objects import ObjectRef
+from forge.spec.fields import Label, NonBlank, Text
+from forge.stack.apply import ApplyStep, document
+from forge.stack.inputs import StepInput
+from forge.stack.manifests import ManifestDocument
+from forge.stack.step import StepSources
+
+
+@final
+class DeploymentStep(ApplyStep):
+    """Creates a single-container Deployment."""
+
+    TEMPLATED = ("image", "args")
+
+    type: Literal["deployment"] = Field(description="Create a single-container Deployment.")
+    name: Label = Field(description="Name of the Deployment and of its app label.")
+    image: NonBlank = Field(description="Image of the container.")
+    namespace: Label | None = Field(default=None, description="Namespace.")
+    args: tuple[Text, ...] = Field(default=(), repr=False, description="Arguments of the container.")
+
+    def inputs(self) -> Iterable[StepInput]:
+        return ()
+
+    def objects(self, sources: StepSources) -> Iterable[ObjectRef]:
+        yield ObjectRef("apps/v1", "Deployment", self.namespace or "", self.name)
+
+    def documents(self, sources: StepSources) -> tuple[ManifestDocument, ...]:
+        (ref,) = self.objects(sources)
+        labels, args = {"app": self.name}, {"args": list(self.args)} if self.args else {}
+        container = {"name": self.name, "image": self.image, **args}
+        template = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
+        spec = {"replicas": 1, "selector": {"matchLabels": labels}, "template": template}
+        return (document(ref, sources, spec=spec),)
+
+    def needs_load_balancer(self, files: Files | None) -> bool:
+        return False

@@ -1,0 +1,94 @@
+"""The `kubeconfig` step."""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Iterable, Mapping
+from typing import Literal, final
+
+from pydantic import Field
+
+from forge.plan.interfaces.clusters import ClusterAccess
+from forge.plan.interfaces.files import Files
+from forge.plan.objects import ObjectRef, StepOutput
+from forge.spec.fields import Duration, Label, NonBlank, RelativePath, seconds
+from forge.stack.inputs import StepInput
+from forge.stack.step import StepSources, StepType
+from forge.stack.task import StepResult, StepTask
+
+
+@final
+class KubeconfigStep(StepType):
+    """Writes a kubeconfig that authenticates as a ServiceAccount."""
+
+    TEMPLATED = ("target",)
+
+    type: Literal["kubeconfig"] = Field(description="Write a kubeconfig for a ServiceAccount.")
+    service_account: Label = Field(description="The ServiceAccount.")
+    namespace: Label = Field(description="Namespace of the ServiceAccount.")
+    target: RelativePath = Field(description="Where the kubeconfig is written.")
+    context: NonBlank | None = Field(default=None, description="Context name. Defaults to the cluster's.")
+    address: Literal["network", "host"] = Field(
+        default="network", description="Whether it is used from the lab network or from this machine."
+    )
+    lifetime: Duration = Field(default="365d", description="How long its token is valid.")
+
+    def inputs(self) -> Iterable[StepInput]:
+        return ()
+
+    def outputs(self) -> Mapping[str, StepOutput]:
+        return {"target": StepOutput("file", self.target)}
+
+    def objects(self, sources: StepSources) -> Iterable[ObjectRef]:
+        return ()
+
+    def programs(self) -> Iterable[str]:
+        return ()
+
+    def run(self, task: StepTask) -> StepResult:
+        """Write a ServiceAccount kubeconfig, due for renewal halfway through the token's lifetime."""
+        now = task.context.tools.now()
+        token = task.kube.token(self.namespace, self.service_account, seconds(self.lifetime))
+        access = task.context.clusters.access(task.cluster)
+        text = _kubeconfig(access, token, self, task.cluster)
+        outputs = task.intend_outputs()
+        task.files.write(self.target, text.encode(), 0o600)
+        return StepResult(
+            outputs=outputs,
+            expires_at=now + max(0.0, _token_expiry(token, now + seconds(self.lifetime)) - now) / 2,
+        )
+
+    def may_write_manifests(self) -> bool:
+        return False
+
+    def needs_load_balancer(self, files: Files | None) -> bool:
+        return False
+
+
+def _kubeconfig(access: ClusterAccess, token: str, step: KubeconfigStep, cluster: str) -> str:
+    """Serialize the kubeconfig as JSON, which is valid YAML."""
+    name = step.context or cluster
+    reach = {"server": access.network_server if step.address == "network" else access.server}
+    if access.ca:  # otherwise the system trust store applies
+        reach["certificate-authority-data"] = base64.b64encode(access.ca).decode()
+    context = {"cluster": name, "user": step.service_account, "namespace": step.namespace}
+    whole = {
+        "apiVersion": "v1",
+        "kind": "Config",
+        "current-context": name,
+        "clusters": [{"name": name, "cluster": reach}],
+        "users": [{"name": step.service_account, "user": {"token": token}}],
+        "contexts": [{"name": name, "context": context}],
+    }
+    return json.dumps(whole, indent=2) + "\n"
+
+
+def _token_expiry(token: str, otherwise: float) -> float:
+    """Read the JWT's expiry in Unix seconds, since the cluster may grant less time than requested."""
+    try:
+        middle = token.split(".")[1]
+        claims = json.loads(base64.urlsafe_b64decode(middle + "=" * (-len(middle) % 4)))
+        return float(claims["exp"])
+    except (IndexError, ValueError, KeyError, TypeError):
+        return otherwise

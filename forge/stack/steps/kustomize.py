@@ -1,0 +1,89 @@
+"""The `kustomize` step."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterable, Iterator
+from typing import Literal, final
+
+import yaml
+from pydantic import Field
+
+from forge.plan.interfaces.files import ANY_ROOT, Files
+from forge.spec.fields import RelativePath
+from forge.stack.apply import ManifestFilesStep
+from forge.stack.commands import command_failed
+from forge.stack.directories import list_files
+from forge.stack.inputs import StepInput
+from forge.stack.manifests import KUSTOMIZATION_FILES
+from forge.stack.step import StepSources
+from forge.stack.template import Scope
+
+_DIRECTORY_FIELDS = ("resources", "bases", "components", "generators", "transformers", "validators")
+"""Only these may leave the kustomization's directory; kustomize confines all other references to it."""
+
+
+@final
+class KustomizeStep(ManifestFilesStep):
+    """Builds a kustomization with kubectl and applies it."""
+
+    TEMPLATED = ("path",)
+    RERUNS = True
+
+    type: Literal["kustomize"] = Field(description="Build and apply a kustomization.")
+    path: RelativePath = Field(description="Folder of the kustomization.")
+
+    def inputs(self) -> Iterable[StepInput]:
+        yield _Kustomization(self.path, ("path",))
+
+    def programs(self) -> Iterable[str]:
+        yield "kubectl"
+
+    def manifests(self, sources: StepSources) -> Iterable[tuple[str, bytes]]:
+        argv = ("kubectl", "kustomize", str(sources.files.path(self.path)))
+        result = sources.lab.tools.run(argv, progress=lambda _: None, cancel=sources.cancel)
+        if result.exit_code:
+            raise command_failed(sources.name, "kubectl kustomize", result.exit_code, result.lines)
+        yield f"{self.path} (built)", result.output
+
+    def may_install_cni(self) -> bool:
+        return True
+
+
+class _Kustomization(StepInput):
+    """The local files that a kustomization reads, including those of its bases and components."""
+
+    def hashes(self, scope: Scope, files: Files) -> Iterator[tuple[str, str]]:
+        files.path(self.name)  # only the bases may lie outside spec.root
+        wide = files.within(ANY_ROOT)
+        return ((name, wide.digest(name)) for name in _local_files(self.name, wide))
+
+
+def _local_files(path: str, files: Files) -> Iterator[str]:
+    """Yield each input file once. Remote bases are skipped."""
+    pending, visited, listed = [path], set(), set()
+    while pending:
+        directory = pending.pop()
+        if posixpath.normpath(directory) in visited:
+            continue
+        visited.add(posixpath.normpath(directory))
+        for name in list_files(directory, files):
+            if posixpath.normpath(name) not in listed:
+                listed.add(posixpath.normpath(name))
+                yield name
+        for reference in _references(directory, files):
+            target = posixpath.normpath(posixpath.join(directory, reference))
+            if files.exists(target) and files.folder(target) is not None:
+                pending.append(target)
+
+
+def _references(directory: str, files: Files) -> Iterator[str]:
+    for name in sorted(KUSTOMIZATION_FILES.intersection(files.folder(directory) or ())):
+        try:
+            document = yaml.safe_load(files.read(posixpath.join(directory, name)))
+        except (yaml.YAMLError, ValueError):
+            continue  # kustomize reports it when the step runs
+        for field in _DIRECTORY_FIELDS:
+            entries = document.get(field) if isinstance(document, dict) else None
+            if isinstance(entries, list):
+                yield from (entry for entry in entries if isinstance(entry, str))

@@ -1,0 +1,38 @@
+"""The `manifest` step."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Literal, final
+
+from pydantic import Field
+
+from forge.plan.interfaces.files import Files
+from forge.spec.fields import RelativePath
+from forge.stack.apply import ManifestFilesStep, mentions_metallb
+from forge.stack.directories import list_manifests
+from forge.stack.inputs import Manifests, StepInput
+from forge.stack.step import StepSources
+from forge.stack.template import Scope
+
+
+@final
+class ManifestStep(ManifestFilesStep):
+    """Applies a manifest file or directory without templating."""
+
+    TEMPLATED = ("path",)
+
+    type: Literal["manifest"] = Field(description="Apply a manifest file or folder.")
+    path: RelativePath = Field(description="File, or folder whose *.yaml are applied in order.")
+
+    def inputs(self) -> Iterable[StepInput]:
+        yield Manifests(self.path, ("path",))
+
+    def manifests(self, sources: StepSources) -> Iterable[tuple[str, bytes]]:
+        return self.local_manifests(sources.scope, sources.files)
+
+    def local_manifests(self, scope: Scope, files: Files) -> Iterable[tuple[str, bytes]]:
+        return ((name, files.read(name)) for name in list_manifests(self.path, files))
+
+    def needs_load_balancer(self, files: Files | None) -> bool:
+        return mentions_metallb(self.path, files)

@@ -1,0 +1,90 @@
+"""The `metallb-auto-pool` step."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Literal, final
+
+from pydantic import Field
+
+from forge.errors import OperationFailed
+from forge.plan import metallb
+from forge.plan.interfaces.files import Files
+from forge.plan.objects import ObjectRef
+from forge.spec.fields import Label
+from forge.stack.apply import ApplyStep, apply_documents, document
+from forge.stack.inputs import StepInput
+from forge.stack.manifests import ManifestDocument
+from forge.stack.step import StepSources
+from forge.stack.task import StepResult, StepTask
+from forge.stack.template import Scope
+
+_UNKNOWN_KIND = "FG0733"
+_CRDS_S = 60.0
+"""Seconds to wait for MetalLB's CRDs to be served after its installation."""
+
+
+@final
+class MetallbAutoPoolStep(ApplyStep):
+    """Creates MetalLB's address pool from the cluster's share of the lab network."""
+
+    type: Literal["metallb-auto-pool"] = Field(description="Create MetalLB's address pool.")
+    name: Label = Field(description="Name of the pool.")
+
+    def inputs(self) -> Iterable[StepInput]:
+        yield _Pool("pool")
+
+    def objects(self, sources: StepSources) -> Iterable[ObjectRef]:
+        yield ObjectRef(metallb.VERSION, "IPAddressPool", metallb.NAMESPACE, self.name)
+        yield ObjectRef(metallb.VERSION, "L2Advertisement", metallb.NAMESPACE, f"{self.name}-l2")
+
+    def documents(self, sources: StepSources) -> tuple[ManifestDocument, ...]:
+        if (addresses := _addresses(sources.scope)) is None:
+            raise OperationFailed(
+                "FG0752",
+                f"{sources.name}: the cluster has no load-balancer addresses",
+                why="Forge allocates no pool for an existing cluster, or when loadBalancer is `none`",
+                hint="define the IPAddressPool in a manifest instead",
+                changed=False,
+            )
+        pool, advertisement = self.objects(sources)
+        return (
+            document(pool, sources, spec={"addresses": [addresses]}),
+            document(advertisement, sources, spec={"ipAddressPools": [self.name]}),
+        )
+
+    def run(self, task: StepTask) -> StepResult:
+        documents = self.documents(task.sources)
+        if not task.resource.embedded:
+            return _apply_when_crds_exist(task, documents)
+        apply_documents(task, [ManifestDocument(one, "MetalLB's CRDs") for one in metallb.definitions()])
+        return apply_documents(task, documents)
+
+
+class _Pool(StepInput):
+    IS_PATH = False
+
+    def hashes(self, scope: Scope, files: Files) -> Iterator[tuple[str, str]]:
+        yield self.name, str(_addresses(scope))
+
+
+def _addresses(scope: Scope) -> str | None:
+    """The cluster's load-balancer addresses as `first-last`; None where it has none."""
+    network = scope.get("network")
+    found = network.get("pool") if isinstance(network, Mapping) else None
+    return None if found is None else str(found)
+
+
+def _apply_when_crds_exist(task: StepTask, documents: Sequence[ManifestDocument]) -> StepResult:
+    """Apply the documents, retrying while MetalLB's CRDs are not yet served."""
+    waited, pause = 0.0, 0.2
+    while True:
+        try:
+            return apply_documents(task, documents)
+        except OperationFailed as error:
+            if error.code != _UNKNOWN_KIND or waited > _CRDS_S:
+                raise
+        task.context.progress("waiting for MetalLB's CRDs")
+        if task.deadline.wait(pause):
+            raise task.stopped()
+        waited, pause = waited + pause, min(pause * 2, 2.0)

@@ -1,0 +1,40 @@
+"""The `service` step."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Literal, final
+
+from pydantic import Field
+
+from forge.plan.interfaces.files import Files
+from forge.plan.objects import ObjectRef
+from forge.spec.fields import Label, Port
+from forge.stack.apply import ApplyStep, document
+from forge.stack.inputs import StepInput
+from forge.stack.manifests import ManifestDocument
+from forge.stack.step import StepSources
+
+
+@final
+class ServiceStep(ApplyStep):
+    """Creates a Service for the pods of a deployment step."""
+
+    type: Literal["service"] = Field(description="Create a Service.")
+    name: Label = Field(description="Name of the Service, and the app label it selects.")
+    port: Port = Field(description="Port of the Service and of its pods.")
+    namespace: Label | None = Field(default=None, description="Namespace.")
+
+    def inputs(self) -> Iterable[StepInput]:
+        return ()
+
+    def objects(self, sources: StepSources) -> Iterable[ObjectRef]:
+        yield ObjectRef("v1", "Service", self.namespace or "", self.name)
+
+    def documents(self, sources: StepSources) -> tuple[ManifestDocument, ...]:
+        (ref,) = self.objects(sources)
+        port = {"port": self.port, "targetPort": self.port, "protocol": "TCP"}
+        return (document(ref, sources, spec={"selector": {"app": self.name}, "ports": [port]}),)
+
+    def needs_load_balancer(self, files: Files | None) -> bool:
+        return False

@@ -1,0 +1,58 @@
+"""The `template-file` step."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Literal, final
+
+from pydantic import Field
+
+from forge.errors import ForgeError
+from forge.plan.interfaces.files import Files
+from forge.plan.objects import ObjectRef, StepOutput
+from forge.spec.fields import RelativePath
+from forge.stack.inputs import StepInput, Template
+from forge.stack.step import StepSources, StepType
+from forge.stack.task import StepResult, StepTask
+from forge.stack.template import render_file
+
+
+@final
+class TemplateFileStep(StepType):
+    """Renders a template to a file."""
+
+    TEMPLATED = ("source", "target")
+
+    type: Literal["template-file"] = Field(description="Render a file.")
+    source: RelativePath = Field(description="The template.")
+    target: RelativePath = Field(description="Output file, replaced atomically.")
+
+    def inputs(self) -> Iterable[StepInput]:
+        yield Template(self.source, ("source",))
+
+    def outputs(self) -> Mapping[str, StepOutput]:
+        return {"target": StepOutput("file", self.target)}
+
+    def objects(self, sources: StepSources) -> Iterable[ObjectRef]:
+        return ()
+
+    def programs(self) -> Iterable[str]:
+        return ()
+
+    def run(self, task: StepTask) -> StepResult:
+        """Write the target. An identical file is left untouched, so that watchers do not fire."""
+        data = render_file(self.source, task.rendered.scope, task.files)
+        outputs = task.intend_outputs()
+        try:
+            if task.files.exists(self.target) and task.files.read(self.target) == data:
+                return StepResult(outputs=outputs)
+        except ForgeError:
+            pass  # overwrite an unreadable file; the write reports its own error
+        task.files.write(self.target, data)
+        return StepResult(outputs=outputs)
+
+    def is_edited(self, sources: StepSources) -> bool:
+        return sources.files.read(self.target) != render_file(self.source, sources.scope, sources.files)
+
+    def needs_load_balancer(self, files: Files | None) -> bool:
+        return False
