@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from typing import TypeAlias
+from typing import TYPE_CHECKING
 
 from forge.kinds import (
     authority,
@@ -20,17 +20,13 @@ from forge.kinds import (
     volume,
 )
 from forge.plan.fingerprint import keyed
-from forge.plan.interfaces.files import Files
-from forge.plan.interfaces.resource_kind import PlanContext, ResourceKind
-from forge.plan.resources import ClusterResource, StepResource
+from forge.plan.interfaces.resource_kind import LateKind, PlanContext, ResourceKind, SequenceKind
+from forge.plan.resources import ClusterResource
 from forge.plan.values import Desired, Key
 from forge.spec.model import Environment
 from forge.stack import kind as step
-from forge.stack.dependencies import reruns, with_dependencies
+from forge.stack.dependencies import with_dependencies
 from forge.stack.flatten import flatten
-
-Resolver: TypeAlias = "Callable[[Environment, PlanContext, Key], Desired]"
-"""Optional hook of a kind whose values are known only during the run."""
 
 KINDS: Mapping[str, ResourceKind] = {
     "network": network,
@@ -46,7 +42,12 @@ KINDS: Mapping[str, ResourceKind] = {
     "step": step,
     "service": service,
 }
-"""Each kind's module, in the order that plans list them."""
+"""Each kind's module, in the order of their traits in forge/plan/kinds.py."""
+
+
+if TYPE_CHECKING:  # `isinstance` sees only the names of the optional methods, so mypy checks their types here
+    _LATE: tuple[LateKind, ...] = (certificate_secret, step, service)
+    _SEQUENCE: SequenceKind = step
 
 
 def desire(spec: Environment, context: PlanContext) -> dict[Key, Desired]:
@@ -54,40 +55,19 @@ def desire(spec: Environment, context: PlanContext) -> dict[Key, Desired]:
     desired = {
         d.key: keyed(d, context.key) for name in _used_kinds(spec) for d in KINDS[name].desire(spec, context)
     }
-    return with_dependencies(spec, desired, steps(spec, context.files), context.files)
-
-
-def steps(spec: Environment, files: Files | None = None) -> tuple[tuple[Key, StepResource], ...]:
-    """List every cluster's steps in apply order. *files* is used to scan template files for references."""
-    if not spec.spec.clusters:
-        return ()
-    return flatten(spec, files)
+    return with_dependencies(spec, desired, flatten(spec, context.files), context.files)
 
 
 def resolve(spec: Environment, context: PlanContext, desired: Desired) -> Desired:
     """Resolve a resource's late values once its dependencies exist. Raises ForgeError."""
-    if isinstance(desired.resource, StepResource):
-        found = step.resolve(spec, context, desired.key, desired.resource)
-        return _with_planned_edges(keyed(found, context.key), desired)
-    resolved: Resolver | None = getattr(KINDS[desired.key.kind], "resolve", None)
-    if resolved is None:
+    kind = KINDS[desired.key.kind]
+    if not isinstance(kind, LateKind):
         return desired
-    return _with_planned_edges(keyed(resolved(spec, context, desired.key), context.key), desired)
+    return _with_planned_edges(keyed(kind.resolve(spec, context, desired), context.key), desired)
 
 
 def clusters(desired: Mapping[Key, Desired]) -> dict[Key, ClusterResource]:
     return {k: d.resource for k, d in desired.items() if isinstance(d.resource, ClusterResource)}
-
-
-def always_reruns(desired: Desired) -> bool:
-    """Whether an update must run despite an unchanged fingerprint, as after a certificate's CA changed."""
-    if desired.key.kind == "certificate":
-        return True
-    return (
-        desired.key.kind == "step"
-        and isinstance(desired.resource, StepResource)
-        and reruns(desired.resource.step)
-    )
 
 
 def _with_planned_edges(resolved: Desired, planned: Desired) -> Desired:

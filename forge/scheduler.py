@@ -245,10 +245,10 @@ class _Scheduler:
 def _gates(
     action: Action, actions: tuple[Action, ...], desired: Mapping[Key, Desired]
 ) -> frozenset[Condition]:
-    """Return the conditions to await after a service's action: its dependents' and its own readiness."""
+    """Return the conditions to await after an action: its dependents' and its own readiness."""
     key = action.change.key
     wanted = desired.get(key)
-    if wanted is None or action.change.verb is Verb.REMOVE or key.kind != "service":
+    if wanted is None or action.change.verb is Verb.REMOVE or not key.traits.has_gates:
         return frozenset()
     asked = {need.condition for other in actions for need in other.after if need.key == key}
     return frozenset(asked | {Condition.HEALTHY if wanted.gated else Condition.STARTED})

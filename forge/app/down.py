@@ -17,7 +17,7 @@ from forge.app.clusters import unmerge
 from forge.app.fault import FaultContext, restore_foreign_workloads
 from forge.app.lab import DIRECTORY, NAMED_LABS, Lab, now
 from forge.app.reconcile.desired import RuntimeFactories
-from forge.app.reconcile.executor import ActionLimits, Executor, ExecutorContext
+from forge.app.reconcile.executor import Executor, ExecutorContext
 from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.app.up import DEFAULTS, RunListener, RunOptions
@@ -193,8 +193,8 @@ def _remove(
     adapters = factories.adapters(plan.runtime)
     restore_foreign_workloads(FaultContext(journal, host, adapters, listener.note, cancel), observed)
     tools = ExecutorContext(host, adapters)
-    executor = Executor(tools, journal, {}, observed, cancel, ActionLimits(timeout_s=120.0))
-    work = SchedulerCallbacks(executor.act, executor.await_gate, listener.event, time.monotonic)
+    executor = Executor(tools, journal, {}, observed, cancel, timeout_s=120.0)
+    work = SchedulerCallbacks(executor.act, lambda *_: None, listener.event, time.monotonic)
     return apply(plan.actions, {}, work, parallel=parallel, cancel=cancel)
 
 

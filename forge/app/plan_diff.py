@@ -8,7 +8,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from threading import Event
 
-from forge.app.up import PreparedPlan
+from forge.app.reconcile.prepare import PreparedPlan
 from forge.errors import ForgeError, OperationFailed
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.interfaces.resource_kind import LabAdapters

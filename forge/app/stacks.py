@@ -9,7 +9,8 @@ from dataclasses import dataclass, replace
 from forge.app import up as use_case
 from forge.app.lab import Lab
 from forge.app.reconcile.desired import Note, load_desired_state
-from forge.app.up import DEFAULTS, PreparedPlan, RunListener, RunOptions
+from forge.app.reconcile.prepare import PreparedPlan
+from forge.app.up import DEFAULTS, RunListener, RunOptions
 from forge.errors import UsageError
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel

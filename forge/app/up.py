@@ -2,45 +2,27 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Callable
+from dataclasses import dataclass
 
-from forge import catalog
 from forge.app import lab as labs
 from forge.app.adapters import Adapters, AdaptersFactory
-from forge.app.lab import Lab, now
-from forge.app.reconcile.changes import plan_changes
+from forge.app.lab import Lab
+from forge.app.reconcile.apply_plan import apply_plan
 from forge.app.reconcile.desired import (
-    DesiredState,
     RuntimeFactories,
-    load_desired_state,
-    plan_context,
-    runtime_facts,
 )
-from forge.app.reconcile.executor import ActionLimits, Executor, ExecutorContext
-from forge.app.reconcile.journal import Journal
-from forge.app.reconcile.masking import masked
-from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.app.reconcile.preflight import preflight
-from forge.app.reconcile.restarts import RestartTracker
-from forge.errors import ForgeError, UsageError
-from forge.plan.facts import RuntimeFacts
-from forge.plan.faults import KIND as FAULT
-from forge.plan.faults import Fault, faulted_uids, with_fault_causes, with_faults_restored
-from forge.plan.fingerprint import has_other_key
+from forge.app.reconcile.prepare import PreparedPlan, prepare
+from forge.errors import ForgeError
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
-from forge.plan.interfaces.progress import Cancel, Progress
-from forge.plan.interfaces.resource_kind import ApplyResult
-from forge.plan.order import order
+from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import ActionEvent, RunOutcome
 from forge.plan.resources import ServiceResource
-from forge.plan.values import Action, Change, Desired, Key, Observed, Owner, Plan, RecordPhase, Verb
-from forge.scheduler import SchedulerCallbacks, apply
+from forge.plan.values import Key, Owner, Plan, Verb
 from forge.stack import kind as step
 from forge.state.model import State
-from forge.state.registry import RegistryEntry, register
 
 DEFAULT_PARALLEL = 8
 """Concurrent actions. They mostly wait for the engine, so eight keep two cores busy."""
@@ -53,26 +35,6 @@ class RunListener:
     note: Callable[[str], None]
     plan: Callable[[Plan], None]
     event: Callable[[ActionEvent], None]
-
-
-@dataclass(frozen=True, slots=True)
-class PreparedPlan:
-    """A plan with the inputs it was computed from.
-
-    `state` is None for a new lab. `partial` means that only selected resources were planned. `forced` steps
-    run even if their fingerprint is unchanged.
-    """
-
-    lab: Lab
-    desired_state: DesiredState
-    host: Host
-    factories: RuntimeFactories
-    state: State | None
-    observed: Mapping[Key, Observed]
-    plan: Plan
-    restarts: RestartTracker
-    partial: bool = False
-    forced: frozenset[Key] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,7 +132,9 @@ def up(
         if missing := _unsupported(prepared) or _missing_tool(prepared):
             raise missing
         _preflight(prepared, listener.note)
-        return _run(prepared, listener, cancel, request)
+        return apply_plan(
+            prepared, listener.event, cancel, parallel=request.parallel, timeout_s=request.timeout_s
+        )
 
 
 def _lock_name(lab: Lab) -> str:
@@ -189,220 +153,4 @@ def _prepare(
     pull: Cancel | None = None,
 ) -> PreparedPlan:
     factories = request.factories(lab, state.owner if state is not None else Owner("", ""))
-    desired_state, host = load_desired_state(lab, state, factories, note, pull)
-    owner = state.owner if state is not None else Owner(desired_state.environment, "")
-    recorded = state.resources if state is not None else {}
-    faults = state.faults if state is not None else ()
-    key = state.key if state is not None else b""
-    if any(has_other_key(record, key) for record in recorded.values()):
-        note(
-            f"warning: the key in {lab.store.key_path} was lost, so `up` replaces services and reruns steps; "
-            "volumes and clusters stay, even if their settings changed meanwhile"
-        )
-    desired_state = _requested_state(desired_state, faults, request)
-    live_state = ObservedState(
-        host, factories.adapters(desired_state.runtime), owner, now(), recorded, faulted_uids(faults), key
-    )
-    found = observe_lab(
-        live_state, desired_state.resources, desired_state.clusters, partial=bool(request.only)
-    )
-    observed = _selected_observations(found, desired_state, request.only)
-    restarts = RestartTracker(lab.state_dir, live_state, desired_state, observed)
-    changes, forced = plan_changes(
-        live_state, desired_state.resources, observed, restarts.triggers(), request.replace
-    )
-    return PreparedPlan(
-        lab,
-        desired_state,
-        host,
-        factories,
-        state,
-        observed,
-        _plan(desired_state, with_fault_causes(faults, changes)),
-        restarts,
-        partial=bool(request.only),
-        forced=forced,
-    )
-
-
-def _plan(desired_state: DesiredState, changes: tuple[Change, ...]) -> Plan:
-    kept = tuple(c for c in changes if c.verb is Verb.KEEP)
-    return Plan(
-        desired_state.environment,
-        desired_state.runtime,
-        order(changes, desired_state.resources),
-        kept,
-        desired_state.resources,
-    )
-
-
-def _requested_state(
-    desired_state: DesiredState, faults: tuple[Fault, ...], request: RunOptions
-) -> DesiredState:
-    """Add the restoration of active faults, then narrow to the requested resources."""
-    return _select(
-        replace(desired_state, resources=with_faults_restored(faults, desired_state.resources))
-        if faults
-        else desired_state,
-        request.only,
-    )
-
-
-def _select(desired_state: DesiredState, keys: tuple[Key, ...]) -> DesiredState:
-    """Narrow the desired state to *keys* and their dependencies, ignoring autoStart."""
-    if not keys:
-        return desired_state
-    _refuse_unknown(desired_state, keys)
-    reach: set[Key] = set()
-    new = set(keys)
-    while new - reach:
-        reach |= new
-        new = {need.key for key in reach for need in desired_state.resources[key].needs}
-    part = {k: replace(d, start=True) for k, d in desired_state.resources.items() if k in reach}
-    return replace(desired_state, resources=part)
-
-
-def _refuse_unknown(desired_state: DesiredState, keys: tuple[Key, ...]) -> None:
-    unknown = sorted(key for key in keys if key not in desired_state.resources)
-    if unknown:
-        kind = unknown[0].kind
-        known = ", ".join(k.name for k in desired_state.resources if k.kind == kind) or "none"
-        raise UsageError(
-            "FG0408",
-            f"no {kind} called {', '.join(repr(key.name) for key in unknown if key.kind == kind)}",
-            hint=f"{kind}s in the file: {known}",
-            changed=False,
-        )
-
-
-def _selected_observations(
-    observed: Mapping[Key, Observed], desired_state: DesiredState, only: tuple[Key, ...]
-) -> Mapping[Key, Observed]:
-    """In a partial run, hide unselected resources so that the plan does not remove them."""
-    return observed if not only else {k: o for k, o in observed.items() if k in desired_state.resources}
-
-
-def _is_no_op(prepared: PreparedPlan) -> bool:
-    """Whether the plan is empty and the last run succeeded, so that this run needs no journal entry."""
-    state, desired_state = prepared.state, prepared.desired_state
-    if not prepared.plan.is_empty or state is None or state.last_operation is None:
-        return False
-    if not prepared.lab.store.key_path.exists():  # an earlier release's state, with plain hashes
-        return False
-    return state.last_operation.outcome == "done" and (state.runtime, state.allocation) == (
-        desired_state.runtime,
-        desired_state.allocation,
-    )
-
-
-def _run(
-    prepared: PreparedPlan, listener: RunListener, cancel: Cancel, request: RunOptions
-) -> tuple[Plan, RunOutcome]:
-    """Apply the plan; return it with late values resolved, and the outcome."""
-    desired_state, lab, plan = prepared.desired_state, prepared.lab, prepared.plan
-    state = prepared.state
-    if state is None:
-        raise ValueError("a run needs a state to write to")
-    if not state.generation:
-        state = replace(state, kept=lab.store.kept())
-    journal = Journal(lab.store, state, now)
-    no_op = _is_no_op(prepared)
-    if not no_op:
-        journal.begin_operation("up", desired_state.runtime, desired_state.allocation)
-    owner = journal.state.owner
-    entry = RegistryEntry(
-        owner.environment, owner.environment_id, str(lab.state_dir), str(lab.config), desired_state.runtime
-    )
-    register(entry)
-    lab.save_overrides()
-    _repair_records(journal, prepared)
-    adapters = prepared.factories.adapters(desired_state.runtime)
-    for cluster in desired_state.clusters.values():
-        adapters.clusters.update_images(cluster)
-    late = LateValues(prepared, journal, adapters)
-    tools = ExecutorContext(
-        prepared.host,
-        adapters,
-        late.resolve,
-        late.facts,
-        prepared.restarts.is_outdated,
-        prepared.forced,
-        prepared.partial,
-    )
-    limits = ActionLimits(timeout_s=request.timeout_s)
-    executor = Executor(tools, journal, desired_state.resources, prepared.observed, cancel, limits)
-    executor.begin(plan.actions)
-    prepared.restarts.begin(plan.actions)
-
-    def act(action: Action, progress: Progress) -> None:
-        executor.act(action, progress)
-        prepared.restarts.after(action.change.key, journal.state.resources, progress)
-
-    work = SchedulerCallbacks(act, executor.await_gate, listener.event, time.monotonic)
-    work = masked(work, desired_state.loaded, plan.desired, journal)
-    outcome = apply(plan.actions, desired_state.resources, work, parallel=request.parallel, cancel=cancel)
-    _clear_restored_faults(journal, prepared, outcome)
-    if not no_op:
-        _record_outcome(journal, outcome)
-    return replace(plan, desired=executor.desired), outcome
-
-
-@dataclass(frozen=True, slots=True)
-class LateValues:
-    """Resolves values that exist only during a run, such as captures and certificate hashes."""
-
-    prepared: PreparedPlan
-    journal: Journal
-    adapters: resource_kind.LabAdapters
-
-    def facts(self) -> RuntimeFacts:
-        return runtime_facts(self.journal.state, self.adapters)
-
-    def resolve(self, desired: Desired) -> Desired:
-        desired_state, lab = self.prepared.desired_state, self.prepared.lab
-        context = plan_context(
-            lab,
-            desired_state.spec,
-            desired_state.runtime,
-            desired_state.allocation,
-            self.journal.state,
-            self.adapters,
-        )
-        return catalog.resolve(desired_state.spec, context, desired)
-
-
-def _clear_restored_faults(journal: Journal, prepared: PreparedPlan, outcome: RunOutcome) -> None:
-    """Clear the faults of restarted services and clusters. The executor clears the others."""
-    for fault in journal.state.faults:
-        wanted = fault.key in prepared.plan.desired
-        is_down = fault.key in outcome.failed or fault.key in outcome.skipped
-        if fault.key.kind != FAULT and wanted and not is_down and not outcome.cancelled:
-            journal.remove_fault(fault)
-
-
-def _record_outcome(journal: Journal, outcome: RunOutcome) -> None:
-    """Record the outcome. After a failed run a write error is ignored, as it is likely reported already."""
-    try:
-        journal.end_operation(
-            "done" if outcome.is_complete else "interrupted" if outcome.cancelled else "failed"
-        )
-    except ForgeError:
-        if outcome.is_complete:
-            raise
-
-
-def _repair_records(journal: Journal, prepared: PreparedPlan) -> None:
-    """Repair records left stale or missing by a run that was killed between an action and its entry."""
-    wanted = prepared.desired_state.resources
-    kept = {c.key for c in prepared.plan.kept} | {
-        a.change.key for a in prepared.plan.actions if a.change.verb is Verb.WAIT
-    }
-    journal.hide_captures(wanted)
-    for key in kept & wanted.keys():
-        instance, record = prepared.observed.get(key), journal.state.resources.get(key)
-        is_stale = record is None or record.phase is not RecordPhase.CREATED
-        if instance is not None and (is_stale or has_other_key(record, journal.state.key)):
-            journal.mark_created(wanted[key], ApplyResult(instance.id))
-    for key in tuple(journal.state.resources):
-        if key not in wanted and key not in prepared.observed and not prepared.partial:
-            journal.remove_record(key)
+    return prepare(lab, state, factories, note, only=request.only, replacements=request.replace, pull=pull)

@@ -62,6 +62,7 @@ def _desired(resource: LeafResource) -> Desired:
         needs=(Need(authority),),
         in_place=True,
         follows=(authority,),
+        always_runs=True,
     )
 
 

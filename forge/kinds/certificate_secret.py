@@ -57,9 +57,9 @@ def _refuse_shared(resources: Sequence[LeafSecretResource]) -> None:
         )
 
 
-def resolve(spec: Environment, context: PlanContext, key: Key) -> Desired:
+def resolve(spec: Environment, context: PlanContext, planned: Desired) -> Desired:
     """Recompute the Secret's desired state from the certificate now on disk."""
-    return next(d for d in desire(spec, context) if d.key == key)
+    return next(d for d in desire(spec, context) if d.key == planned.key)
 
 
 def _desired(resource: LeafSecretResource, issued: Mapping[str, str]) -> Desired:

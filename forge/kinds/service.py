@@ -40,9 +40,9 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     return desired
 
 
-def resolve(spec: Environment, context: PlanContext, key: Key) -> Desired:
+def resolve(spec: Environment, context: PlanContext, planned: Desired) -> Desired:
     """Render the service once its template values exist. Raises TemplateFailed if one is missing."""
-    service = next(s for s in spec.spec.services if s.name == key.name)
+    service = next(s for s in spec.spec.services if s.name == planned.key.name)
     return _desired(_render(service, spec, context), spec, context)
 
 

@@ -29,7 +29,7 @@ def volume_location(name: str, environment: str, context: PlanContext) -> str:
 
 
 def is_named_volume(key: Key) -> bool:
-    return key.kind == "volume" and "/" not in key.name
+    return key.traits.is_storage and "/" not in key.name
 
 
 def with_retention(
@@ -54,10 +54,8 @@ def with_data_loss(
     for change in changes:
         key, loss = change.key, ""
         is_deleted = change.verb in (Verb.REMOVE, Verb.REPLACE) and key in observed and not observed[key].kept
-        if key.kind == "volume" and is_deleted:
-            loss = "deletes its data"
-        elif key.kind == "cluster" and is_deleted:
-            loss = "deletes all data in the cluster"
+        if key.traits.data_loss and is_deleted:
+            loss = key.traits.data_loss
         elif key in recorded and (is_deleted or change.verb is Verb.UPDATE):
             refs = (ref for ref in recorded[key].objects if ref.kind in _HOLDS_DATA)
             if dropped := [str(ref) for ref in refs if not is_declared(recorded[key], ref)]:

@@ -12,24 +12,12 @@ from dataclasses import replace
 
 from forge.errors import NotOurs
 from forge.plan.data import is_named_volume
+from forge.plan.kinds import TRAITS
 from forge.plan.resources import ServiceResource
 from forge.plan.restarts import RestartTrigger, with_causes, with_restarts
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase, Verb
 
-_KIND_ORDER = (
-    "network",
-    "image",
-    "volume",
-    "authority",
-    "certificate",
-    "secret",
-    "cluster",
-    "balancer",
-    "load",
-    "certificate-secret",
-    "step",
-    "service",
-)
+_KIND_ORDER = tuple(TRAITS)
 
 
 def diff(
@@ -51,7 +39,7 @@ def diff(
         if live.owner == owner and key not in wanted:
             changes[key] = (
                 Change(Verb.KEEP, key, "only `down` deletes volumes")
-                if key.kind == "volume"
+                if key.traits.is_storage
                 else Change(Verb.REMOVE, key, "no longer in forge.yaml")
             )
     changes = _skip_deleted_clusters(changes, observed)
@@ -71,7 +59,7 @@ def removal(owner: Owner, observed: Mapping[Key, Observed]) -> tuple[Change, ...
     mine = [key for key, live in observed.items() if live.owner == owner]
     changes = {
         key: Change(Verb.KEEP, key, f"its data stays in {observed[key].id}")
-        if key.kind == "volume" and observed[key].kept
+        if key.traits.is_storage and observed[key].kept
         else Change(Verb.REMOVE, key, "down")
         for key in sorted(mine, key=_sort_key)
     }
@@ -83,7 +71,7 @@ def _skip_deleted_clusters(changes: dict[Key, Change], observed: Mapping[Key, Ob
     deleted = {
         key.name
         for key, change in changes.items()
-        if key.kind == "cluster"
+        if key.traits.is_cluster
         and change.verb in (Verb.REMOVE, Verb.REPLACE)
         and not (key in observed and observed[key].kept)
     }
@@ -110,7 +98,7 @@ def _refuse_foreign(owner: Owner, wanted: Mapping[Key, Desired], observed: Mappi
     key, live = foreign[0]
     rest = [f"{k}: {_describe_owner(t, owner)}" for k, t in foreign[1:]]
     hint = "rename it in forge.yaml, or remove the existing one yourself"
-    if key.kind == "volume" and live.owner is not None and live.owner.environment == owner.environment:
+    if key.traits.is_storage and live.owner is not None and live.owner.environment == owner.environment:
         hint = f"set `keep: true` on it to reuse its data; to start empty, delete {wanted[key].name} yourself"
     raise NotOurs(
         "FG0417",
@@ -148,7 +136,7 @@ def _change(desired: Desired, found: Observed | None, recorded: Recorded | None)
     if not desired.fingerprint:
         return Change(Verb.UPDATE, key, "depends on values known only during `up`")
     if found.fingerprint != desired.fingerprint:
-        is_reused = key.kind == "volume" and found.fingerprint is None
+        is_reused = key.traits.is_storage and found.fingerprint is None
         return Change(_fix_verb(desired), key, "reuses its data" if is_reused else "configuration differs")
     if recorded is not None and recorded.phase is RecordPhase.REMOVING:
         return Change(_fix_verb(desired), key, "its removal was interrupted")
@@ -239,7 +227,7 @@ def _recheck_health(
     for key, desired in wanted.items():
         for need in desired.needs:
             dependents.setdefault(need.key, []).append(key)
-    queue = [(key, key) for key in wanted if key.kind == "cluster" and _is_changing(changes[key])]
+    queue = [(key, key) for key in wanted if key.traits.is_cluster and _is_changing(changes[key])]
     while queue:
         key, cluster = queue.pop()
         queue += [(dependent, cluster) for dependent in dependents.pop(key, ())]

@@ -25,7 +25,6 @@ T = TypeVar("T", Desired, Observed, Recorded)
 
 LENGTH = 32
 """Hex digits kept: 128 bits, and short enough to read in a label."""
-_KEYED_KINDS = ("image", "cluster", "step", "service")
 _PLAIN = re.compile(r"[0-9a-f]{32,64}")
 
 
@@ -37,16 +36,16 @@ def fingerprint(resource: Resource | LabResource) -> str:
 
 def keyed(item: T, key: bytes) -> T:
     """Key the hashes of *item* that may cover a secret. Those that are keyed already stay as they are."""
-    if item.key.kind in _KEYED_KINDS and item.fingerprint:
+    if item.key.traits.keyed_field == "fingerprint" and item.fingerprint:
         return replace(item, fingerprint=_keyed(item.fingerprint, key))
-    if item.key.kind == "secret" and not isinstance(item, Desired):  # its id is the hash of its value
+    if item.key.traits.keyed_field == "id" and not isinstance(item, Desired):
         return replace(item, id=_keyed(item.id, key))
     return item
 
 
 def has_other_key(item: Observed | Recorded | None, key: bytes) -> bool:
     """Whether its hash cannot be compared, because the key was lost."""
-    value = None if item is None else item.id if item.key.kind == "secret" else item.fingerprint
+    value = None if item is None else item.id if item.key.traits.keyed_field == "id" else item.fingerprint
     return value is not None and "-" in value and not value.startswith(_prefix(key))
 
 

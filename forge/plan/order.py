@@ -13,9 +13,6 @@ from forge.plan.values import Action, Change, Desired, Key, Need, Verb
 
 _APPLY_VERBS = (Verb.CREATE, Verb.START, Verb.UPDATE, Verb.REPLACE, Verb.WAIT)
 
-_REMOVED_LAST = ("step", "certificate-secret")
-"""Kinds that are removed only after the rest of their cluster has been applied."""
-
 
 def order(changes: Iterable[Change], desired: Mapping[Key, Desired]) -> tuple[Action, ...]:
     """Return the changes as topologically sorted actions, omitting KEEPs.
@@ -29,7 +26,7 @@ def order(changes: Iterable[Change], desired: Mapping[Key, Desired]) -> tuple[Ac
     }
     # Waiting for the last step of a cluster is waiting for all of them.
     inner = {n.key for k in needs for n in needs[k] if (k.kind, k.cluster) == (n.key.kind, n.key.cluster)}
-    last = {k: c for k, c in active.items() if _is_applied(c) and k not in inner}
+    last = [k for k, c in active.items() if _is_applied(c) and k not in inner]
     actions = {
         key: Action(change, tuple(sorted({*needs.get(key, ()), *_before_removal(change, active, last)})))
         for key, change in active.items()
@@ -64,10 +61,10 @@ def removal_order(changes: Iterable[Change], made_at: Mapping[Key, float]) -> tu
     return tuple(actions[key] for key in _topological(actions))
 
 
-def _before_removal(change: Change, active: Mapping[Key, Change], last: Mapping[Key, Change]) -> list[Need]:
+def _before_removal(change: Change, active: Mapping[Key, Change], last: Iterable[Key]) -> list[Need]:
     needs = []
-    if change.verb is Verb.REMOVE and change.key.kind in _REMOVED_LAST:
-        needs += [Need(key) for key, other in last.items() if _takes_over(change.key, key, other)]
+    if change.verb is Verb.REMOVE and change.key.traits.adopted_by:
+        needs += [Need(key) for key in last if _may_adopt(key, change.key)]
     if change.verb in (Verb.REMOVE, Verb.REPLACE) and change.key.cluster is None:
         gone = [key for key, other in active.items() if other.verb is Verb.REMOVE]
         needs += [Need(user) for user in gone if _is_used_by(change.key, user)]
@@ -79,33 +76,21 @@ def _active_needs(key: Key, active: Mapping[Key, Change], desired: Mapping[Key, 
     queue = list(desired[key].needs)
     while queue:
         need = queue.pop()
-        if need not in reached and need.key.kind == "step" and need.key not in active and need.key in desired:
+        is_kept = need.key not in active and need.key in desired
+        if need not in reached and need.key.traits.in_sequence and is_kept:
             queue += desired[need.key].needs
         reached.add(need)
     return [need for need in reached if _is_applied(active.get(need.key))]
 
 
-def _takes_over(gone: Key, key: Key, change: Change) -> bool:
-    """Whether the change may adopt objects of the removed resource, and so must run first.
-
-    Steps are keyed by position, so inserting one shifts objects to later keys. Other resources may also
-    start using the namespace of a removed certificate Secret.
-    """
-    makers = ("step",) if gone.kind == "step" else _REMOVED_LAST
-    return key.kind in makers and key.cluster == gone.cluster and _is_applied(change)
+def _may_adopt(key: Key, gone: Key) -> bool:
+    """Whether `key` may take over objects of the removed resource, and so must be applied first."""
+    return key.kind in gone.traits.adopted_by and key.cluster == gone.cluster
 
 
 def _is_used_by(key: Key, user: Key) -> bool:
     """Whether `user` must be removed before `key`, judging by their keys alone."""
-    match key.kind:
-        case "network":
-            return user.kind in ("service", "cluster")
-        case "volume":
-            return user.kind == "service"
-        case "cluster":
-            return user.kind == "service" or user.cluster == key.name
-        case _:
-            return False
+    return user.kind in key.traits.used_by or (key.traits.is_cluster and user.cluster == key.name)
 
 
 def _is_applied(change: Change | None) -> bool:

@@ -10,11 +10,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from forge.plan.kinds import NO_TRAITS, TRAITS, KindTraits
 from forge.plan.objects import HelmRelease, ObjectRef, StepOutput
 from forge.plan.resources import LabResource, Resource
-
-INSIDE = frozenset({"balancer", "load", "certificate-secret", "step"})
-"""Kinds of resources that live inside a cluster and disappear with it."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -32,9 +30,13 @@ class Key:
         return f"{self.kind}/{self.name}"
 
     @property
+    def traits(self) -> KindTraits:
+        return TRAITS.get(self.kind, NO_TRAITS)
+
+    @property
     def cluster(self) -> str | None:
         """The containing cluster, or None for a host-level resource."""
-        return self.name.partition("/")[0] if self.kind in INSIDE else None
+        return self.name.partition("/")[0] if self.traits.place == "cluster" else None
 
     @classmethod
     def parse(cls, text: str) -> Key:
@@ -99,6 +101,9 @@ class Desired:
     in_place: changes are applied by UPDATE rather than REPLACE.
     follows: resources whose change causes this one to be re-evaluated.
     watched: absolute paths whose change replaces a service.
+    always_runs: an UPDATE is applied even if the fingerprint is unchanged.
+    timeout_s: the time that applying it may take, if that exceeds the run's limit.
+    captures_secrets: its captures are stored apart from the state.
     """
 
     key: Key
@@ -113,6 +118,9 @@ class Desired:
     in_place: bool = False
     follows: tuple[Key, ...] = ()
     watched: tuple[str, ...] = ()
+    always_runs: bool = False
+    timeout_s: float = 0.0
+    captures_secrets: bool = False
 
 
 PAUSED = "paused"
@@ -201,7 +209,7 @@ class Recorded:
     @property
     def all_outputs(self) -> tuple[StepOutput, ...]:
         """The outputs, including the file that an older Forge recorded only as `name`."""
-        named = (StepOutput("file", self.name),) if self.name and self.key.kind == "step" else ()
+        named = (StepOutput("file", self.name),) if self.name and self.key.traits.in_sequence else ()
         return self.outputs or named
 
 
@@ -264,5 +272,6 @@ class Plan:
         return not self.actions
 
 
+# Released names, which nothing here uses.
 Step = Action
-"""The released name."""
+INSIDE = frozenset(kind for kind, traits in TRAITS.items() if traits.place == "cluster")

@@ -11,23 +11,34 @@ from dataclasses import replace
 from typing import Final
 
 from forge.errors import ForgeError, ToolMissing
-from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent, ApplyResult, PlanContext
+from forge.plan.interfaces.resource_kind import (
+    ApplyContext,
+    ApplyIntent,
+    ApplyResult,
+    LabAdapters,
+    PlanContext,
+)
 from forge.plan.resources import StepResource
-from forge.plan.values import Change, Desired, Key, Observed, Phase, Verb
+from forge.plan.values import Change, Desired, Key, Observed, Phase, Recorded, Verb
 from forge.spec.expression import evaluate_when
+from forge.spec.fields import seconds
 from forge.spec.model import Cluster, Environment
 from forge.spec.rules.template_uses import render_static
-from forge.spec.steps import ForEachStep
+from forge.spec.steps import ForEachStep, Step
 from forge.stack.cluster_view import ClusterView
+from forge.stack.dependencies import reruns
 from forge.stack.drift import PENDING
 from forge.stack.expand import expand_resource, leaf_steps
 from forge.stack.fingerprint import fingerprint
 from forge.stack.flatten import flatten
 from forge.stack.prune import prune, remove_all
 from forge.stack.run import run
+from forge.stack.step_drift import check_drift
 from forge.stack.template import scope
 
 KIND: Final = "step"
+_MARGIN_S = 60.0
+"""Added to a step's own timeout, for rendering, connecting and applying."""
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
@@ -36,11 +47,15 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     )
 
 
-def resolve(
-    spec: Environment, context: PlanContext, key: Key, planned: StepResource | None = None
-) -> Desired:
+def resolve(spec: Environment, context: PlanContext, planned: Desired) -> Desired:
     """Compute the step's final fingerprint. Raises ForgeError if an input cannot be rendered or read."""
-    return _desired(key, planned or dict(flatten(spec, context.files))[key], spec, context, strict=True)
+    return _desired(planned.key, _resource_of(planned), spec, context, strict=True)
+
+
+def _resource_of(desired: Desired) -> StepResource:
+    if not isinstance(desired.resource, StepResource):
+        raise TypeError(f"{desired.key} is not a step")
+    return desired.resource
 
 
 def _desired(
@@ -56,7 +71,21 @@ def _desired(
     except ForgeError:
         if strict:
             raise
-    return Desired(key=key, name=name, fingerprint=digest, resource=resource, in_place=True)
+    return Desired(
+        key=key,
+        name=name,
+        fingerprint=digest,
+        resource=resource,
+        in_place=True,
+        always_runs=reruns(step.step),
+        timeout_s=_time_limit_s(step.step),
+        captures_secrets=any(leaf.captures_secret() for leaf in leaf_steps(step.step)),
+    )
+
+
+def _time_limit_s(step: Step) -> float:
+    """The step's time limit including retries, or 0 if it sets no timeout."""
+    return 0.0 if step.timeout is None else seconds(step.timeout) * (1 + step.retries) + _MARGIN_S
 
 
 def _with_scope(step: StepResource, spec: Environment, context: PlanContext) -> StepResource:
@@ -92,9 +121,7 @@ def _target(resource: StepResource) -> str:
 
 
 def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> ApplyResult:
-    resource = desired.resource
-    if not isinstance(resource, StepResource):
-        raise TypeError(f"{desired.key} is not a step")
+    resource = _resource_of(desired)
     view = _view(resource, context)
     identity = view.kube.identity()
     if _has_passed(desired, observed) and _cannot_repeat(resource, view):
@@ -147,16 +174,18 @@ def _view(resource: StepResource, context: ApplyContext) -> ClusterView:
     return view
 
 
-def prune_leftovers(
-    key: Key, left: ApplyIntent, context: ApplyContext, stopped_at: StepResource | None
+def has_drifted(
+    record: Recorded, desired: Mapping[Key, Desired], lab: LabAdapters, held: Collection[str]
 ) -> bool:
-    """Prune what no later step adopted, and return whether nothing remains.
+    records = {record.key: record}
+    return dict(check_drift(str(record.key.cluster), records, desired, lab, held)) != records
 
-    `stopped_at` is the last step of a run that leaves out later ones, which may still adopt something.
-    """
+
+def prune_leftovers(key: Key, left: ApplyIntent, context: ApplyContext, stopped_at: Desired | None) -> bool:
     left = replace(left, releases=tuple(r for r in left.releases if r in context.installed))
     if stopped_at is not None:
-        return prune(key, left, stopped_at, _view(stopped_at, context), context) is None
+        last = _resource_of(stopped_at)
+        return prune(key, left, last, _view(last, context), context) is None
     remove_all(key, left, context)
     return True
 

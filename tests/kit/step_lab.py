@@ -127,7 +127,7 @@ class StepLab:
         return tuple(self.apply(spec, key) for key in keys)
 
     def settled(self, spec: Environment, key: Key) -> Desired:
-        return kind.resolve(spec, self.context(), key)
+        return kind.resolve(spec, self.context(), Desired(key, "", "", dict(flatten(spec, self.files))[key]))
 
     def apply(self, spec: Environment, key: Key) -> ApplyResult:
         before = self.made.get(key)

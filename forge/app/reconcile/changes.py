@@ -63,7 +63,7 @@ def plan_changes(
             k: replace(observed[k], phase=Phase.BROKEN, detail=c) for k, c in causes.items() if k in observed
         }
         changes = diff(live.owner, desired.values(), {**observed, **broken}, live.recorded, triggers)
-        active = dict.fromkeys(c.key for c in changes if c.verb is not Verb.KEEP and c.key.kind == "step")
+        active = dict.fromkeys(c.key for c in changes if c.verb is not Verb.KEEP and c.key.traits.in_sequence)
         if not (new := [key for key in active if key not in examined]):
             break
         examined.update(new)

@@ -1,47 +1,29 @@
-"""Execute actions, journaling each before and after, and wait for services to become ready."""
+"""Execute actions, journaling each before and after."""
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, TypeVar
 
 from forge import catalog
 from forge.app.reconcile.journal import Journal
-from forge.app.reconcile.service_monitor import ServiceMonitor, last_log_lines
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
-from forge.kinds import fault as faults
 from forge.plan.facts import RuntimeFacts
-from forge.plan.faults import KIND as FAULT
-from forge.plan.faults import Fault, faulted_uids
-from forge.plan.health_gate import GateResult, GateState
+from forge.plan.faults import faulted_uids
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel, Progress
-from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, LabAdapters
-from forge.plan.objects import ObjectRef
-from forge.plan.resources import ServiceResource, StepResource
-from forge.plan.values import Action, Change, Condition, Desired, Key, Observed, Phase, Verb
+from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, LabAdapters, SequenceKind
+from forge.plan.values import Action, Change, Desired, Key, Observed, Phase, Verb
 from forge.retry import Deadline, retry
-from forge.spec.fields import seconds
-from forge.stack.drift import observe_objects
-from forge.stack.kind import prune_leftovers
-from forge.stack.step_drift import check_drift
 
 T = TypeVar("T")
 
-_FIRST_POLL_S = 0.02
-_MAX_POLL_S = 0.2
-"""Polling starts fast, as most programs start in milliseconds, and always sees an exit within a second."""
+_RETRIES = 2
+_HEALTHY_PHASES = (Phase.PRESENT, Phase.RUNNING, Phase.COMPLETED)
 
-
-@dataclass(frozen=True, slots=True)
-class ActionLimits:
-    """`timeout_s` applies to each action and each readiness wait; `retries` to transient failures."""
-
-    timeout_s: float = 600.0
-    retries: int = 2
+Handler = Callable[[Key, ApplyContext], None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,8 +31,9 @@ class ExecutorContext:
     """Dependencies of an Executor.
 
     resolve: resolves a resource's late values; raises ForgeError if they are still unknown.
-    is_outdated: whether a service's image or watched files changed.
-    forced: steps that run even if their fingerprint is unchanged. partial: only some resources are planned.
+    is_outdated: whether a resource's image or watched files changed.
+    forced: applied even if their fingerprint is unchanged. partial: only some resources are planned.
+    handlers: by kind, for actions on keys that are not resources and have no record.
     """
 
     host: Host
@@ -60,10 +43,14 @@ class ExecutorContext:
     is_outdated: Callable[[Desired], bool] = lambda _: False
     forced: frozenset[Key] = frozenset()
     partial: bool = False
+    handlers: Mapping[str, Handler] = field(default_factory=dict)
 
 
 class Executor:
-    """Executes the actions of one run, from several threads. `desired` gains late values as they resolve."""
+    """Executes the actions of one run, from several threads. `desired` gains late values as they resolve.
+
+    `timeout_s` applies to each action.
+    """
 
     def __init__(
         self,
@@ -72,7 +59,7 @@ class Executor:
         desired: Mapping[Key, Desired],
         observed: Mapping[Key, Observed],
         cancel: Cancel,
-        limits: ActionLimits = ActionLimits(),
+        timeout_s: float,
     ) -> None:
         self._host = tools.host
         self._tools = tools
@@ -80,37 +67,38 @@ class Executor:
         self.desired = dict(desired)
         self._observed = observed
         self._cancel = cancel
-        self._limits = limits
+        self._timeout_s = timeout_s
         self._cache: dict[str, Any] = {}
-        self._last_step: dict[str | None, Key] = {}
+        self._last_in_sequence: dict[str | None, Key] = {}
         self._with_leftovers: dict[str | None, dict[Key, ApplyResult]] = {}
 
     def begin(self, actions: Iterable[Action]) -> None:
         """Prepare a run that applies these actions, which are in dependency order."""
-        keys = [
-            a.change.key for a in actions if a.change.key.kind == "step" and a.change.verb is not Verb.REMOVE
-        ]
-        self._last_step = {key.cluster: key for key in keys}
+        applied = (action.change.key for action in actions if action.change.verb is not Verb.REMOVE)
+        keys = [key for key in applied if key.traits.in_sequence]
+        self._last_in_sequence = {key.cluster: key for key in keys}
         self._journal.mark_pending([key for key in keys if self._must_run(self.desired[key])])
 
     def _must_run(self, desired: Desired) -> bool:
-        return desired.key in self._tools.forced or catalog.always_reruns(desired)
+        return desired.key in self._tools.forced or desired.always_runs
 
     def act(self, action: Action, progress: Progress) -> None:
         """Execute one action. Raises ForgeError, or Interrupted if the run was cancelled."""
         key = action.change.key
-        limit_s = max(self._limits.timeout_s, _step_timeout_s(self.desired.get(key)))
+        limit_s = max(self._timeout_s, self.desired[key].timeout_s if key in self.desired else 0.0)
         cancel = Deadline(self._cancel, limit_s)
         try:
             if action.change.verb is Verb.REMOVE:
                 self._remove(key, progress, cancel)
+            elif handler := self._tools.handlers.get(key.kind):
+                handler(key, self._apply_context(progress, cancel))
             else:
                 self._create_or_update(action, progress, cancel)
-            if self._last_step.get(key.cluster) == key:
+            if self._last_in_sequence.get(key.cluster) == key:
                 self._prune_leftovers(key, progress, cancel)
         except ForgeError as error:
             if self._cancel.is_set() and not isinstance(error, OperationFailed):
-                raise _interrupt_error(key) from error
+                raise interrupt_error(key) from error
             if cancel.has_passed:
                 raise _timeout_error(key, limit_s, error) from error
             raise
@@ -122,32 +110,17 @@ class Executor:
         self._journal.remove_record(key)
 
     def _prune_leftovers(self, last: Key, progress: Progress, cancel: Cancel) -> None:
-        """After a cluster's last step, remove what its steps dropped and no later one adopted."""
-        resource = self.desired[last].resource
-        stopped_at = resource if self._tools.partial and isinstance(resource, StepResource) else None
+        """At the end of a cluster's sequence, remove what its resources dropped and no later one adopted."""
+        kind = catalog.KINDS[last.kind]
+        if not isinstance(kind, SequenceKind):
+            return
+        stopped_at = self.desired[last] if self._tools.partial else None
         for key, made in self._with_leftovers.pop(last.cluster, {}).items():
             context = self._with_record(key, self._apply_context(progress, cancel))
-            if made.leftovers and prune_leftovers(key, made.leftovers, context, stopped_at):
+            if made.leftovers and kind.prune_leftovers(key, made.leftovers, context, stopped_at):
                 self._journal.mark_pruned(key, made)
 
-    def _restore(self, key: Key, progress: Progress, cancel: Cancel) -> None:
-        """End a workload's fault or a partition."""
-        for fault in (f for f in self._journal.state.faults if f.key == key):
-            ended = partial(faults.restore, fault, self._apply_context(progress, cancel))
-            if self._retry(ended, progress, cancel) is not None:
-                self._journal.refresh_objects(self._current_refs(fault))
-            self._journal.remove_fault(fault)
-
-    def _current_refs(self, fault: Fault) -> Mapping[ObjectRef, ObjectRef]:
-        """Map a restored workload's recorded reference to its current one."""
-        records = self._journal.state.resources.values()
-        refs = {ref for record in records for ref in record.objects if ref.uid == fault.uid}
-        return observe_objects(self._tools.lab.kube(fault.target.cluster), refs)
-
     def _create_or_update(self, action: Action, progress: Progress, cancel: Cancel) -> None:
-        if action.change.key.kind == FAULT:
-            self._restore(action.change.key, progress, cancel)
-            return
         desired = self.desired[action.change.key]
         if desired.resource is None or action.change.verb is Verb.UPDATE or desired.follows:
             desired = self.desired[action.change.key] = self._tools.resolve(desired)
@@ -157,7 +130,7 @@ class Executor:
         apply_context = self._with_record(desired.key, self._apply_context(progress, cancel))
         self._journal.mark_creating(desired)
         change = _effective_change(action.change, desired, self._observed.get(desired.key))
-        made = self._retry(lambda: self._apply(change, desired, apply_context), progress, cancel)
+        made = retry_transient(lambda: self._apply(change, desired, apply_context), apply_context)
         self._journal.mark_created(desired, made)
         if made.leftovers:
             self._with_leftovers.setdefault(desired.key.cluster, {})[desired.key] = made
@@ -184,33 +157,22 @@ class Executor:
             return False
         cluster = self._observed.get(Key("cluster", desired.key.cluster or ""))
         is_unchecked = cluster is not None and cluster.phase is not Phase.RUNNING and not self._tools.partial
-        if is_unchecked and desired.key.kind == "step" and self._has_drifted(desired):
+        if is_unchecked and self._has_drifted(desired.key):
             return False
         return found.fingerprint == desired.fingerprint and not self._tools.is_outdated(desired)
 
-    def _has_drifted(self, desired: Desired) -> bool:
-        """Check a step that the plan could not, because its cluster was stopped or had new credentials."""
-        key, state = desired.key, self._journal.state
-        records = {key: state.resources[key]}
-        checked = check_drift(
-            str(key.cluster), records, self.desired, self._tools.lab, faulted_uids(state.faults)
+    def _has_drifted(self, key: Key) -> bool:
+        """Check what the plan could not, because its cluster was stopped or had new credentials."""
+        kind, state = catalog.KINDS[key.kind], self._journal.state
+        return isinstance(kind, SequenceKind) and kind.has_drifted(
+            state.resources[key], self.desired, self._tools.lab, faulted_uids(state.faults)
         )
-        return dict(checked) != records
 
     def _apply(self, change: Change, desired: Desired, apply_context: ApplyContext) -> ApplyResult:
         kind = catalog.KINDS[desired.key.kind]
         found = self._observed.get(desired.key)
         made = kind.apply(change, desired, found, apply_context)
         return made if isinstance(made, ApplyResult) else ApplyResult(made)
-
-    def _retry(self, call: Callable[[], T], progress: Progress, cancel: Cancel) -> T:
-        return retry(
-            call,
-            retries=self._limits.retries,
-            cancel=cancel,
-            is_retriable=lambda error: isinstance(error, OperationFailed) and error.may_pass,
-            on_retry=lambda reason, _: progress(f"{reason}; retrying"),
-        )
 
     def _apply_context(self, progress: Progress, cancel: Cancel) -> ApplyContext:
         owner = self._journal.state.owner
@@ -225,66 +187,15 @@ class Executor:
             cache=self._cache,
         )
 
-    def await_gate(self, key: Key, condition: Condition, progress: Progress) -> None:
-        """Block until a service meets *condition*.
 
-        Raises Unhealthy FG0402 with its last log lines if it fails, or Interrupted if the run is cancelled.
-        """
-        desired = self.desired[key]
-        resource = desired.resource
-        if not isinstance(resource, ServiceResource):
-            return
-        gate = self._wait(key, resource, condition, progress)
-        if gate.state is GateState.FAILED:
-            raise self._unhealthy(key, resource, gate)
-        if condition is Condition.HEALTHY or not desired.gated:
-            self._journal.mark_ready(key)
-
-    def _wait(
-        self, key: Key, resource: ServiceResource, condition: Condition, progress: Progress
-    ) -> GateResult:
-        started = time.monotonic()
-        watch = ServiceMonitor(self._host, key, resource, started)
-        poll, reported = _FIRST_POLL_S, ""
-        while True:
-            gate = watch.poll(condition)
-            if gate.state is not GateState.WAITING:
-                return gate
-            if gate.detail != reported:
-                reported = gate.detail
-                progress(reported)
-            if self._cancel.wait(poll):
-                raise _interrupt_error(key)
-            if time.monotonic() - started > self._limits.timeout_s:
-                detail = f"not ready within {self._limits.timeout_s:g} s (--timeout): {reported}"
-                return GateResult(GateState.FAILED, detail)
-            poll = min(poll * 1.5, _MAX_POLL_S)
-
-    def _unhealthy(self, key: Key, resource: ServiceResource, gate: GateResult) -> Unhealthy:
-        return Unhealthy(
-            "FG0402",
-            f"{key} did not come up",
-            why=gate.detail,
-            hint=f"read its full log with: praxis-forge service logs {key.name}",
-            changed=True,
-            detail=last_log_lines(self._host, key, resource),
-        )
-
-
-_MARGIN_S = 60.0
-"""Added to a stack step's own timeout, for rendering, connecting and applying."""
-
-
-def _step_timeout_s(desired: Desired | None) -> float:
-    """Return a stack step's time limit including retries, or 0 if it sets no timeout."""
-    resource = desired.resource if desired is not None else None
-    timeout = resource.step.timeout if isinstance(resource, StepResource) else None
-    if timeout is None or not isinstance(resource, StepResource):
-        return 0.0
-    return seconds(timeout) * (1 + resource.step.retries) + _MARGIN_S
-
-
-_HEALTHY_PHASES = (Phase.PRESENT, Phase.RUNNING, Phase.COMPLETED)
+def retry_transient(call: Callable[[], T], context: ApplyContext) -> T:
+    return retry(
+        call,
+        retries=_RETRIES,
+        cancel=context.cancel,
+        is_retriable=lambda error: isinstance(error, OperationFailed) and error.may_pass,
+        on_retry=lambda reason, _: context.progress(f"{reason}; retrying"),
+    )
 
 
 def _effective_change(change: Change, desired: Desired, found: Observed | None) -> Change:
@@ -295,7 +206,7 @@ def _effective_change(change: Change, desired: Desired, found: Observed | None) 
     return replace(change, verb=verb)
 
 
-def _interrupt_error(key: Key) -> Interrupted:
+def interrupt_error(key: Key) -> Interrupted:
     return Interrupted("FG0406", f"{key} was stopped", signal_number=2)
 
 

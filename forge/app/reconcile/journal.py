@@ -14,9 +14,7 @@ from forge.errors import OperationFailed
 from forge.plan.faults import Fault, with_fault, without_fault
 from forge.plan.interfaces.resource_kind import ApplyIntent, ApplyResult
 from forge.plan.objects import HelmRelease, ObjectRef
-from forge.plan.resources import StepResource
 from forge.plan.values import Allocation, Desired, Key, Recorded, RecordPhase
-from forge.stack.expand import leaf_steps
 from forge.state.model import Operation, State
 from forge.state.store import StateStore
 
@@ -113,7 +111,7 @@ class Journal:
             outputs=(*made.outputs, *left.outputs),
             pending=made.leftovers is not None,
             expires_at=made.expires_at,
-            secret=_captures_secrets(desired),
+            secret=desired.captures_secrets,
         )
         self._put(record)
 
@@ -139,7 +137,7 @@ class Journal:
     def hide_captures(self, desired: Mapping[Key, Desired]) -> None:
         """Move the secret captures that an earlier release left in the state."""
         for key, record in self.state.resources.items():
-            if record.captures and not record.secret and key in desired and _captures_secrets(desired[key]):
+            if record.captures and not record.secret and key in desired and desired[key].captures_secrets:
                 self._put(replace(record, secret=True))
 
     def mark_ready(self, key: Key) -> None:
@@ -192,11 +190,6 @@ class Journal:
                 if self._required:
                     raise
                 self.state = changed
-
-
-def _captures_secrets(desired: Desired) -> bool:
-    steps = leaf_steps(desired.resource.step) if isinstance(desired.resource, StepResource) else ()
-    return any(step.captures_secret() for step in steps)
 
 
 def _take_over_releases(state: State, key: Key, releases: tuple[HelmRelease, ...]) -> State:

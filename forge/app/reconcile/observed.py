@@ -20,8 +20,6 @@ from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded, Re
 from forge.stack.drift import PENDING
 from forge.stack.step_drift import check_drift
 
-_ON_DISK = frozenset({"authority", "certificate", "secret"})
-
 
 @dataclass(frozen=True, slots=True)
 class ObservedState:
@@ -50,14 +48,14 @@ def observe_lab(
     """Observe every desired, recorded or labelled resource. *partial* skips undesired records."""
     recorded = {k: r for k, r in live_state.recorded.items() if not partial or k in desired}
     keys = {*desired, *recorded}
-    names = {d.key: d.name for d in desired.values() if d.key.kind in _HOST_KINDS}
-    names |= {k: r.name for k, r in recorded.items() if k not in names and k.kind in _HOST_KINDS}
+    names = {d.key: d.name for d in desired.values() if d.key.traits.place == "host"}
+    names |= {k: r.name for k, r in recorded.items() if k not in names and k.traits.place == "host"}
     calls: list[Callable[[], Mapping[Key, Observed]]] = [
         lambda: live_state.host.observe(live_state.owner, names)
     ]
-    if any(key.kind == "cluster" for key in keys):
+    if any(key.traits.is_cluster for key in keys):
         calls.append(lambda: _observe_clusters(live_state, clusters, recorded, desired, partial=partial))
-    on_disk = [key for key in keys if key.kind in _ON_DISK]
+    on_disk = [key for key in keys if key.traits.place == "disk"]
     if on_disk:
         calls.append(lambda: live_state.lab.material.observe(live_state.owner, on_disk))
     found: dict[Key, Observed] = {}
@@ -73,9 +71,6 @@ def observe_lab(
     return found
 
 
-_HOST_KINDS = frozenset({"network", "image", "volume", "service"})
-
-
 def _observe_clusters(
     live_state: ObservedState,
     wanted: Mapping[Key, ClusterResource],
@@ -84,7 +79,7 @@ def _observe_clusters(
     *,
     partial: bool,
 ) -> Mapping[Key, Observed]:
-    own = {k: r for k, r in recorded.items() if k.kind == "cluster"}
+    own = {k: r for k, r in recorded.items() if k.traits.is_cluster}
     found = dict(live_state.lab.clusters.observe(live_state.owner, wanted, own))
     inside = [
         lambda c=cluster: _observe_contents(

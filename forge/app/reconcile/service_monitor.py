@@ -1,20 +1,85 @@
-"""Poll a starting service, run its health check and fetch its last log lines."""
+"""Wait for a starting service: poll it, run its health check and fetch its last log lines."""
 
 from __future__ import annotations
 
 import threading
 import time
+from collections.abc import Mapping
 from dataclasses import replace
 
-from forge.errors import ForgeError
+from forge.app.reconcile.executor import interrupt_error
+from forge.app.reconcile.journal import Journal
+from forge.errors import ForgeError, Unhealthy
 from forge.plan.health_gate import GateResult, GateState, ServiceSample, evaluate_gate
 from forge.plan.interfaces.host import Host, ProbeResult
+from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import HealthCheck, ServiceResource
-from forge.plan.values import Condition, Key, Observed, Phase
+from forge.plan.values import Condition, Desired, Key, Observed, Phase
 from forge.spec.redaction.logs import LogRedactor
 
 LOG_LINES = 20
 """Log lines shown with a service failure; enough for the end of a traceback."""
+_FIRST_POLL_S = 0.02
+_MAX_POLL_S = 0.2
+"""Polling starts fast, as most programs start in milliseconds, and always sees an exit within a second."""
+
+
+class ServiceGates:
+    """Waits for the services of one run, for up to `timeout_s` each."""
+
+    def __init__(
+        self, host: Host, journal: Journal, desired: Mapping[Key, Desired], cancel: Cancel, timeout_s: float
+    ) -> None:
+        self._host = host
+        self._journal = journal
+        self._desired = desired
+        self._cancel = cancel
+        self._timeout_s = timeout_s
+
+    def await_gate(self, key: Key, condition: Condition, progress: Progress) -> None:
+        """Block until a service meets *condition*.
+
+        Raises Unhealthy FG0402 with its last log lines if it fails, or Interrupted if the run is cancelled.
+        """
+        desired = self._desired[key]
+        resource = desired.resource
+        if not isinstance(resource, ServiceResource):
+            return
+        gate = self._wait(key, resource, condition, progress)
+        if gate.state is GateState.FAILED:
+            raise self._unhealthy(key, resource, gate)
+        if condition is Condition.HEALTHY or not desired.gated:
+            self._journal.mark_ready(key)
+
+    def _wait(
+        self, key: Key, resource: ServiceResource, condition: Condition, progress: Progress
+    ) -> GateResult:
+        started = time.monotonic()
+        watch = ServiceMonitor(self._host, key, resource, started)
+        poll, reported = _FIRST_POLL_S, ""
+        while True:
+            gate = watch.poll(condition)
+            if gate.state is not GateState.WAITING:
+                return gate
+            if gate.detail != reported:
+                reported = gate.detail
+                progress(reported)
+            if self._cancel.wait(poll):
+                raise interrupt_error(key)
+            if time.monotonic() - started > self._timeout_s:
+                detail = f"not ready within {self._timeout_s:g} s (--timeout): {reported}"
+                return GateResult(GateState.FAILED, detail)
+            poll = min(poll * 1.5, _MAX_POLL_S)
+
+    def _unhealthy(self, key: Key, resource: ServiceResource, gate: GateResult) -> Unhealthy:
+        return Unhealthy(
+            "FG0402",
+            f"{key} did not come up",
+            why=gate.detail,
+            hint=f"read its full log with: praxis-forge service logs {key.name}",
+            changed=True,
+            detail=_last_log_lines(self._host, key, resource),
+        )
 
 
 class ServiceMonitor:
@@ -109,7 +174,7 @@ def _is_up(observed: Observed | None) -> bool:
     return observed is not None and observed.phase is Phase.RUNNING
 
 
-def last_log_lines(host: Host, key: Key, resource: ServiceResource) -> tuple[str, ...]:
+def _last_log_lines(host: Host, key: Key, resource: ServiceResource) -> tuple[str, ...]:
     """Return a service's last log lines with its `env` values redacted."""
     observed = host.inspect_service(key, resource.container)
     if observed is None:

@@ -1,4 +1,4 @@
-"""The protocol that each resource kind implements, and the contexts passed to it.
+"""The protocols that resource kinds implement, and the contexts passed to them.
 
 Kinds are modules in forge/kinds, registered in forge/catalog.py. They do not observe: the host does that
 once for all kinds, because one engine query is faster than many.
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 
 from forge.plan.facts import RuntimeFacts
 from forge.plan.interfaces.clusters import Balancers, Clusters, Images
@@ -174,4 +174,33 @@ class ResourceKind(Protocol):
 
     def remove(self, observed: Observed, context: ApplyContext) -> None:
         """Remove the resource. Succeeds if it is already gone."""
+        ...
+
+
+@runtime_checkable
+class LateKind(Protocol):
+    """A kind with values that exist only during a run, such as captures."""
+
+    def resolve(self, spec: Environment, context: PlanContext, planned: Desired) -> Desired:
+        """Return the final resource, once its dependencies exist. Raises ForgeError."""
+        ...
+
+
+@runtime_checkable
+class SequenceKind(Protocol):
+    """A kind with the trait `in_sequence`."""
+
+    def has_drifted(
+        self, record: Recorded, desired: Mapping[Key, Desired], lab: LabAdapters, held: Collection[str]
+    ) -> bool:
+        """Whether something that it made was modified, apart from the workloads whose UID is `held`."""
+        ...
+
+    def prune_leftovers(
+        self, key: Key, left: ApplyIntent, context: ApplyContext, stopped_at: Desired | None
+    ) -> bool:
+        """Remove the `leftovers` that no later resource adopted, and return whether none remain.
+
+        `stopped_at` is the last resource of a run that leaves out later ones, which may still adopt some.
+        """
         ...

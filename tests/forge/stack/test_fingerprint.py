@@ -109,10 +109,10 @@ def test_a_pending_value_defers_the_fingerprint(lab: StepLab) -> None:
     with pytest.raises(OperationFailed, match=r"captures\.east\.ip"):
         lab.settled(spec, unknown.key)
     known = replace(lab.context(), facts=RuntimeFacts(captures={"east": {"ip": "1"}}))
-    settled = kind.resolve(spec, known, unknown.key)
+    settled = kind.resolve(spec, known, unknown)
     assert settled.fingerprint
     other = replace(lab.context(), facts=RuntimeFacts(captures={"east": {"ip": "2"}}))
-    assert kind.resolve(spec, other, unknown.key).fingerprint != settled.fingerprint
+    assert kind.resolve(spec, other, unknown).fingerprint != settled.fingerprint
 
 
 def test_a_steps_own_captures_are_not_inputs(lab: StepLab) -> None:
@@ -152,7 +152,7 @@ def test_a_non_list_property_is_reported(lab: StepLab) -> None:
     )
     known = replace(lab.context(), facts=RuntimeFacts(captures={"east": {"p": "region"}}))
     with pytest.raises(OperationFailed, match="FG0747"):
-        kind.resolve(spec, known, Key("step", "east/base/02-for-each"))
+        kind.resolve(spec, known, kind.desire(spec, known)[1])
 
 
 def test_an_oversized_list_is_reported(lab: StepLab) -> None:

@@ -1,0 +1,175 @@
+"""Apply a prepared plan: open the journal, run the scheduler and record the outcome."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from functools import partial
+
+from forge import catalog
+from forge.app.lab import now
+from forge.app.reconcile.desired import (
+    plan_context,
+    runtime_facts,
+)
+from forge.app.reconcile.executor import Executor, ExecutorContext, retry_transient
+from forge.app.reconcile.journal import Journal
+from forge.app.reconcile.masking import masked
+from forge.app.reconcile.prepare import PreparedPlan
+from forge.app.reconcile.service_monitor import ServiceGates
+from forge.errors import ForgeError
+from forge.kinds import fault as faults
+from forge.plan.facts import RuntimeFacts
+from forge.plan.faults import KIND as FAULT
+from forge.plan.fingerprint import has_other_key
+from forge.plan.interfaces import resource_kind
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult
+from forge.plan.reports.run import ActionEvent, RunOutcome
+from forge.plan.values import Action, Desired, Key, Plan, RecordPhase, Verb
+from forge.scheduler import SchedulerCallbacks, apply
+from forge.stack.drift import observe_objects
+from forge.state.registry import RegistryEntry, register
+
+
+def apply_plan(
+    prepared: PreparedPlan,
+    on_event: Callable[[ActionEvent], None],
+    cancel: Cancel,
+    *,
+    parallel: int,
+    timeout_s: float,
+) -> tuple[Plan, RunOutcome]:
+    """Apply the plan; return it with late values resolved, and the outcome."""
+    desired_state, lab, plan = prepared.desired_state, prepared.lab, prepared.plan
+    state = prepared.state
+    if state is None:
+        raise ValueError("a run needs a state to write to")
+    if not state.generation:
+        state = replace(state, kept=lab.store.kept())
+    journal = Journal(lab.store, state, now)
+    no_op = _is_no_op(prepared)
+    if not no_op:
+        journal.begin_operation("up", desired_state.runtime, desired_state.allocation)
+    owner = journal.state.owner
+    entry = RegistryEntry(
+        owner.environment, owner.environment_id, str(lab.state_dir), str(lab.config), desired_state.runtime
+    )
+    register(entry)
+    lab.save_overrides()
+    _repair_records(journal, prepared)
+    adapters = prepared.factories.adapters(desired_state.runtime)
+    for cluster in desired_state.clusters.values():
+        adapters.clusters.update_images(cluster)
+    late = LateValues(prepared, journal, adapters)
+    tools = ExecutorContext(
+        prepared.host,
+        adapters,
+        late.resolve,
+        late.facts,
+        prepared.restarts.is_outdated,
+        prepared.forced,
+        prepared.partial,
+        handlers={FAULT: partial(_restore_fault, journal)},
+    )
+    executor = Executor(tools, journal, desired_state.resources, prepared.observed, cancel, timeout_s)
+    gates = ServiceGates(prepared.host, journal, executor.desired, cancel, timeout_s)
+    executor.begin(plan.actions)
+    prepared.restarts.begin(plan.actions)
+
+    def act(action: Action, progress: Progress) -> None:
+        executor.act(action, progress)
+        prepared.restarts.after(action.change.key, journal.state.resources, progress)
+
+    work = SchedulerCallbacks(act, gates.await_gate, on_event, time.monotonic)
+    work = masked(work, desired_state.loaded, plan.desired, journal)
+    outcome = apply(plan.actions, desired_state.resources, work, parallel=parallel, cancel=cancel)
+    _clear_restored_faults(journal, prepared, outcome)
+    if not no_op:
+        _record_outcome(journal, outcome)
+    return replace(plan, desired=executor.desired), outcome
+
+
+@dataclass(frozen=True, slots=True)
+class LateValues:
+    """Resolves values that exist only during a run, such as captures and certificate hashes."""
+
+    prepared: PreparedPlan
+    journal: Journal
+    adapters: resource_kind.LabAdapters
+
+    def facts(self) -> RuntimeFacts:
+        return runtime_facts(self.journal.state, self.adapters)
+
+    def resolve(self, desired: Desired) -> Desired:
+        desired_state, lab = self.prepared.desired_state, self.prepared.lab
+        context = plan_context(
+            lab,
+            desired_state.spec,
+            desired_state.runtime,
+            desired_state.allocation,
+            self.journal.state,
+            self.adapters,
+        )
+        return catalog.resolve(desired_state.spec, context, desired)
+
+
+def _is_no_op(prepared: PreparedPlan) -> bool:
+    """Whether the plan is empty and the last run succeeded, so that this run needs no journal entry."""
+    state, desired_state = prepared.state, prepared.desired_state
+    if not prepared.plan.is_empty or state is None or state.last_operation is None:
+        return False
+    if not prepared.lab.store.key_path.exists():  # an earlier release's state, with plain hashes
+        return False
+    return state.last_operation.outcome == "done" and (state.runtime, state.allocation) == (
+        desired_state.runtime,
+        desired_state.allocation,
+    )
+
+
+def _restore_fault(journal: Journal, key: Key, context: ApplyContext) -> None:
+    """End a workload's fault or a partition. The change to the workload is recorded, so it is not drift."""
+    for fault in (f for f in journal.state.faults if f.key == key):
+        if retry_transient(partial(faults.restore, fault, context), context) is not None:
+            records = journal.state.resources.values()
+            refs = {ref for record in records for ref in record.objects if ref.uid == fault.uid}
+            journal.refresh_objects(observe_objects(context.kube(fault.target.cluster), refs))
+        journal.remove_fault(fault)
+
+
+def _clear_restored_faults(journal: Journal, prepared: PreparedPlan, outcome: RunOutcome) -> None:
+    """Clear the faults of restarted services and clusters. `_restore_fault` clears the others."""
+    for fault in journal.state.faults:
+        wanted = fault.key in prepared.plan.desired
+        is_down = fault.key in outcome.failed or fault.key in outcome.skipped
+        if fault.key.kind != FAULT and wanted and not is_down and not outcome.cancelled:
+            journal.remove_fault(fault)
+
+
+def _record_outcome(journal: Journal, outcome: RunOutcome) -> None:
+    """Record the outcome. After a failed run a write error is ignored, as it is likely reported already."""
+    try:
+        journal.end_operation(
+            "done" if outcome.is_complete else "interrupted" if outcome.cancelled else "failed"
+        )
+    except ForgeError:
+        if outcome.is_complete:
+            raise
+
+
+def _repair_records(journal: Journal, prepared: PreparedPlan) -> None:
+    """Repair records left stale or missing by a run that was killed between an action and its entry."""
+    wanted = prepared.desired_state.resources
+    kept = {c.key for c in prepared.plan.kept} | {
+        a.change.key for a in prepared.plan.actions if a.change.verb is Verb.WAIT
+    }
+    journal.hide_captures(wanted)
+    for key in kept & wanted.keys():
+        instance, record = prepared.observed.get(key), journal.state.resources.get(key)
+        is_stale = record is None or record.phase is not RecordPhase.CREATED
+        if instance is not None and (is_stale or has_other_key(record, journal.state.key)):
+            journal.mark_created(wanted[key], ApplyResult(instance.id))
+    for key in tuple(journal.state.resources):
+        if key not in wanted and key not in prepared.observed and not prepared.partial:
+            journal.remove_record(key)

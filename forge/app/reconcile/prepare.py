@@ -1,0 +1,146 @@
+"""Compute a plan: load the desired state, narrow it to the request, observe the lab and compare."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+
+from forge.app.lab import Lab, now
+from forge.app.reconcile.changes import plan_changes
+from forge.app.reconcile.desired import (
+    DesiredState,
+    RuntimeFactories,
+    load_desired_state,
+)
+from forge.app.reconcile.observed import ObservedState, observe_lab
+from forge.app.reconcile.restarts import RestartTracker
+from forge.errors import UsageError
+from forge.plan.faults import Fault, faulted_uids, with_fault_causes, with_faults_restored
+from forge.plan.fingerprint import has_other_key
+from forge.plan.interfaces.host import Host
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.order import order
+from forge.plan.values import Change, Key, Observed, Owner, Plan, Verb
+from forge.state.model import State
+
+
+@dataclass(frozen=True, slots=True)
+class PreparedPlan:
+    """A plan with the inputs it was computed from.
+
+    `state` is None for a new lab. `partial` means that only selected resources were planned. `forced` steps
+    run even if their fingerprint is unchanged.
+    """
+
+    lab: Lab
+    desired_state: DesiredState
+    host: Host
+    factories: RuntimeFactories
+    state: State | None
+    observed: Mapping[Key, Observed]
+    plan: Plan
+    restarts: RestartTracker
+    partial: bool = False
+    forced: frozenset[Key] = frozenset()
+
+
+def prepare(
+    lab: Lab,
+    state: State | None,
+    factories: RuntimeFactories,
+    note: Callable[[str], None],
+    *,
+    only: tuple[Key, ...],
+    replacements: tuple[str, ...],
+    pull: Cancel | None = None,
+) -> PreparedPlan:
+    """Plan the resources in *only*, or all. For *pull*, see `choose_runtime`."""
+    desired_state, host = load_desired_state(lab, state, factories, note, pull)
+    owner = state.owner if state is not None else Owner(desired_state.environment, "")
+    recorded = state.resources if state is not None else {}
+    faults = state.faults if state is not None else ()
+    key = state.key if state is not None else b""
+    if any(has_other_key(record, key) for record in recorded.values()):
+        note(
+            f"warning: the key in {lab.store.key_path} was lost, so `up` replaces services and reruns steps; "
+            "volumes and clusters stay, even if their settings changed meanwhile"
+        )
+    desired_state = _requested_state(desired_state, faults, only)
+    live_state = ObservedState(
+        host, factories.adapters(desired_state.runtime), owner, now(), recorded, faulted_uids(faults), key
+    )
+    found = observe_lab(live_state, desired_state.resources, desired_state.clusters, partial=bool(only))
+    observed = _selected_observations(found, desired_state, only)
+    restarts = RestartTracker(lab.state_dir, live_state, desired_state, observed)
+    changes, forced = plan_changes(
+        live_state, desired_state.resources, observed, restarts.triggers(), replacements
+    )
+    return PreparedPlan(
+        lab,
+        desired_state,
+        host,
+        factories,
+        state,
+        observed,
+        _plan(desired_state, with_fault_causes(faults, changes)),
+        restarts,
+        partial=bool(only),
+        forced=forced,
+    )
+
+
+def _plan(desired_state: DesiredState, changes: tuple[Change, ...]) -> Plan:
+    kept = tuple(c for c in changes if c.verb is Verb.KEEP)
+    return Plan(
+        desired_state.environment,
+        desired_state.runtime,
+        order(changes, desired_state.resources),
+        kept,
+        desired_state.resources,
+    )
+
+
+def _requested_state(
+    desired_state: DesiredState, faults: tuple[Fault, ...], only: tuple[Key, ...]
+) -> DesiredState:
+    """Add the restoration of active faults, then narrow to the requested resources."""
+    return _select(
+        replace(desired_state, resources=with_faults_restored(faults, desired_state.resources))
+        if faults
+        else desired_state,
+        only,
+    )
+
+
+def _select(desired_state: DesiredState, keys: tuple[Key, ...]) -> DesiredState:
+    """Narrow the desired state to *keys* and their dependencies, ignoring autoStart."""
+    if not keys:
+        return desired_state
+    _refuse_unknown(desired_state, keys)
+    reach: set[Key] = set()
+    new = set(keys)
+    while new - reach:
+        reach |= new
+        new = {need.key for key in reach for need in desired_state.resources[key].needs}
+    part = {k: replace(d, start=True) for k, d in desired_state.resources.items() if k in reach}
+    return replace(desired_state, resources=part)
+
+
+def _refuse_unknown(desired_state: DesiredState, keys: tuple[Key, ...]) -> None:
+    unknown = sorted(key for key in keys if key not in desired_state.resources)
+    if unknown:
+        kind = unknown[0].kind
+        known = ", ".join(k.name for k in desired_state.resources if k.kind == kind) or "none"
+        raise UsageError(
+            "FG0408",
+            f"no {kind} called {', '.join(repr(key.name) for key in unknown if key.kind == kind)}",
+            hint=f"{kind}s in the file: {known}",
+            changed=False,
+        )
+
+
+def _selected_observations(
+    observed: Mapping[Key, Observed], desired_state: DesiredState, only: tuple[Key, ...]
+) -> Mapping[Key, Observed]:
+    """In a partial run, hide unselected resources so that the plan does not remove them."""
+    return observed if not only else {k: o for k, o in observed.items() if k in desired_state.resources}
