@@ -1,0 +1,53 @@
+"""A step type is one module and one line of registration, as CONTRIBUTING.md shows."""
+
+from __future__ import annotations
+
+import inspect
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import forge
+from forge.spec.steps import STEP_TYPES, ForEachStep
+from tests.kit.guides import ROOT, blocks
+
+TRIAL = """
+from pathlib import Path
+
+from tests.kit.fake_kube_api import FakeCluster, FakeKube
+from tests.kit.step_lab import StepLab
+
+cluster = FakeCluster()
+lab = StepLab(Path.cwd(), lambda name: FakeKube(cluster, name))
+fingerprints = set()
+for text in ("hello", "goodbye"):
+    lab.write("east.txt", text)
+    (made,) = lab.run("{type: banner, path: '{{ cluster.name }}.txt'}")
+    fingerprints.add(made.fingerprint)
+    print(lab.kube("east").get(*made.objects[0].address)["data"]["text"], len(fingerprints))
+lab.remove(*lab.made)
+print(lab.kube("east").get(*made.objects[0].address))
+"""
+
+
+@pytest.mark.parametrize("shape", [s for s in STEP_TYPES if s is not ForEachStep], ids=lambda s: s.__name__)
+def test_types_are_final_so_that_mypy_finds_missing_methods(shape) -> None:
+    assert vars(shape).get("__final__")
+    assert not inspect.isabstract(shape)
+
+
+def test_the_documented_type_works_in_a_copy_of_forge(tmp_path: Path) -> None:
+    (module,) = blocks(ROOT / "CONTRIBUTING.md", "python")
+    (registration,) = blocks(ROOT / "CONTRIBUTING.md", "text")
+    copy = shutil.copytree(
+        Path(forge.__file__).parent, tmp_path / "forge", ignore=shutil.ignore_patterns("explain")
+    )
+    (tmp_path / "tests").symlink_to(ROOT / "tests")
+    (copy / "stack/steps/banner.py").write_text(module)
+    registry = copy / "spec/steps.py"
+    registry.write_text(registry.read_text().replace("    ForEachStep,\n", f"ForEachStep, {registration}"))
+    output = subprocess.check_output([sys.executable, "-c", TRIAL], cwd=tmp_path, text=True, timeout=120)
+    assert output.splitlines() == ["hello 1", "goodbye 2", "None"]
