@@ -1,14 +1,33 @@
-"""The polling loop of the steps that wait. It backs off, and reports each new reason for waiting."""
+"""The base of the steps that wait, and their loop, which backs off and reports each new reason to wait."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 
 from forge.errors import OperationFailed
+from forge.plan.objects import ObjectRef, StepOutput
 from forge.stack.conditions import WaitState
+from forge.stack.step import StepSources, StepType
 from forge.stack.task import StepTask
 
 _FIRST_INTERVAL_S = 0.05
+
+
+class WaitingStep(StepType):
+    """A step that only waits, and so makes nothing."""
+
+    RERUNS = True
+    ONLY_WAITS = True
+    DECLARES_NOTHING = True
+
+    def outputs(self) -> Mapping[str, StepOutput]:
+        return {}
+
+    def objects(self, sources: StepSources) -> Iterable[ObjectRef]:
+        return ()
+
+    def programs(self) -> Iterable[str]:
+        return ()
 
 
 def poll(

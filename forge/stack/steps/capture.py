@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Literal, final
 
 from pydantic import Field
@@ -10,7 +10,7 @@ from pydantic import Field
 from forge.errors import OperationFailed, Unhealthy
 from forge.jsonpath import InvalidJsonPath, parse
 from forge.plan.interfaces.files import Files
-from forge.plan.objects import Object, ObjectRef, StepOutput
+from forge.plan.objects import Object, ObjectRef
 from forge.spec.fields import Duration, Label, NonBlank, seconds
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
@@ -19,8 +19,7 @@ from forge.spec.source import Source
 from forge.stack.cluster_view import ClusterView
 from forge.stack.conditions import WaitState
 from forge.stack.inputs import StepInput
-from forge.stack.polling import poll
-from forge.stack.step import StepSources, StepType
+from forge.stack.polling import WaitingStep, poll
 from forge.stack.task import StepResult, StepTask
 
 if TYPE_CHECKING:
@@ -28,13 +27,10 @@ if TYPE_CHECKING:
 
 
 @final
-class CaptureStep(StepType):
+class CaptureStep(WaitingStep):
     """Waits for a value in a resource and stores it as captures.<cluster>.<key>."""
 
     TEMPLATED = ("resource", "jsonpath", "key")
-    RERUNS = True
-    ONLY_WAITS = True
-    DECLARES_NOTHING = True
 
     type: Literal["capture"] = Field(description="Capture a value from a resource.")
     resource: NonBlank = Field(description="Resource as kind/name.")
@@ -45,15 +41,6 @@ class CaptureStep(StepType):
     interval: Duration = Field(description="Polling interval.")
 
     def inputs(self) -> Iterable[StepInput]:
-        return ()
-
-    def outputs(self) -> Mapping[str, StepOutput]:
-        return {}
-
-    def objects(self, sources: StepSources) -> Iterable[ObjectRef]:
-        return ()
-
-    def programs(self) -> Iterable[str]:
         return ()
 
     def run(self, task: StepTask) -> StepResult:

@@ -2,29 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import Annotated, Literal, final
 
 from pydantic import Field
 
 from forge.errors import Unhealthy
-from forge.plan.objects import ObjectRef, StepOutput
 from forge.spec.fields import Duration, Integer, NonBlank, RelativePath, Text, seconds
 from forge.stack.conditions import WaitState
 from forge.stack.inputs import File, StepInput
-from forge.stack.polling import poll
-from forge.stack.step import StepSources, StepType
+from forge.stack.polling import WaitingStep, poll
 from forge.stack.task import StepResult, StepTask
 
 
 @final
-class HttpWaitStep(StepType):
+class HttpWaitStep(WaitingStep):
     """Waits until a URL returns the expected response."""
 
     TEMPLATED = ("url", "contains", "ca")
-    RERUNS = True
-    ONLY_WAITS = True
-    DECLARES_NOTHING = True
 
     type: Literal["http-wait"] = Field(description="Wait for an HTTP response.")
     url: Annotated[NonBlank, Field(pattern=r"^https?://.")] = Field(description="HTTP or HTTPS URL.")
@@ -39,15 +34,6 @@ class HttpWaitStep(StepType):
     def inputs(self) -> Iterable[StepInput]:
         if self.ca is not None:
             yield File(self.ca, ("ca",))
-
-    def outputs(self) -> Mapping[str, StepOutput]:
-        return {}
-
-    def objects(self, sources: StepSources) -> Iterable[ObjectRef]:
-        return ()
-
-    def programs(self) -> Iterable[str]:
-        return ()
 
     def run(self, task: StepTask) -> StepResult:
         """Poll a URL until it returns the expected response. Raises Unhealthy FG0744 on timeout."""

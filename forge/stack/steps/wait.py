@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Literal, final
 
 from pydantic import Field
 
 from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.plan.interfaces.kube import Kube
-from forge.plan.objects import Object, ObjectRef, StepOutput
+from forge.plan.objects import Object
 from forge.spec.fields import Duration, Label, NonBlank
 from forge.stack.cluster_view import ClusterView
 from forge.stack.conditions import (
@@ -23,8 +23,7 @@ from forge.stack.conditions import (
     parse_condition,
 )
 from forge.stack.inputs import StepInput
-from forge.stack.polling import poll
-from forge.stack.step import StepSources, StepType
+from forge.stack.polling import WaitingStep, poll
 from forge.stack.task import StepResult, StepTask
 from forge.stack.workloads import pod_selector
 
@@ -35,13 +34,10 @@ _WORKLOADS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job")
 
 
 @final
-class WaitStep(StepType):
+class WaitStep(WaitingStep):
     """Waits until a resource meets a condition."""
 
     TEMPLATED = ("resource", "condition")
-    RERUNS = True
-    ONLY_WAITS = True
-    DECLARES_NOTHING = True
 
     type: Literal["wait"] = Field(description="Wait for a resource.")
     resource: NonBlank = Field(description="Resource as kind/name.")
@@ -52,15 +48,6 @@ class WaitStep(StepType):
     namespace: Label | None = Field(default=None, description="Namespace.")
 
     def inputs(self) -> Iterable[StepInput]:
-        return ()
-
-    def outputs(self) -> Mapping[str, StepOutput]:
-        return {}
-
-    def objects(self, sources: StepSources) -> Iterable[ObjectRef]:
-        return ()
-
-    def programs(self) -> Iterable[str]:
         return ()
 
     def run(self, task: StepTask) -> StepResult:
