@@ -14,7 +14,6 @@ from forge.app.services import observe_services
 from forge.errors import OperationFailed, UsageError
 from forge.plan.values import Observed
 
-DEFAULT_NAME = "mark"
 _START_TOLERANCE_S = 1e-5
 """Marks saved by 0.1.0 hold start times in nanoseconds; python-on-whales reports microseconds."""
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")

@@ -13,9 +13,9 @@ from forge.app.lab import Lab, LabOptions, find
 from forge.app.up import RunListener, RunOptions
 from forge.plan.interfaces.host import Host
 from forge.plan.reports.run import ActionEvent, RunOutcome
-from forge.plan.reports.text import plan_text
 from forge.plan.values import Plan
 from tests.kit.fake_host import FakeHost, Machine
+from tests.kit.plans import plan_text
 
 HEAD = """\
 apiVersion: forge.praxis.dev/v1alpha1

@@ -3,8 +3,21 @@
 from __future__ import annotations
 
 from forge.plan.fingerprint import fingerprint
+from forge.plan.reports.text import need_text
 from forge.plan.resources import HealthCheck, NetworkResource, ProbeType, ServiceResource
-from forge.plan.values import Condition, Desired, Key, Need, Observed, Owner, Phase, Recorded, RecordPhase
+from forge.plan.values import (
+    Action,
+    Condition,
+    Desired,
+    Key,
+    Need,
+    Observed,
+    Owner,
+    Phase,
+    Plan,
+    Recorded,
+    RecordPhase,
+)
 
 ME = Owner("lab", "id-1")
 OTHER = Owner("other", "id-2")
@@ -54,3 +67,13 @@ def record(desired: Desired, phase: RecordPhase = RecordPhase.CREATED, *, ready:
     return Recorded(
         desired.key, phase, desired.name, desired.fingerprint, f"id-{desired.key.name}", 1.0, ready
     )
+
+
+def plan_text(plan: Plan) -> str:
+    """Format each action's verb, key, cause and dependencies on one line."""
+    return "".join(f"{_line(action)}\n" for action in plan.actions)
+
+
+def _line(action: Action) -> str:
+    line = f"{action.change.verb} {action.change.key}, {action.change.cause}"
+    return f"{line} <- {', '.join(need_text(n) for n in action.after)}" if action.after else line

@@ -9,10 +9,10 @@ import pytest
 from forge.app.lab import LabOptions, find
 from forge.app.up import RunOptions, plan
 from forge.plan.interfaces.host import Host
-from forge.plan.reports.text import plan_text
 from tests.kit.fake_adapters import FakeAdapters
 from tests.kit.fake_clusters import Fleet
 from tests.kit.fake_host import FakeHost, Machine
+from tests.kit.plans import plan_text
 from tests.kit.skips import CORPUS
 
 TOPOLOGIES = CORPUS / "data" / "topologies"
