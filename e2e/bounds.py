@@ -9,7 +9,7 @@ from enum import StrEnum
 
 
 class Bound(StrEnum):
-    """docs/verifier.md says where each measurement starts and ends."""
+    """docs/reference/verifier.md says where each measurement starts and ends."""
 
     REQUEST = "request"
     CONVERGENCE = "convergence"

@@ -27,7 +27,7 @@ serviceMonitor: {enabled: false, labels: {}, namespace: monitoring}
 image: praxis-grid/praxis:dev
 imagePullSecrets: []
 replicas: 2                 # with autoscaling, the minimum
-# Targets are averages per pod, and 0 turns one off. A metrics adapter must serve them: see docs/monitoring.md.
+# Targets are averages per pod, and 0 turns one off. A metrics adapter must serve them: see docs/guides/monitoring.md.
 autoscaling: {enabled: false, maxReplicas: 10, openStreams: 500, queueLength: 128, firstTokenMs: 0}
 nodeSelector: {}
 tolerations: []

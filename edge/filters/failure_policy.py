@@ -1,4 +1,4 @@
-"""What each upstream failure means for later requests. docs/gateway.md shows the same table.
+"""What each upstream failure means for later requests. docs/reference/gateway.md shows the same table.
 
 The failed request itself moves to another candidate only if the engine knows that no backend saw it
 (`RemoteFault.unsent`).

@@ -14,7 +14,7 @@ from edge.filters.registry import FILTERS
 from edge.simulator.faults import KINDS
 from tests.kit.edges import built, write
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = Path(__file__).parents[2] / "docs" / "reference"
 
 
 def test_the_whole_file_loads(tmp_path: Path) -> None:
