@@ -4,7 +4,7 @@
 
 The recordings and matcher are in the test corpus. Each file replays in order on a new cluster, because its
 request/response pairs depend on each other. Every mismatch is printed, and counts as a bug unless
-docs/reference/embedded-differences.md explains it.
+oracle_differences.md explains it.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from tests.kit.skips import CORPUS, NO_CORPUS
 RECORDINGS = CORPUS / "data" / "kubernetes-oracle"
 MATCHER = CORPUS / "tools" / "oracle" / "replay.py"
 PREFIX = "kube-apiserver-1.32-"
-DIFFERENCES = Path(__file__).resolve().parents[2] / "docs" / "reference" / "embedded-differences.md"
+DIFFERENCES = Path(__file__).with_name("oracle_differences.md")
 # Some pairs wait a minute for what a node or a controller would do.
 _DEADLINE_S = 900
 # Topics that wait for what a node and its controllers do.
