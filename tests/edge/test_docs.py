@@ -23,17 +23,17 @@ def test_the_whole_file_loads(tmp_path: Path) -> None:
     assert set(built(write(tmp_path, found[1])).clusters) == {"models"}
 
 
-def test_every_filter_and_every_option_is_named() -> None:
-    text = (DOCS / "gateway.md").read_text()
-    rows = dict(re.findall(r"^\| `(\w+)`[^|]*\|(.*)\|", text, re.MULTILINE))
-    assert set(FILTERS) <= set(rows)
+def test_the_reference_has_every_filter_and_option() -> None:
+    sections = dict(re.findall(r"(?ms)^## (\w+)\n(.*?)(?=^## |\Z)", (DOCS / "filters.md").read_text()))
+    assert set(FILTERS) <= set(sections)
     for name, kind in FILTERS.items():
-        for option in kind.config.model_fields:
-            row = rows["grid_route" if name == "intelligent_route" else name]
-            stem = option.partition("_")[0] if name == "headers" else option
-            assert stem in row, f"{name}: {option}"
-    for common in set(FilterEntry.model_fields) - {"filter"}:
-        assert f"`{common}`" in text
+        section = sections["grid_route" if name == "intelligent_route" else name]
+        assert [option for option in kind.config.model_fields if f"`{option}`" not in section] == [], name
+
+
+def test_the_options_common_to_all_filters_are_named() -> None:
+    text = (DOCS / "gateway.md").read_text()
+    assert [key for key in FilterEntry.model_fields if key != "filter" and f"`{key}`" not in text] == []
 
 
 def test_every_other_key_is_named() -> None:
