@@ -1,4 +1,4 @@
 """The embedded cluster's node: a kubelet that runs containers as processes, and the workload controllers.
 
-See docs/architecture/embedded.md for its differences from a real node.
+See docs/reference/embedded.md for its differences from a real node.
 """
