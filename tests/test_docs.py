@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,7 @@ import pytest
 ROOT = Path(__file__).parents[1]
 PATTERNS = ("README.md", "CONTRIBUTING.md", "docs/**/*.md", "environments/*/README.md")
 PAGES = sorted(page for pattern in PATTERNS for page in ROOT.glob(pattern))
-pytestmark = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 
 
 def anchors(page: Path) -> set[str]:
@@ -19,6 +20,7 @@ def anchors(page: Path) -> set[str]:
     return explicit | {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
+@each_page
 def test_relative_links_resolve(page: Path) -> None:
     for path, anchor in re.findall(r"\]\(([\w./-]*)(?:#([\w-]+))?\)", page.read_text("utf-8")):
         target = page.parent / path if path else page
@@ -26,6 +28,16 @@ def test_relative_links_resolve(page: Path) -> None:
         assert not anchor or anchor in anchors(target)
 
 
+@each_page
 def test_source_paths_exist(page: Path) -> None:
     paths = re.findall(r"`((?:forge|grid|edge|e2e|tests)/[\w./-]*)`", page.read_text("utf-8"))
     assert [path for path in paths if not (ROOT / path).exists()] == []
+
+
+def test_pages_named_outside_the_manual_exist() -> None:
+    grep = ["git", "grep", "-I", "docs/", "--", ":!docs"]
+    lines = subprocess.run(grep, cwd=ROOT, capture_output=True, encoding="utf-8", check=True).stdout
+    named = set(re.findall(r"(?<![\w/])(?:\.\./)*(docs/[\w/-]+\.\w+)(?:#([\w-]+))?", lines))
+    assert named
+    assert [path for path, _ in named if not (ROOT / path).exists()] == []
+    assert [(path, anchor) for path, anchor in named if anchor and anchor not in anchors(ROOT / path)] == []
