@@ -1,7 +1,7 @@
 """The base model and field types shared by Grid's custom resources.
 
 Like the API server, the models drop unknown fields and reject wrong types. Attributes are the field names in
-snake case. Model docstrings become CRD descriptions.
+snake case. `kubectl explain` shows a field's description, or else the docstring of its model.
 """
 
 from __future__ import annotations
@@ -78,44 +78,54 @@ class Metadata(ResourceModel):
 class Condition(ResourceModel):
     """A standard Kubernetes status condition (meta/v1 Condition)."""
 
-    type: Annotated[str, Field(min_length=1, max_length=316)]
-    status: Literal["True", "False", "Unknown"]
+    type: Annotated[str, Field(min_length=1, max_length=316)] = Field(
+        description="The aspect that the condition reports, such as Ready."
+    )
+    status: Literal["True", "False", "Unknown"] = Field(description="Whether the condition holds.")
     reason: Annotated[
         str, Field(min_length=1, max_length=1024, pattern=r"^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$")
-    ]
-    message: Annotated[str, Field(max_length=32768)] = ""
-    observed_generation: int | None = Field(default=None, ge=0)
-    last_transition_time: str
+    ] = Field(description="The cause of the status, in CamelCase.")
+    message: Annotated[str, Field(max_length=32768)] = Field(
+        default="", description="Details for a person to read."
+    )
+    observed_generation: int | None = Field(
+        default=None, ge=0, description="The metadata.generation that it reflects."
+    )
+    last_transition_time: str = Field(description="When the status last changed, in RFC 3339.")
 
 
 class SecretRef(ResourceModel):
     """A reference to one key of a Secret. The default key depends on the referring field."""
 
-    namespace: Name
-    name: Name
-    key: Name | None = None
+    namespace: Name = Field(description="The Secret's namespace.")
+    name: Name = Field(description="The Secret's name.")
+    key: Name | None = Field(default=None, description="The data key; the parent field gives the default.")
 
 
 class ClientCertificateRef(ResourceModel):
     """A reference to a Secret with a client certificate and its private key."""
 
-    namespace: Name
-    name: Name
-    certificate_key: Name = "tls.crt"
-    private_key_key: Name = "tls.key"
+    namespace: Name = Field(description="The Secret's namespace.")
+    name: Name = Field(description="The Secret's name.")
+    certificate_key: Name = Field(default="tls.crt", description="The data key of the PEM certificate.")
+    private_key_key: Name = Field(default="tls.key", description="The data key of the PEM private key.")
 
 
 class EndpointTls(ResourceModel):
     """TLS settings for an https endpoint: the CA to trust and an optional client certificate."""
 
-    ca_secret_ref: SecretRef
+    ca_secret_ref: SecretRef = Field(
+        description="The CA that verifies the endpoint; key `ca.crt` by default."
+    )
     client_certificate_secret_ref: ClientCertificateRef | None = None
 
 
 class SiteSelector(ResourceModel):
     """Selects GridSites that have all the given labels. The parent field defines the empty selector."""
 
-    match_labels: Mapping[str, str] = Field(default_factory=dict)
+    match_labels: Mapping[str, str] = Field(
+        default_factory=dict, description="The labels that a GridSite must all have."
+    )
 
     def matches(self, labels: Mapping[str, str]) -> bool:
         return all(labels.get(label) == value for label, value in self.match_labels.items())

@@ -26,159 +26,223 @@ Place = Annotated[str, Field(max_length=256)]
 
 
 class AccessPolicy(ResourceModel):
-    """Restricts the provider to gateways whose site matches site_selector. An empty selector allows all."""
+    """Restricts the gateways that may use the provider."""
 
-    site_selector: SiteSelector = Field(default_factory=SiteSelector)
+    site_selector: SiteSelector = Field(
+        default_factory=SiteSelector,
+        description="Selects the sites of the allowed gateways; empty allows all.",
+    )
 
 
 class Auth(ResourceModel):
-    """The credential that the final hop sends to the provider. The operator never reads the Secret.
+    """The credential that the final hop sends to the provider. The operator never reads the Secret."""
 
-    header: the request header for `api_key`; defaults to x-api-key.
-    """
-
-    strategy: Literal["api_key", "bearer_token", "custom", "mtls_only", "oauth2", "service_account", "sigv4"]
-    manual: bool = False
-    header: Annotated[str, Field(pattern=r"^[A-Za-z0-9_-]{1,64}$")] | None = None
-    secret_ref: SecretRef | None = None
+    strategy: Literal[
+        "api_key", "bearer_token", "custom", "mtls_only", "oauth2", "service_account", "sigv4"
+    ] = Field(
+        description="How to authenticate. All but `bearer_token`, `api_key` and `mtls_only` need `manual`."
+    )
+    manual: bool = Field(
+        default=False, description="Render no credential; the gateway's own configuration supplies it."
+    )
+    header: Annotated[str, Field(pattern=r"^[A-Za-z0-9_-]{1,64}$")] | None = Field(
+        default=None, description="The request header for `api_key`; x-api-key if unset."
+    )
+    secret_ref: SecretRef | None = Field(
+        default=None,
+        description="The token, in the namespace of the gateway that sends it; key `token` by default.",
+    )
 
 
 class Cost(ResourceModel):
-    """The provider's price in USD per million tokens. Scoring uses the input price.
+    """The provider's prices."""
 
-    per_million_output_tokens: informational only.
-    """
-
-    per_million_input_tokens: float = 0.0
-    per_million_output_tokens: float = 0.0
+    per_million_input_tokens: float = Field(
+        default=0.0, description="USD per million input tokens, for scoring."
+    )
+    per_million_output_tokens: float = Field(
+        default=0.0, description="USD per million output tokens; informational only."
+    )
 
 
 class HealthCheck(ResourceModel):
-    """HTTP health check of `path` on `endpoint`, which defaults to the provider's endpoint.
+    """The operator's HTTP health check of the provider."""
 
-    The thresholds count consecutive results. An invalid interval or timeout falls back to its default.
-    """
-
-    endpoint: Name | None = None
-    path: str | None = None
-    interval: str | None = None
-    timeout: str | None = None
-    failure_threshold: Threshold = 3
-    success_threshold: Threshold = 2
+    endpoint: Name | None = Field(
+        default=None, description="The base URL to check; the provider's endpoint if unset."
+    )
+    path: str | None = Field(default=None, description="The path to request; /health if unset.")
+    interval: str | None = Field(default=None, description="The time between checks; 5s if unset or invalid.")
+    timeout: str | None = Field(
+        default=None, description="The time allowed for a check; 5s if unset or invalid."
+    )
+    failure_threshold: Threshold = Field(
+        default=3, description="Failed checks in a row that make it Degraded or Unavailable."
+    )
+    success_threshold: Threshold = Field(
+        default=2, description="Good checks in a row that make it Available again."
+    )
     tls: EndpointTls | None = None
 
 
 class SignalNames(ResourceModel):
-    """Prometheus metric names that override the built-in names for known engines.
+    """Prometheus metric names that override the built-in names for known engines."""
 
-    running_requests: a gauge of the requests being served, from which Grid learns the concurrency.
-    """
-
-    queue_depth: str | None = None
-    kv_cache_utilization: str | None = None
-    prefix_cache_hit_ratio: str | None = None
-    latency_p99_ms: str | None = Field(default=None, alias="latencyP99Ms")
-    error_rate: str | None = None
-    healthy: str | None = None
-    running_requests: str | None = None
+    queue_depth: str | None = Field(
+        default=None,
+        description="A gauge of the queue in use, 0 to 1, or of waiting requests if queueCapacity is set.",
+    )
+    kv_cache_utilization: str | None = Field(
+        default=None, description="A gauge of the KV cache in use, 0 to 1."
+    )
+    prefix_cache_hit_ratio: str | None = Field(
+        default=None, description="A gauge of the prefix cache hit ratio, 0 to 1."
+    )
+    latency_p99_ms: str | None = Field(
+        default=None,
+        alias="latencyP99Ms",
+        description="A gauge of the P99 latency in milliseconds, or a latency histogram.",
+    )
+    error_rate: str | None = Field(
+        default=None,
+        description="A gauge of the share of failed requests; 1 is unhealthy unless a health gauge exists.",
+    )
+    healthy: str | None = Field(
+        default=None, description="A gauge that is 0 while the provider is unhealthy."
+    )
+    running_requests: str | None = Field(
+        default=None,
+        description="A gauge of the requests being served, from which Grid learns the concurrency.",
+    )
 
 
 class MetricsConfig(ResourceModel):
-    """Prometheus scrape of `path` on `metrics_endpoint`, which defaults to the provider's endpoint.
+    """The operator's Prometheus scrape of the provider's load."""
 
-    bearer_token_secret_ref: a key of the operator's Secret grid-probe-credentials; `token` by default.
-    pool_name: use only series whose `name` label has this value.
-    queue_capacity: the number of waiting requests that counts as a full queue.
-    stale_metrics_seconds: the age at which a sample becomes stale; by default two scrape
-    intervals, and at least 30.
-    """
-
-    metrics_endpoint: Name | None = None
-    path: str = "/metrics"
-    bearer_token_secret_ref: SecretRef | None = None
-    pool_name: Name | None = None
-    queue_capacity: Annotated[int, Field(ge=1, le=2**32 - 1)] | None = None
+    metrics_endpoint: Name | None = Field(
+        default=None, description="The base URL to scrape; the provider's endpoint if unset."
+    )
+    path: str = Field(default="/metrics", description="The path of the metrics page.")
+    bearer_token_secret_ref: SecretRef | None = Field(
+        default=None,
+        description="A token in the operator's Secret grid-probe-credentials; key `token` by default.",
+    )
+    pool_name: Name | None = Field(
+        default=None, description="Use only series whose `name` label has this value."
+    )
+    queue_capacity: Annotated[int, Field(ge=1, le=2**32 - 1)] | None = Field(
+        default=None, description="The number of waiting requests that counts as a full queue."
+    )
     signal_names: SignalNames = Field(default_factory=SignalNames)
-    stale_metrics_seconds: Annotated[int, Field(ge=1, le=2**32 - 1)] | None = None
-    timeout: str = "2s"
+    stale_metrics_seconds: Annotated[int, Field(ge=1, le=2**32 - 1)] | None = Field(
+        default=None,
+        description="The age in seconds at which a sample is stale; if unset, two scrape intervals and at "
+        "least 30.",
+    )
+    timeout: str = Field(default="2s", description="The time allowed for a scrape.")
     tls: EndpointTls | None = None
 
 
 class Model(ResourceModel):
-    """A model that the provider serves, named as in requests.
+    """A model that the provider serves, named as in requests."""
 
-    capabilities, context_window: informational only.
-    """
-
-    name: str
-    capabilities: tuple[str, ...] = ()
-    context_window: Count | None = None
+    name: str = Field(description="The model, as named in requests.")
+    capabilities: tuple[str, ...] = Field(default=(), description="What it can do; informational only.")
+    context_window: Count | None = Field(
+        default=None, description="Its context in tokens; informational only."
+    )
 
 
 class NamedCapability(ResourceModel):
     """An MCP tool or an agent, named as in requests."""
 
-    name: str
+    name: str = Field(description="The name that requests use.")
 
 
 class TrafficPolicy(ResourceModel):
-    """Manual drain. `existingOnly` lets bound sessions finish; `all` stops all traffic."""
+    """Manual control of the provider's traffic."""
 
-    drain: Literal["none", "existingOnly", "all"] = "none"
+    drain: Literal["none", "existingOnly", "all"] = Field(
+        default="none", description="`existingOnly` lets bound sessions finish; `all` stops all traffic."
+    )
 
 
 class ProviderSpec(ResourceModel):
-    """Desired state of an InferenceProvider.
+    """Desired state of an InferenceProvider."""
 
-    provider_kind: informational, except that for `tgi` an empty metrics page means idle.
-    site_selector: the sites that host the provider; empty means the operator's own site.
-    routing_cluster_ref: the gateways' upstream cluster for it; defaults to `gateway-<site>`.
-    backend_kind: local, remote, cloud_managed or api_provider. All but the first two are outside the grid.
-    region, sovereignty_zone: where a provider outside the grid runs. Each counts only if its site, which
-    relays the requests, has the same.
-    capacity_weight: its share of new traffic relative to equal providers; 1 if unset.
-    max_concurrency: the requests that it serves at once, over all its models. Gateways with
-    `spread: least_request` send no more. If unset, Grid learns a soft limit from its metrics.
-    tools: MCP tools served at `/mcp`. agents: announced to other sites, but not routed.
-    """
-
-    grid_network_ref: str
-    provider_kind: str
-    backend_kind: str
-    endpoint: str
-    models: tuple[Model, ...] = ()
-    region: Place | None = None
-    sovereignty_zone: Place | None = None
-    routing_cluster_ref: str | None = None
-    site_selector: SiteSelector = Field(default_factory=SiteSelector)
+    grid_network_ref: str = Field(description="The GridNetwork that it serves.")
+    provider_kind: str = Field(
+        description="The engine; informational, except that for `tgi` an empty metrics page means idle."
+    )
+    backend_kind: str = Field(
+        description="One of local, remote, cloud_managed and api_provider. All but the first two are "
+        "outside the grid."
+    )
+    endpoint: str = Field(description="The backend's http or https base URL.")
+    models: tuple[Model, ...] = Field(default=(), description="The models that it serves.")
+    region: Place | None = Field(
+        default=None,
+        description="The region of a provider outside the grid; it counts only if its relaying site has the "
+        "same.",
+    )
+    sovereignty_zone: Place | None = Field(
+        default=None,
+        description="The sovereignty zone of a provider outside the grid; it counts only if its site has "
+        "the same.",
+    )
+    routing_cluster_ref: str | None = Field(
+        default=None, description="The gateways' upstream cluster for it; `gateway-<site>` if unset."
+    )
+    site_selector: SiteSelector = Field(
+        default_factory=SiteSelector,
+        description="Selects the sites that host it; empty means the operator's own site.",
+    )
     access_policy: AccessPolicy = Field(default_factory=AccessPolicy)
     auth: Auth | None = None
     cost: Cost | None = None
     health_check: HealthCheck | None = None
     metrics_config: MetricsConfig | None = None
     traffic_policy: TrafficPolicy | None = None
-    capacity_weight: Annotated[int, Field(ge=1, le=MAX_WEIGHT)] | None = None
-    max_concurrency: Annotated[int, Field(ge=1, le=MAX_CONCURRENCY)] | None = None
-    tools: tuple[NamedCapability, ...] | None = None
-    agents: tuple[NamedCapability, ...] | None = None
+    capacity_weight: Annotated[int, Field(ge=1, le=MAX_WEIGHT)] | None = Field(
+        default=None, description="Its share of new traffic relative to equal providers; 1 if unset."
+    )
+    max_concurrency: Annotated[int, Field(ge=1, le=MAX_CONCURRENCY)] | None = Field(
+        default=None,
+        description="The requests that it serves at once, over all its models. Gateways with `spread: "
+        "least_request` send no more. If unset, Grid learns a soft limit from its metrics.",
+    )
+    tools: tuple[NamedCapability, ...] | None = Field(
+        default=None, description="The MCP tools that it serves at `/mcp`."
+    )
+    agents: tuple[NamedCapability, ...] | None = Field(
+        default=None, description="Agents that are announced to other sites, but not routed."
+    )
 
 
 class AdmissionStatus(ResourceModel):
     """The sessions that the provider accepts, and why. A restarted operator resumes from this state."""
 
-    state: Literal["new_and_existing", "existing_only", "none"]
-    reason: str = ""
+    state: Literal["new_and_existing", "existing_only", "none"] = Field(
+        description="Whether it takes all sessions, only bound ones, or none."
+    )
+    reason: str = Field(default="", description="The cause of the state, such as `open` or `overloaded`.")
 
 
 class ProviderStatus(ResourceModel):
-    """Observed state of an InferenceProvider. matching_sites lists the sites that host it."""
+    """Observed state of an InferenceProvider."""
 
-    phase: Literal["Pending", "Available", "Degraded", "Unavailable"] = "Pending"
-    reason: str | None = None
-    matching_sites: tuple[str, ...] = ()
+    phase: Literal["Pending", "Available", "Degraded", "Unavailable"] = Field(
+        default="Pending",
+        description="Pending until it has a network, a site and a probe result. Degraded responds with "
+        "errors; Unavailable does not respond or has an invalid spec.",
+    )
+    reason: str | None = Field(default=None, description="Why it is not Available, in CamelCase.")
+    matching_sites: tuple[str, ...] = Field(default=(), description="The sites that host it.")
     admission: AdmissionStatus | None = None
-    conditions: tuple[Condition, ...] = ()
-    observed_generation: int = 0
+    conditions: tuple[Condition, ...] = Field(
+        default=(), description="Ready, SpecHonoured, MetricsRead and OpenToNewWork."
+    )
+    observed_generation: int = Field(default=0, description="The metadata.generation that it reflects.")
 
 
 class InferenceProvider(ResourceModel):

@@ -14,50 +14,64 @@ Fingerprint = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
 
 
 class EgressTls(ResourceModel):
-    """TLS settings for a site's gateway. server_name is sent as SNI and must appear in the certificate."""
+    """TLS settings for a site's gateway."""
 
-    mode: Literal["Mutual", "Plaintext"] = "Mutual"
-    server_name: Annotated[str, Field(min_length=1, max_length=253)] | None = None
+    mode: Literal["Mutual", "Plaintext"] = Field(
+        default="Mutual", description="Only `Mutual` can verify the site, so `Plaintext` gets no traffic."
+    )
+    server_name: Annotated[str, Field(min_length=1, max_length=253)] | None = Field(
+        default=None, description="The name sent as SNI, which the certificate must contain."
+    )
 
 
 class GatewayEndpoint(ResourceModel):
     """The address (`host:port`) and TLS settings of the site's gateway."""
 
-    address: str
+    address: str = Field(description="The gateway's `host:port`.")
     tls: EgressTls = Field(default_factory=EgressTls)
 
 
 class SiteTrust(ResourceModel):
-    """The site's pinned certificates.
-
-    canonical_fingerprints: hex SHA-256 of the DER leaf certificate; list two during rotation.
-    cert_fingerprint: unsupported legacy field; a site that sets it is not trusted.
-    signatures: whether gossiped state must be signed with a pinned key; by default, once the site has signed.
-    """
+    """The site's pinned certificates."""
 
     canonical_fingerprints: Annotated[tuple[Fingerprint, ...], Field(min_length=1, max_length=2)] | None = (
-        None
+        Field(
+            default=None, description="The hex SHA-256 of the DER leaf certificate; list two during rotation."
+        )
     )
-    cert_fingerprint: str | None = None
-    signatures: Literal["Required", "Optional"] | None = None
+    cert_fingerprint: str | None = Field(
+        default=None, description="Unsupported legacy field; a site that sets it is not trusted."
+    )
+    signatures: Literal["Required", "Optional"] | None = Field(
+        default=None,
+        description="Whether gossiped state must be signed with a pinned key; if unset, once the site has "
+        "signed.",
+    )
 
 
 class SiteSpec(ResourceModel):
-    """Desired state of a GridSite.
+    """Desired state of a GridSite."""
 
-    additional_network_refs: other GridNetworks that trust this site. The operator's own site is in all.
-    role: an edge only consumes capacity and needs no peers; a provider gets traffic once verified.
-    gateway_endpoint: maintained by the operator. egress is its legacy name.
-    """
-
-    grid_network_ref: str
-    additional_network_refs: Annotated[tuple[str, ...], Field(max_length=16)] | None = None
-    role: Literal["provider", "edge", "combined"] = "provider"
-    region: str | None = None
-    zone: str | None = None
-    sovereignty_zone: str | None = None
-    gateway_endpoint: GatewayEndpoint | None = None
-    egress: GatewayEndpoint | None = None
+    grid_network_ref: str = Field(description="The GridNetwork that it belongs to.")
+    additional_network_refs: Annotated[tuple[str, ...], Field(max_length=16)] | None = Field(
+        default=None,
+        description="Other GridNetworks that trust this site. The operator's own site is in all.",
+    )
+    role: Literal["provider", "edge", "combined"] = Field(
+        default="provider",
+        description="An edge only consumes capacity and needs no peers; a provider gets traffic once "
+        "verified.",
+    )
+    region: str | None = Field(default=None, description="Its region, for locality and tenant regions.")
+    zone: str | None = Field(default=None, description="Its zone within the region, for locality.")
+    sovereignty_zone: str | None = Field(
+        default=None, description="Gateways at this site use only providers with the same value."
+    )
+    gateway_endpoint: GatewayEndpoint | None = Field(
+        default=None,
+        description="The address and TLS settings of the site's gateway, maintained by the operator.",
+    )
+    egress: GatewayEndpoint | None = Field(default=None, description="The legacy name of gatewayEndpoint.")
     trust: SiteTrust | None = None
 
     @classmethod
@@ -73,27 +87,31 @@ class SiteSpec(ResourceModel):
 class Capabilities(ResourceModel):
     """The kinds of service that the site offers."""
 
-    inference: bool = False
-    agent_tools: bool = False
-    agent_to_agent: bool = False
+    inference: bool = Field(default=False, description="Whether it offers models.")
+    agent_tools: bool = Field(default=False, description="Whether it offers MCP tools.")
+    agent_to_agent: bool = Field(default=False, description="Whether it offers agents.")
 
 
 class SiteStatus(ResourceModel):
-    """Observed state of a GridSite.
+    """Observed state of a GridSite."""
 
-    last_probe_time: when its gateway was probed; updated every ten minutes while nothing else changes.
-    public_cert_pem: the certificate that the site gossips.
-    """
-
-    phase: Literal["Pending", "Discovered", "Connecting", "Active", "Unreachable", "Left"] = "Pending"
-    reason: str = ""
-    message: str = ""
+    phase: Literal["Pending", "Discovered", "Connecting", "Active", "Unreachable", "Left"] = Field(
+        default="Pending",
+        description="The site's progress from discovery to Active, which means verified, or its loss.",
+    )
+    reason: str = Field(default="", description="The cause of the phase, in CamelCase.")
+    message: str = Field(default="", description="Details of any problem.")
     capabilities: Capabilities = Field(default_factory=Capabilities)
-    last_probe_time: str | None = None
-    last_transition_time: str | None = None
-    public_cert_pem: str | None = None
-    conditions: tuple[Condition, ...] = ()
-    observed_generation: int = 0
+    last_probe_time: str | None = Field(
+        default=None,
+        description="When its gateway was probed; updated every ten minutes while nothing else changes.",
+    )
+    last_transition_time: str | None = Field(
+        default=None, description="When the phase last changed, in RFC 3339."
+    )
+    public_cert_pem: str | None = Field(default=None, description="The certificate that the site gossips.")
+    conditions: tuple[Condition, ...] = Field(default=(), description="Ready, MemberAlive and StateSigned.")
+    observed_generation: int = Field(default=0, description="The metadata.generation that it reflects.")
 
 
 class GridSite(ResourceModel):

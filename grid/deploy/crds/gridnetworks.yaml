@@ -50,84 +50,90 @@ spec:
           metadata:
             type: object
           spec:
-            description: 'Desired state of a GridNetwork. gridId: authenticated in every gossip message; defaults
-              to the network''s name. region, zone: informational only; locality comes from each gateway''s GridSite.
-              seeds: the SWIM addresses (`host:port`) of other sites. failbackRamp: how long a provider that opens
-              takes to reach its full share of new traffic.'
+            description: Desired state of a GridNetwork.
             type: object
             properties:
               gridId:
+                description: Authenticated in every gossip message; the network's name if empty.
                 type: string
                 default: ''
               region:
+                description: Ignored; set it on each gateway's GridSite.
                 type: string
                 nullable: true
               zone:
+                description: Ignored; set it on each gateway's GridSite.
                 type: string
                 nullable: true
               seeds:
+                description: The SWIM addresses (`host:port`) of other sites.
                 type: array
                 default: []
                 items:
                   type: string
               gatewayRefs:
+                description: The gateways that get a routing overlay.
                 type: array
                 default: []
                 items:
-                  description: 'A gateway that receives a routing overlay. namespace: the namespace of its overlay
-                    ConfigMap. localSiteName: the GridSite that gives its locality and sovereignty zone. It gets
-                    no candidates while that site is missing. externalEgress: `Deny` keeps providers outside the
-                    grid out of its overlay. profile: `external` sends no new sessions to providers of unknown load
-                    or health; `workload` does. statusEndpoint: the https URL of the gateway''s /status. maxAge:
-                    how long an overlay stays valid unless the operator renews it.'
+                  description: A gateway that receives a routing overlay, ranked as seen from localSiteName.
                   type: object
                   required:
                   - name
                   - namespace
                   properties:
                     name:
+                      description: The gateway's name in its overlay and in that ConfigMap's name.
                       type: string
                     namespace:
+                      description: The namespace of its overlay ConfigMap.
                       type: string
                     localSiteName:
+                      description: The GridSite that gives its locality and sovereignty zone; the network's name
+                        if unset. It gets no candidates while a site named here is missing.
                       type: string
                       nullable: true
                     externalEgress:
+                      description: '`Deny` keeps providers outside the grid out of its overlay.'
                       type: string
                       enum:
                       - Allow
                       - Deny
                       nullable: true
                     profile:
+                      description: '`external` sends no new sessions to providers of unknown load or health; `workload`
+                        does.'
                       type: string
                       enum:
                       - external
                       - workload
                       default: external
                     statusEndpoint:
+                      description: The https URL of the gateway's /status, which reports its revision and spend.
                       type: string
                       pattern: ^https://.+
                       maxLength: 2048
                       nullable: true
                     maxAge:
+                      description: How long an overlay stays valid unless renewed; at least 10s.
                       type: string
                       pattern: ^[1-9][0-9]*(ms|s|m|h)$
                       default: 5m
                     consumerConfig:
-                      description: 'Render the gateway''s upstream clusters from the Active sites into the ConfigMap
-                        configMapName. clusterEndpoints: clusters to add, or to reach at another address. credentialMountBase,
-                        listenerPort, tlsCertMountPath: for the praxis.yaml that a gateway with the `workload` profile
-                        also gets. spread: how that praxis.yaml shares requests. `least_request` needs a gateway
-                        newer than 0.2.0.'
+                      description: Renders the gateway's upstream clusters from the Active sites into a ConfigMap.
+                        A gateway with the `workload` profile also gets a whole praxis.yaml.
                       type: object
                       properties:
                         enabled:
+                          description: Whether to render the ConfigMap.
                           type: boolean
                           default: false
                         configMapName:
+                          description: The ConfigMap to write, in the gateway's namespace.
                           type: string
                           default: praxis-consumer-config
                         clusterEndpoints:
+                          description: Clusters to add, or to reach at another address.
                           type: array
                           default: []
                           items:
@@ -138,36 +144,47 @@ spec:
                             - address
                             properties:
                               cluster:
+                                description: The cluster's name in the overlay.
                                 type: string
                               address:
+                                description: The `host:port` to connect to.
                                 type: string
                               transport:
-                                description: Transport security from a gateway to an upstream cluster.
+                                description: Transport security from a gateway to an upstream cluster. A cluster
+                                  without it is left out.
                                 type: object
                                 required:
                                 - mode
                                 properties:
                                   mode:
+                                    description: '`mutual_tls` for a provider gateway, `plaintext` for a backend.'
                                     type: string
                                     enum:
                                     - mutual_tls
                                     - plaintext
                                   sni:
+                                    description: The server name to verify; required with `mutual_tls`, and only
+                                      then allowed.
                                     type: string
                                     nullable: true
                                 nullable: true
                         credentialMountBase:
+                          description: The directory of backend credentials in praxis.yaml.
                           type: string
                           default: /run/secrets/grid-credentials
                         listenerPort:
+                          description: The port on which praxis.yaml accepts requests.
                           type: integer
                           minimum: 0
                           maximum: 65535
                           default: 8080
                         tlsCertMountPath:
+                          description: The directory of the mutual TLS files in praxis.yaml.
                           type: string
                           default: /etc/praxis/tls
                         spread:
+                          description: How praxis.yaml shares requests; `round_robin` if unset. `least_request`
+                            needs a gateway newer than 0.2.0.
                           type: string
                           enum:
                           - round_robin
@@ -175,36 +192,39 @@ spec:
                           nullable: true
                       nullable: true
               providerGateway:
-                description: 'This site''s provider gateway, which gets a route for each model of each local InferenceProvider.
-                  configMapName: defaults to `grid-routes-<network>`.'
+                description: This site's provider gateway, which gets a route for each model of each local InferenceProvider.
                 type: object
                 required:
                 - name
                 - namespace
                 properties:
                   name:
+                    description: The gateway's name.
                     type: string
                     minLength: 1
                   namespace:
+                    description: The namespace of its routes ConfigMap.
                     type: string
                     minLength: 1
                   configMapName:
+                    description: The ConfigMap to write; `grid-routes-<network>` if unset.
                     type: string
                     minLength: 1
                     nullable: true
                 nullable: true
               routingPolicy:
+                description: Whether locality or score ranks candidates first; `geographyFirst` if unset.
                 type: string
                 enum:
                 - geographyFirst
                 - scoreFirst
                 nullable: true
               scoringPolicy:
-                description: Provider scoring. Two candidates swap ranks only if their scores differ by more than
-                  deadBand.
+                description: How providers are scored for ranking.
                 type: object
                 properties:
                   strategy:
+                    description: Score by all signals, by none, by the queue alone or by the KV cache alone.
                     type: string
                     enum:
                     - combined
@@ -217,37 +237,44 @@ spec:
                     type: object
                     properties:
                       locality:
+                        description: The weight of nearness to the gateway.
                         type: number
                         minimum: 0
                         maximum: 1000
                         default: 3.0
                       queueDepth:
+                        description: The weight of a short queue.
                         type: number
                         minimum: 0
                         maximum: 1000
                         default: 3.0
                       kvCache:
+                        description: The weight of free KV cache.
                         type: number
                         minimum: 0
                         maximum: 1000
                         default: 2.0
                       prefixCache:
+                        description: The weight of the prefix cache hit ratio.
                         type: number
                         minimum: 0
                         maximum: 1000
                         default: 2.0
                       latency:
+                        description: The weight of a low P99 latency; 5 s scores zero.
                         type: number
                         minimum: 0
                         maximum: 1000
                         default: 2.0
                       cost:
+                        description: The weight of a low input price.
                         type: number
                         minimum: 0
                         maximum: 1000
                         default: 1.0
                     nullable: true
                   deadBand:
+                    description: Two candidates swap ranks only if their scores differ by more than this.
                     type: number
                     minimum: 0
                     maximum: 1000
@@ -257,17 +284,20 @@ spec:
                   message: weights requires strategy combined
                 nullable: true
               admissionPolicy:
-                description: Load-based admission. missingMetrics applies to providers whose metrics show no load
-                  signal.
+                description: Closes overloaded providers to new sessions.
                 type: object
                 properties:
                   mode:
+                    description: '`instantaneous` acts on each sample by enterThreshold alone; `stabilized` uses
+                      all of pressure.'
                     type: string
                     enum:
                     - instantaneous
                     - stabilized
                     default: stabilized
                   missingMetrics:
+                    description: Whether a provider whose metrics show no load signal keeps its sessions or gets
+                      nothing.
                     type: string
                     enum:
                     - existingOnly
@@ -279,30 +309,36 @@ spec:
                     type: object
                     properties:
                       enterThreshold:
+                        description: The load, 0 to 1, from which a sample is overloaded.
                         type: number
                         minimum: 0
                         maximum: 1
                         default: 0.85
                       exitThreshold:
+                        description: The load, 0 to 1, up to which a sample counts as recovered.
                         type: number
                         minimum: 0
                         maximum: 1
                         default: 0.7
                       failureThreshold:
+                        description: Overloaded samples in a row that close a provider.
                         type: integer
                         minimum: 1
                         maximum: 100
                         default: 2
                       successThreshold:
+                        description: Recovered samples in a row that reopen a provider.
                         type: integer
                         minimum: 1
                         maximum: 100
                         default: 3
                       minimumStateDuration:
+                        description: The least time between changes caused by load.
                         type: string
                         pattern: ^[1-9][0-9]*(ms|s|m|h)$
                         default: 10s
                       recoveryHoldDown:
+                        description: How long samples must stay good before reopening.
                         type: string
                         pattern: ^[1-9][0-9]*(ms|s|m|h)$
                         default: 30s
@@ -311,12 +347,13 @@ spec:
                       message: exitThreshold must be less than enterThreshold
                 nullable: true
               budgetPolicy:
-                description: 'Tenant budgets. mode: `report` collects spend from the gateways'' statusEndpoint and
-                  shares it with other sites. `enforce` also makes gateways refuse a tenant at its cap. Unset or
-                  `informational` only lists the caps.'
+                description: Tenant budgets.
                 type: object
                 properties:
                   mode:
+                    description: '`report` collects spend from the gateways'' statusEndpoint and shares it with
+                      other sites. `enforce` also makes gateways refuse a tenant at its cap. Unset or `informational`
+                      only lists the caps.'
                     type: string
                     enum:
                     - informational
@@ -324,6 +361,7 @@ spec:
                     - enforce
                     nullable: true
                   tenants:
+                    description: The tenants' spending caps.
                     type: array
                     default: []
                     items:
@@ -334,25 +372,33 @@ spec:
                       - capUsd
                       properties:
                         tenantId:
+                          description: The tenant, as the gateways name it.
                           type: string
                         capUsd:
+                          description: The cap in USD, over all sites and all time.
                           type: number
                           minimum: 0
                 nullable: true
               metricsRefreshInterval:
+                description: The time between scrapes of each provider's metrics; 15s if unset.
                 type: string
                 pattern: ^[1-9][0-9]*(ms|s|m|h)$
                 nullable: true
               staleCandidateTtlSeconds:
+                description: Seconds that a provider with a stale report keeps its sessions before removal; 300
+                  if unset.
                 type: integer
                 minimum: 1
                 maximum: 4294967295
                 nullable: true
               failbackRamp:
+                description: How long a provider that opens takes to reach its full share of new traffic.
                 type: string
                 pattern: ^[1-9][0-9]*(ms|s|m|h)$
                 nullable: true
               startupGrace:
+                description: The longest that a new leader keeps the stored candidates while it awaits peers and
+                  scrapes.
                 type: string
                 pattern: ^[1-9][0-9]*(ms|s|m|h)$
                 default: 10s
@@ -361,85 +407,98 @@ spec:
                 type: object
                 properties:
                   probeInterval:
+                    description: The time between probes of other members.
                     type: string
                     default: 5s
                   suspicionTimeout:
+                    description: The least time before a suspect member counts as dead.
                     type: string
                     default: 10s
                   gossipNodes:
+                    description: The members that each gossip round goes to.
                     type: integer
                     minimum: 0
                     maximum: 4294967295
                     default: 3
               tls:
-                description: 'Secrets for site-to-site mTLS and for gossip encryption. swimKeyRef must contain 32
-                  raw bytes. caSecretRef, siteSecretRef: informational only; the operator uses its mounted Secret
-                  site-tls.'
+                description: Secrets for site-to-site mTLS and for gossip encryption.
                 type: object
                 properties:
                   caSecretRef:
-                    description: A reference to one key of a Secret. The default key depends on the referring field.
+                    description: Informational only; the operator uses its mounted Secret site-tls.
                     type: object
                     required:
                     - namespace
                     - name
                     properties:
                       namespace:
+                        description: The Secret's namespace.
                         type: string
                         minLength: 1
                       name:
+                        description: The Secret's name.
                         type: string
                         minLength: 1
                       key:
+                        description: The data key; the parent field gives the default.
                         type: string
                         minLength: 1
                         nullable: true
                     nullable: true
                   siteSecretRef:
-                    description: A reference to one key of a Secret. The default key depends on the referring field.
+                    description: Informational only; the operator uses its mounted Secret site-tls.
                     type: object
                     required:
                     - namespace
                     - name
                     properties:
                       namespace:
+                        description: The Secret's namespace.
                         type: string
                         minLength: 1
                       name:
+                        description: The Secret's name.
                         type: string
                         minLength: 1
                       key:
+                        description: The data key; the parent field gives the default.
                         type: string
                         minLength: 1
                         nullable: true
                     nullable: true
                   swimKeyRef:
-                    description: A reference to one key of a Secret. The default key depends on the referring field.
+                    description: The 32 raw bytes that encrypt gossip; key `key` by default. Without it, there is
+                      no gossip.
                     type: object
                     required:
                     - namespace
                     - name
                     properties:
                       namespace:
+                        description: The Secret's namespace.
                         type: string
                         minLength: 1
                       name:
+                        description: The Secret's name.
                         type: string
                         minLength: 1
                       key:
+                        description: The data key; the parent field gives the default.
                         type: string
                         minLength: 1
                         nullable: true
                     nullable: true
           status:
-            description: 'Observed state of a GridNetwork. connectedSites: the number of Active provider sites.
-              distributedProviderCount: the number of providers at other sites.'
+            description: Observed state of a GridNetwork.
             type: object
             properties:
               gridId:
+                description: The grid ID in effect.
                 type: string
                 default: ''
               phase:
+                description: Pending without provider sites, Initializing until one is Active, Degraded while one
+                  is Unreachable.
                 type: string
                 enum:
                 - Pending
@@ -448,22 +507,23 @@ spec:
                 - Degraded
                 default: Pending
               connectedSites:
+                description: The number of Active provider sites.
                 type: integer
                 minimum: 0
                 maximum: 4294967295
                 default: 0
               distributedProviderCount:
+                description: The number of providers at other sites.
                 type: integer
                 minimum: 0
                 maximum: 4294967295
                 default: 0
               overlayStatus:
+                description: The rollout of each gateway's overlay.
                 type: array
                 default: []
                 items:
-                  description: 'Rollout status of one gateway''s overlay. phase: the last confirmed step of Desired,
-                    Rendered, Distributed, Accepted and Serving. Pending, Error and Retained are kept for older
-                    clients.'
+                  description: Rollout status of one gateway's overlay.
                   type: object
                   required:
                   - gatewayName
@@ -475,42 +535,57 @@ spec:
                   - contentDigest
                   properties:
                     gatewayName:
+                      description: The gateway's name in gatewayRefs.
                       type: string
                     namespace:
+                      description: The namespace of the overlay ConfigMap.
                       type: string
                     configMapName:
+                      description: The name of the overlay ConfigMap.
                       type: string
                     schemaVersion:
+                      description: The version of the overlay format.
                       type: string
                     renderedRevision:
+                      description: The latest revision that the operator rendered.
                       type: string
                     distributedRevision:
+                      description: The latest revision seen in the ConfigMap.
                       type: string
                     acceptedRevision:
+                      description: The revision that the gateway reports as accepted.
                       type: string
                       default: ''
                     servingRevision:
+                      description: The revision that the gateway reports as serving.
                       type: string
                       default: ''
                     contentDigest:
+                      description: The digest of the rendered overlay.
                       type: string
                     candidateCount:
+                      description: The candidates in the overlay.
                       type: integer
                       minimum: 0
                       maximum: 4294967295
                       default: 0
                     droppedCandidates:
+                      description: The candidates left out because the overlay is full.
                       type: integer
                       minimum: 0
                       maximum: 4294967295
                       default: 0
                     renderedAt:
+                      description: When the overlay was generated, in RFC 3339.
                       type: string
                       default: ''
                     configMapResourceVersion:
+                      description: The ConfigMap's resourceVersion.
                       type: string
                       default: ''
                     phase:
+                      description: The last confirmed step of Desired, Rendered, Distributed, Accepted and Serving.
+                        Pending, Error and Retained are kept for older clients.
                       type: string
                       enum:
                       - Pending
@@ -523,15 +598,19 @@ spec:
                       - Retained
                       default: Pending
                     reason:
+                      description: The overlay's problem in CamelCase, or empty.
                       type: string
                       default: ''
                     message:
+                      description: Details of the problem.
                       type: string
                       default: ''
                     observedGeneration:
+                      description: The metadata.generation that it reflects.
                       type: integer
                       default: 0
               consumerConfigStatus:
+                description: The state of each gateway's generated configuration.
                 type: array
                 default: []
                 items:
@@ -543,28 +622,36 @@ spec:
                   - phase
                   properties:
                     gatewayName:
+                      description: The gateway's name.
                       type: string
                     namespace:
+                      description: The namespace of the generated ConfigMap.
                       type: string
                     configMapName:
+                      description: The name of the generated ConfigMap.
                       type: string
                       default: ''
                     phase:
+                      description: Whether the configuration was rendered.
                       type: string
                       enum:
                       - Rendered
                       - Error
                       - Disabled
                     reason:
+                      description: The cause of the phase, in CamelCase.
                       type: string
                       default: ''
                     message:
+                      description: Details of any problem.
                       type: string
                       default: ''
                     observedGeneration:
+                      description: The metadata.generation that it reflects.
                       type: integer
                       default: 0
               budgetStatus:
+                description: Each tenant's cap and spend; spend is zero unless it is tracked.
                 type: array
                 default: []
                 items:
@@ -578,20 +665,23 @@ spec:
                   - spendRatio
                   properties:
                     tenantId:
+                      description: The tenant, as the gateways name it.
                       type: string
                     capUsd:
+                      description: The tenant's cap in USD.
                       type: number
                     spendUsd:
+                      description: A lower bound of its spend at all sites, in USD.
                       type: number
                     spendRatio:
+                      description: Spend divided by the cap; 1 means that the cap is reached.
                       type: number
               spendLedger:
-                description: 'The operator''s record of spend, from which a new leader continues. sources: the reports
-                  that this site''s totals include. forgottenBefore: sources that started before this Unix time
-                  may have been dropped from the list.'
+                description: The operator's record of spend, from which a new leader continues.
                 type: object
                 properties:
                   sites:
+                    description: The spend through each site's gateways.
                     type: array
                     default: []
                     items:
@@ -602,17 +692,20 @@ spec:
                       - microUsd
                       properties:
                         site:
+                          description: The site's name.
                           type: string
                         microUsd:
+                          description: Spend by tenant, in millionths of a dollar.
                           type: object
                           additionalProperties:
                             type: integer
                             minimum: 0
                   sources:
+                    description: The reports that this site's totals include.
                     type: array
                     default: []
                     items:
-                      description: 'The last report of one gateway process. startedAt: Unix seconds.'
+                      description: The last report of one gateway process.
                       type: object
                       required:
                       - source
@@ -620,21 +713,26 @@ spec:
                       - microUsd
                       properties:
                         source:
+                          description: The ID of the gateway process.
                           type: string
                         startedAt:
+                          description: When the process started, in Unix seconds.
                           type: integer
                           minimum: 0
                         microUsd:
+                          description: Spend by tenant, in millionths of a dollar.
                           type: object
                           additionalProperties:
                             type: integer
                             minimum: 0
                   forgottenBefore:
+                    description: Sources that started before this Unix time may have been dropped from the list.
                     type: integer
                     minimum: 0
                     default: 0
                 nullable: true
               conditions:
+                description: Ready, and the checks of gateways, candidates, the spec and the mesh.
                 type: array
                 default: []
                 items:
@@ -647,34 +745,41 @@ spec:
                   - lastTransitionTime
                   properties:
                     type:
+                      description: The aspect that the condition reports, such as Ready.
                       type: string
                       minLength: 1
                       maxLength: 316
                     status:
+                      description: Whether the condition holds.
                       type: string
                       enum:
                       - 'True'
                       - 'False'
                       - Unknown
                     reason:
+                      description: The cause of the status, in CamelCase.
                       type: string
                       pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
                       minLength: 1
                       maxLength: 1024
                     message:
+                      description: Details for a person to read.
                       type: string
                       maxLength: 32768
                       default: ''
                     observedGeneration:
+                      description: The metadata.generation that it reflects.
                       type: integer
                       minimum: 0
                       nullable: true
                     lastTransitionTime:
+                      description: When the status last changed, in RFC 3339.
                       type: string
                 x-kubernetes-list-type: map
                 x-kubernetes-list-map-keys:
                 - type
               observedGeneration:
+                description: The metadata.generation that it reflects.
                 type: integer
                 default: 0
             nullable: true

@@ -54,23 +54,23 @@ spec:
           metadata:
             type: object
           spec:
-            description: 'Desired state of a GridSite. additionalNetworkRefs: other GridNetworks that trust this
-              site. The operator''s own site is in all. role: an edge only consumes capacity and needs no peers;
-              a provider gets traffic once verified. gatewayEndpoint: maintained by the operator. egress is its
-              legacy name.'
+            description: Desired state of a GridSite.
             type: object
             required:
             - gridNetworkRef
             properties:
               gridNetworkRef:
+                description: The GridNetwork that it belongs to.
                 type: string
               additionalNetworkRefs:
+                description: Other GridNetworks that trust this site. The operator's own site is in all.
                 type: array
                 maxItems: 16
                 items:
                   type: string
                 nullable: true
               role:
+                description: An edge only consumes capacity and needs no peers; a provider gets traffic once verified.
                 type: string
                 enum:
                 - provider
@@ -78,72 +78,77 @@ spec:
                 - combined
                 default: provider
               region:
+                description: Its region, for locality and tenant regions.
                 type: string
                 nullable: true
               zone:
+                description: Its zone within the region, for locality.
                 type: string
                 nullable: true
               sovereigntyZone:
+                description: Gateways at this site use only providers with the same value.
                 type: string
                 nullable: true
               gatewayEndpoint:
-                description: The address (`host:port`) and TLS settings of the site's gateway.
+                description: The address and TLS settings of the site's gateway, maintained by the operator.
                 type: object
                 required:
                 - address
                 properties:
                   address:
+                    description: The gateway's `host:port`.
                     type: string
                   tls:
-                    description: TLS settings for a site's gateway. serverName is sent as SNI and must appear in
-                      the certificate.
+                    description: TLS settings for a site's gateway.
                     type: object
                     properties:
                       mode:
+                        description: Only `Mutual` can verify the site, so `Plaintext` gets no traffic.
                         type: string
                         enum:
                         - Mutual
                         - Plaintext
                         default: Mutual
                       serverName:
+                        description: The name sent as SNI, which the certificate must contain.
                         type: string
                         minLength: 1
                         maxLength: 253
                         nullable: true
                 nullable: true
               egress:
-                description: The address (`host:port`) and TLS settings of the site's gateway.
+                description: The legacy name of gatewayEndpoint.
                 type: object
                 required:
                 - address
                 properties:
                   address:
+                    description: The gateway's `host:port`.
                     type: string
                   tls:
-                    description: TLS settings for a site's gateway. serverName is sent as SNI and must appear in
-                      the certificate.
+                    description: TLS settings for a site's gateway.
                     type: object
                     properties:
                       mode:
+                        description: Only `Mutual` can verify the site, so `Plaintext` gets no traffic.
                         type: string
                         enum:
                         - Mutual
                         - Plaintext
                         default: Mutual
                       serverName:
+                        description: The name sent as SNI, which the certificate must contain.
                         type: string
                         minLength: 1
                         maxLength: 253
                         nullable: true
                 nullable: true
               trust:
-                description: 'The site''s pinned certificates. canonicalFingerprints: hex SHA-256 of the DER leaf
-                  certificate; list two during rotation. certFingerprint: unsupported legacy field; a site that
-                  sets it is not trusted. signatures: whether gossiped state must be signed with a pinned key; by
-                  default, once the site has signed.'
+                description: The site's pinned certificates.
                 type: object
                 properties:
                   canonicalFingerprints:
+                    description: The hex SHA-256 of the DER leaf certificate; list two during rotation.
                     type: array
                     minItems: 1
                     maxItems: 2
@@ -152,9 +157,12 @@ spec:
                       pattern: ^[0-9a-f]{64}$
                     nullable: true
                   certFingerprint:
+                    description: Unsupported legacy field; a site that sets it is not trusted.
                     type: string
                     nullable: true
                   signatures:
+                    description: Whether gossiped state must be signed with a pinned key; if unset, once the site
+                      has signed.
                     type: string
                     enum:
                     - Required
@@ -165,11 +173,11 @@ spec:
             - rule: '!has(self.egress) || !has(self.gatewayEndpoint) || self.egress.address == self.gatewayEndpoint.address'
               message: egress is the legacy name of gatewayEndpoint, so their addresses must match
           status:
-            description: 'Observed state of a GridSite. lastProbeTime: when its gateway was probed; updated every
-              ten minutes while nothing else changes. publicCertPem: the certificate that the site gossips.'
+            description: Observed state of a GridSite.
             type: object
             properties:
               phase:
+                description: The site's progress from discovery to Active, which means verified, or its loss.
                 type: string
                 enum:
                 - Pending
@@ -180,9 +188,11 @@ spec:
                 - Left
                 default: Pending
               reason:
+                description: The cause of the phase, in CamelCase.
                 type: string
                 default: ''
               message:
+                description: Details of any problem.
                 type: string
                 default: ''
               capabilities:
@@ -190,24 +200,31 @@ spec:
                 type: object
                 properties:
                   inference:
+                    description: Whether it offers models.
                     type: boolean
                     default: false
                   agentTools:
+                    description: Whether it offers MCP tools.
                     type: boolean
                     default: false
                   agentToAgent:
+                    description: Whether it offers agents.
                     type: boolean
                     default: false
               lastProbeTime:
+                description: When its gateway was probed; updated every ten minutes while nothing else changes.
                 type: string
                 nullable: true
               lastTransitionTime:
+                description: When the phase last changed, in RFC 3339.
                 type: string
                 nullable: true
               publicCertPem:
+                description: The certificate that the site gossips.
                 type: string
                 nullable: true
               conditions:
+                description: Ready, MemberAlive and StateSigned.
                 type: array
                 default: []
                 items:
@@ -220,34 +237,41 @@ spec:
                   - lastTransitionTime
                   properties:
                     type:
+                      description: The aspect that the condition reports, such as Ready.
                       type: string
                       minLength: 1
                       maxLength: 316
                     status:
+                      description: Whether the condition holds.
                       type: string
                       enum:
                       - 'True'
                       - 'False'
                       - Unknown
                     reason:
+                      description: The cause of the status, in CamelCase.
                       type: string
                       pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
                       minLength: 1
                       maxLength: 1024
                     message:
+                      description: Details for a person to read.
                       type: string
                       maxLength: 32768
                       default: ''
                     observedGeneration:
+                      description: The metadata.generation that it reflects.
                       type: integer
                       minimum: 0
                       nullable: true
                     lastTransitionTime:
+                      description: When the status last changed, in RFC 3339.
                       type: string
                 x-kubernetes-list-type: map
                 x-kubernetes-list-map-keys:
                 - type
               observedGeneration:
+                description: The metadata.generation that it reflects.
                 type: integer
                 default: 0
             nullable: true

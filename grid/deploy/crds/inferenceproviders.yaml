@@ -50,15 +50,7 @@ spec:
           metadata:
             type: object
           spec:
-            description: 'Desired state of an InferenceProvider. providerKind: informational, except that for `tgi`
-              an empty metrics page means idle. siteSelector: the sites that host the provider; empty means the
-              operator''s own site. routingClusterRef: the gateways'' upstream cluster for it; defaults to `gateway-<site>`.
-              backendKind: local, remote, cloud_managed or api_provider. All but the first two are outside the grid.
-              region, sovereigntyZone: where a provider outside the grid runs. Each counts only if its site, which
-              relays the requests, has the same. capacityWeight: its share of new traffic relative to equal providers;
-              1 if unset. maxConcurrency: the requests that it serves at once, over all its models. Gateways with
-              `spread: least_request` send no more. If unset, Grid learns a soft limit from its metrics. tools:
-              MCP tools served at `/mcp`. agents: announced to other sites, but not routed.'
+            description: Desired state of an InferenceProvider.
             type: object
             required:
             - gridNetworkRef
@@ -67,77 +59,90 @@ spec:
             - endpoint
             properties:
               gridNetworkRef:
+                description: The GridNetwork that it serves.
                 type: string
               providerKind:
+                description: The engine; informational, except that for `tgi` an empty metrics page means idle.
                 type: string
               backendKind:
+                description: One of local, remote, cloud_managed and api_provider. All but the first two are outside
+                  the grid.
                 type: string
               endpoint:
+                description: The backend's http or https base URL.
                 type: string
               models:
+                description: The models that it serves.
                 type: array
                 default: []
                 items:
-                  description: 'A model that the provider serves, named as in requests. capabilities, contextWindow:
-                    informational only.'
+                  description: A model that the provider serves, named as in requests.
                   type: object
                   required:
                   - name
                   properties:
                     name:
+                      description: The model, as named in requests.
                       type: string
                     capabilities:
+                      description: What it can do; informational only.
                       type: array
                       default: []
                       items:
                         type: string
                     contextWindow:
+                      description: Its context in tokens; informational only.
                       type: integer
                       minimum: 0
                       maximum: 4294967295
                       nullable: true
               region:
+                description: The region of a provider outside the grid; it counts only if its relaying site has
+                  the same.
                 type: string
                 maxLength: 256
                 nullable: true
               sovereigntyZone:
+                description: The sovereignty zone of a provider outside the grid; it counts only if its site has
+                  the same.
                 type: string
                 maxLength: 256
                 nullable: true
               routingClusterRef:
+                description: The gateways' upstream cluster for it; `gateway-<site>` if unset.
                 type: string
                 nullable: true
               siteSelector:
-                description: Selects GridSites that have all the given labels. The parent field defines the empty
-                  selector.
+                description: Selects the sites that host it; empty means the operator's own site.
                 type: object
                 properties:
                   matchLabels:
+                    description: The labels that a GridSite must all have.
                     type: object
                     additionalProperties:
                       type: string
               accessPolicy:
-                description: Restricts the provider to gateways whose site matches siteSelector. An empty selector
-                  allows all.
+                description: Restricts the gateways that may use the provider.
                 type: object
                 properties:
                   siteSelector:
-                    description: Selects GridSites that have all the given labels. The parent field defines the
-                      empty selector.
+                    description: Selects the sites of the allowed gateways; empty allows all.
                     type: object
                     properties:
                       matchLabels:
+                        description: The labels that a GridSite must all have.
                         type: object
                         additionalProperties:
                           type: string
               auth:
-                description: 'The credential that the final hop sends to the provider. The operator never reads
-                  the Secret. header: the request header for `api_key`; defaults to x-api-key.'
+                description: The credential that the final hop sends to the provider. The operator never reads the
+                  Secret.
                 type: object
                 required:
                 - strategy
                 properties:
                   strategy:
+                    description: How to authenticate. All but `bearer_token`, `api_key` and `mtls_only` need `manual`.
                     type: string
                     enum:
                     - api_key
@@ -148,67 +153,78 @@ spec:
                     - service_account
                     - sigv4
                   manual:
+                    description: Render no credential; the gateway's own configuration supplies it.
                     type: boolean
                     default: false
                   header:
+                    description: The request header for `api_key`; x-api-key if unset.
                     type: string
                     pattern: ^[A-Za-z0-9_-]{1,64}$
                     nullable: true
                   secretRef:
-                    description: A reference to one key of a Secret. The default key depends on the referring field.
+                    description: The token, in the namespace of the gateway that sends it; key `token` by default.
                     type: object
                     required:
                     - namespace
                     - name
                     properties:
                       namespace:
+                        description: The Secret's namespace.
                         type: string
                         minLength: 1
                       name:
+                        description: The Secret's name.
                         type: string
                         minLength: 1
                       key:
+                        description: The data key; the parent field gives the default.
                         type: string
                         minLength: 1
                         nullable: true
                     nullable: true
                 nullable: true
               cost:
-                description: 'The provider''s price in USD per million tokens. Scoring uses the input price. perMillionOutputTokens:
-                  informational only.'
+                description: The provider's prices.
                 type: object
                 properties:
                   perMillionInputTokens:
+                    description: USD per million input tokens, for scoring.
                     type: number
                     default: 0.0
                   perMillionOutputTokens:
+                    description: USD per million output tokens; informational only.
                     type: number
                     default: 0.0
                 nullable: true
               healthCheck:
-                description: HTTP health check of `path` on `endpoint`, which defaults to the provider's endpoint.
-                  The thresholds count consecutive results. An invalid interval or timeout falls back to its default.
+                description: The operator's HTTP health check of the provider.
                 type: object
                 properties:
                   endpoint:
+                    description: The base URL to check; the provider's endpoint if unset.
                     type: string
                     minLength: 1
                     nullable: true
                   path:
+                    description: The path to request; /health if unset.
                     type: string
                     nullable: true
                   interval:
+                    description: The time between checks; 5s if unset or invalid.
                     type: string
                     nullable: true
                   timeout:
+                    description: The time allowed for a check; 5s if unset or invalid.
                     type: string
                     nullable: true
                   failureThreshold:
+                    description: Failed checks in a row that make it Degraded or Unavailable.
                     type: integer
                     minimum: 1
                     maximum: 100
                     default: 3
                   successThreshold:
+                    description: Good checks in a row that make it Available again.
                     type: integer
                     minimum: 1
                     maximum: 100
@@ -220,20 +236,22 @@ spec:
                     - caSecretRef
                     properties:
                       caSecretRef:
-                        description: A reference to one key of a Secret. The default key depends on the referring
-                          field.
+                        description: The CA that verifies the endpoint; key `ca.crt` by default.
                         type: object
                         required:
                         - namespace
                         - name
                         properties:
                           namespace:
+                            description: The Secret's namespace.
                             type: string
                             minLength: 1
                           name:
+                            description: The Secret's name.
                             type: string
                             minLength: 1
                           key:
+                            description: The data key; the parent field gives the default.
                             type: string
                             minLength: 1
                             nullable: true
@@ -245,16 +263,20 @@ spec:
                         - name
                         properties:
                           namespace:
+                            description: The Secret's namespace.
                             type: string
                             minLength: 1
                           name:
+                            description: The Secret's name.
                             type: string
                             minLength: 1
                           certificateKey:
+                            description: The data key of the PEM certificate.
                             type: string
                             minLength: 1
                             default: tls.crt
                           privateKeyKey:
+                            description: The data key of the PEM private key.
                             type: string
                             minLength: 1
                             default: tls.key
@@ -262,79 +284,93 @@ spec:
                     nullable: true
                 nullable: true
               metricsConfig:
-                description: 'Prometheus scrape of `path` on `metricsEndpoint`, which defaults to the provider''s
-                  endpoint. bearerTokenSecretRef: a key of the operator''s Secret grid-probe-credentials; `token`
-                  by default. poolName: use only series whose `name` label has this value. queueCapacity: the number
-                  of waiting requests that counts as a full queue. staleMetricsSeconds: the age at which a sample
-                  becomes stale; by default two scrape intervals, and at least 30.'
+                description: The operator's Prometheus scrape of the provider's load.
                 type: object
                 properties:
                   metricsEndpoint:
+                    description: The base URL to scrape; the provider's endpoint if unset.
                     type: string
                     minLength: 1
                     nullable: true
                   path:
+                    description: The path of the metrics page.
                     type: string
                     default: /metrics
                   bearerTokenSecretRef:
-                    description: A reference to one key of a Secret. The default key depends on the referring field.
+                    description: A token in the operator's Secret grid-probe-credentials; key `token` by default.
                     type: object
                     required:
                     - namespace
                     - name
                     properties:
                       namespace:
+                        description: The Secret's namespace.
                         type: string
                         minLength: 1
                       name:
+                        description: The Secret's name.
                         type: string
                         minLength: 1
                       key:
+                        description: The data key; the parent field gives the default.
                         type: string
                         minLength: 1
                         nullable: true
                     nullable: true
                   poolName:
+                    description: Use only series whose `name` label has this value.
                     type: string
                     minLength: 1
                     nullable: true
                   queueCapacity:
+                    description: The number of waiting requests that counts as a full queue.
                     type: integer
                     minimum: 1
                     maximum: 4294967295
                     nullable: true
                   signalNames:
-                    description: 'Prometheus metric names that override the built-in names for known engines. runningRequests:
-                      a gauge of the requests being served, from which Grid learns the concurrency.'
+                    description: Prometheus metric names that override the built-in names for known engines.
                     type: object
                     properties:
                       queueDepth:
+                        description: A gauge of the queue in use, 0 to 1, or of waiting requests if queueCapacity
+                          is set.
                         type: string
                         nullable: true
                       kvCacheUtilization:
+                        description: A gauge of the KV cache in use, 0 to 1.
                         type: string
                         nullable: true
                       prefixCacheHitRatio:
+                        description: A gauge of the prefix cache hit ratio, 0 to 1.
                         type: string
                         nullable: true
                       latencyP99Ms:
+                        description: A gauge of the P99 latency in milliseconds, or a latency histogram.
                         type: string
                         nullable: true
                       errorRate:
+                        description: A gauge of the share of failed requests; 1 is unhealthy unless a health gauge
+                          exists.
                         type: string
                         nullable: true
                       healthy:
+                        description: A gauge that is 0 while the provider is unhealthy.
                         type: string
                         nullable: true
                       runningRequests:
+                        description: A gauge of the requests being served, from which Grid learns the concurrency.
                         type: string
                         nullable: true
                   staleMetricsSeconds:
+                    description: The age in seconds at which a sample is stale; if unset, two scrape intervals and
+                      at least 30.
                     type: integer
                     minimum: 1
                     maximum: 4294967295
                     nullable: true
                   timeout:
+                    description: The time allowed for a scrape.
                     type: string
                     default: 2s
                   tls:
@@ -344,20 +380,22 @@ spec:
                     - caSecretRef
                     properties:
                       caSecretRef:
-                        description: A reference to one key of a Secret. The default key depends on the referring
-                          field.
+                        description: The CA that verifies the endpoint; key `ca.crt` by default.
                         type: object
                         required:
                         - namespace
                         - name
                         properties:
                           namespace:
+                            description: The Secret's namespace.
                             type: string
                             minLength: 1
                           name:
+                            description: The Secret's name.
                             type: string
                             minLength: 1
                           key:
+                            description: The data key; the parent field gives the default.
                             type: string
                             minLength: 1
                             nullable: true
@@ -369,16 +407,20 @@ spec:
                         - name
                         properties:
                           namespace:
+                            description: The Secret's namespace.
                             type: string
                             minLength: 1
                           name:
+                            description: The Secret's name.
                             type: string
                             minLength: 1
                           certificateKey:
+                            description: The data key of the PEM certificate.
                             type: string
                             minLength: 1
                             default: tls.crt
                           privateKeyKey:
+                            description: The data key of the PEM private key.
                             type: string
                             minLength: 1
                             default: tls.key
@@ -386,10 +428,11 @@ spec:
                     nullable: true
                 nullable: true
               trafficPolicy:
-                description: Manual drain. `existingOnly` lets bound sessions finish; `all` stops all traffic.
+                description: Manual control of the provider's traffic.
                 type: object
                 properties:
                   drain:
+                    description: '`existingOnly` lets bound sessions finish; `all` stops all traffic.'
                     type: string
                     enum:
                     - none
@@ -398,16 +441,20 @@ spec:
                     default: none
                 nullable: true
               capacityWeight:
+                description: Its share of new traffic relative to equal providers; 1 if unset.
                 type: integer
                 minimum: 1
                 maximum: 1000
                 nullable: true
               maxConcurrency:
+                description: 'The requests that it serves at once, over all its models. Gateways with `spread: least_request`
+                  send no more. If unset, Grid learns a soft limit from its metrics.'
                 type: integer
                 minimum: 1
                 maximum: 1000000
                 nullable: true
               tools:
+                description: The MCP tools that it serves at `/mcp`.
                 type: array
                 items:
                   description: An MCP tool or an agent, named as in requests.
@@ -416,9 +463,11 @@ spec:
                   - name
                   properties:
                     name:
+                      description: The name that requests use.
                       type: string
                 nullable: true
               agents:
+                description: Agents that are announced to other sites, but not routed.
                 type: array
                 items:
                   description: An MCP tool or an agent, named as in requests.
@@ -427,13 +476,16 @@ spec:
                   - name
                   properties:
                     name:
+                      description: The name that requests use.
                       type: string
                 nullable: true
           status:
-            description: Observed state of an InferenceProvider. matchingSites lists the sites that host it.
+            description: Observed state of an InferenceProvider.
             type: object
             properties:
               phase:
+                description: Pending until it has a network, a site and a probe result. Degraded responds with errors;
+                  Unavailable does not respond or has an invalid spec.
                 type: string
                 enum:
                 - Pending
@@ -442,9 +494,11 @@ spec:
                 - Unavailable
                 default: Pending
               reason:
+                description: Why it is not Available, in CamelCase.
                 type: string
                 nullable: true
               matchingSites:
+                description: The sites that host it.
                 type: array
                 default: []
                 items:
@@ -457,16 +511,19 @@ spec:
                 - state
                 properties:
                   state:
+                    description: Whether it takes all sessions, only bound ones, or none.
                     type: string
                     enum:
                     - new_and_existing
                     - existing_only
                     - none
                   reason:
+                    description: The cause of the state, such as `open` or `overloaded`.
                     type: string
                     default: ''
                 nullable: true
               conditions:
+                description: Ready, SpecHonoured, MetricsRead and OpenToNewWork.
                 type: array
                 default: []
                 items:
@@ -479,34 +536,41 @@ spec:
                   - lastTransitionTime
                   properties:
                     type:
+                      description: The aspect that the condition reports, such as Ready.
                       type: string
                       minLength: 1
                       maxLength: 316
                     status:
+                      description: Whether the condition holds.
                       type: string
                       enum:
                       - 'True'
                       - 'False'
                       - Unknown
                     reason:
+                      description: The cause of the status, in CamelCase.
                       type: string
                       pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
                       minLength: 1
                       maxLength: 1024
                     message:
+                      description: Details for a person to read.
                       type: string
                       maxLength: 32768
                       default: ''
                     observedGeneration:
+                      description: The metadata.generation that it reflects.
                       type: integer
                       minimum: 0
                       nullable: true
                     lastTransitionTime:
+                      description: When the status last changed, in RFC 3339.
                       type: string
                 x-kubernetes-list-type: map
                 x-kubernetes-list-map-keys:
                 - type
               observedGeneration:
+                description: The metadata.generation that it reflects.
                 type: integer
                 default: 0
             nullable: true
