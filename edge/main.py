@@ -80,7 +80,11 @@ def main(argv: Sequence[str] | None = None) -> int:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument(
-        "-c", "--config", type=Path, metavar="FILE", help="default: $PRAXIS_CONFIG, else ./praxis.yaml"
+        "-c",
+        "--config",
+        type=Path,
+        metavar="FILE",
+        help="configuration file (default: $PRAXIS_CONFIG, else ./praxis.yaml)",
     )
     only = parser.add_mutually_exclusive_group()
     only.add_argument("-t", "--validate", action="store_true", help="validate the configuration and exit")

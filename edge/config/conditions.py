@@ -16,7 +16,13 @@ RequestPredicate = Callable[[bytes, bytes, Mapping[bytes, bytes]], bool]
 
 
 class RequestMatch(StrictModel):
-    """Request criteria that must all match. `path` and header values match exactly."""
+    """Request criteria that must all match.
+
+    path: the exact path, after normalisation.
+    path_prefix: a prefix of whole path segments.
+    methods: any of these methods.
+    headers: header values that must match exactly.
+    """
 
     path: str | None = None
     path_prefix: str | None = None
@@ -35,7 +41,11 @@ class RequestMatch(StrictModel):
 
 
 class Condition(StrictModel):
-    """A request condition with exactly one of `when` and `unless`."""
+    """A request condition with exactly one of `when` and `unless`.
+
+    when: run the filter only if the request matches.
+    unless: skip the filter if the request matches.
+    """
 
     when: RequestMatch | None = None
     unless: RequestMatch | None = None
@@ -47,14 +57,22 @@ class Condition(StrictModel):
 
 
 class ReplyMatch(StrictModel):
-    """Response criteria: any of the listed statuses, and exact header values."""
+    """Response criteria that must all match.
+
+    status: any of these statuses.
+    headers: header values that must match exactly.
+    """
 
     status: Annotated[list[Annotated[int, Field(ge=100, le=599)]], Field(min_length=1)] | None = None
     headers: Annotated[HeaderMatches, Field(min_length=1)] | None = None
 
 
 class ReplyCondition(StrictModel):
-    """A response condition with exactly one of `when` and `unless`."""
+    """A response condition with exactly one of `when` and `unless`.
+
+    when: process the response only if it matches.
+    unless: leave the response alone if it matches.
+    """
 
     when: ReplyMatch | None = None
     unless: ReplyMatch | None = None

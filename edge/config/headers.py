@@ -60,6 +60,12 @@ HeaderMatches = Annotated[dict[str, str], AfterValidator(_check_matchable)]
 
 
 class HeaderField(StrictModel):
+    """An HTTP header.
+
+    name: the header's name, in any letter case.
+    value: the header's value.
+    """
+
     name: HeaderName
     value: HeaderValue
 

@@ -37,6 +37,14 @@ _UNHASHABLE_HEADERS = frozenset(
 
 
 class Certificate(StrictModel):
+    """A listener's certificate.
+
+    cert_path: the PEM certificate chain.
+    key_path: the PEM private key.
+    server_names: the SNI names that select it; `*.example` matches one label.
+    default: serve it when no name matches.
+    """
+
     cert_path: FilePath
     key_path: FilePath
     server_names: list[str] = Field(default_factory=list)
@@ -44,11 +52,22 @@ class Certificate(StrictModel):
 
 
 class ClientCa(StrictModel):
+    """The CA that verifies client certificates.
+
+    ca_path: the PEM file.
+    """
+
     ca_path: FilePath
 
 
 class ListenerTls(StrictModel):
-    """Listener TLS. With several certificates, each needs `server_names` or `default`."""
+    """TLS for a listener.
+
+    certificates: the server's certificates. With several, each needs `server_names` or `default`.
+    client_cert_mode: `request` verifies a client certificate if one is sent; `require` also demands one.
+    min_version: the oldest TLS version accepted.
+    hot_reload: reload certificate files when they change.
+    """
 
     certificates: Annotated[list[Certificate], Field(min_length=1)]
     client_ca: ClientCa | None = None
@@ -68,13 +87,25 @@ class ListenerTls(StrictModel):
 
 
 class ProxyProtocol(StrictModel):
-    """The load balancers whose connections start with a PROXY protocol header."""
+    """The load balancers whose connections start with a PROXY protocol header.
+
+    trusted_proxies: the CIDRs that must send a v1 or v2 header, whose source becomes the client address.
+    """
 
     trusted_proxies: Annotated[list[Cidr], Field(min_length=1)]
 
 
 class Listener(StrictModel):
-    """A listener on a literal ip:port. `downstream_read_timeout_ms` applies between body reads."""
+    """An address that accepts requests.
+
+    name: its name in logs and metrics.
+    address: a literal `ip:port`.
+    protocol: the protocol that it serves.
+    filter_chains: the names of the chains that each request passes, in order.
+    max_connections: open connections above which new requests get 503.
+    downstream_read_timeout_ms: milliseconds between reads of a request body; 10000 if unset.
+    downstream_keepalive_timeout_ms: idle milliseconds between requests; 75000 if unset.
+    """
 
     name: Name
     address: Address
@@ -93,7 +124,14 @@ class Listener(StrictModel):
 
 
 class FilterEntry(StrictModel):
-    """A filter's type and common settings. All other keys are the filter's options."""
+    """A filter's type and common settings. All other keys are the filter's options.
+
+    filter: the filter's type.
+    name: identifies the filter across reloads, so that it keeps its state when moved.
+    conditions: the filter runs only if all hold. Security filters cannot have any.
+    response_conditions: the filter processes a response only if all hold.
+    failure_mode: `open` passes a request on if the filter raises an error. Security filters must be `closed`.
+    """
 
     model_config = ConfigDict(extra="allow", frozen=True, strict=True)
 
@@ -109,11 +147,23 @@ class FilterEntry(StrictModel):
 
 
 class FilterChain(StrictModel):
+    """A sequence of filters.
+
+    name: the name by which listeners refer to it.
+    filters: the filters, in the order that they see a request.
+    """
+
     name: Name
     filters: Annotated[list[FilterEntry], Field(min_length=1, max_length=100)]
 
 
 class Endpoint(StrictModel):
+    """One server of a cluster. A bare `host:port` is short for its address.
+
+    address: the server's `host:port`.
+    weight: its share of the requests, relative to the other endpoints.
+    """
+
     address: Address
     weight: Annotated[int, Field(ge=1, le=_MAX_WEIGHT)] = 1
 
@@ -132,16 +182,31 @@ class Endpoint(StrictModel):
 
 
 class ClusterCa(StrictModel):
+    """The CA that verifies the upstream, instead of the system's.
+
+    ca_path: the PEM file.
+    """
+
     ca_path: FilePath
 
 
 class ClientCert(StrictModel):
+    """The client certificate for mutual TLS.
+
+    cert_path: the PEM certificate chain.
+    key_path: the PEM private key.
+    """
+
     cert_path: FilePath
     key_path: FilePath
 
 
 class ClusterTls(StrictModel):
-    """Upstream TLS. The certificate is verified against `sni`, which is required unless `verify` is false."""
+    """TLS to the upstream.
+
+    sni: the server name to request and verify; required unless `verify` is false.
+    verify: check the upstream's certificate.
+    """
 
     sni: (
         Annotated[str, Field(max_length=253, pattern=r"^[A-Za-z0-9-]{1,63}(\.[A-Za-z0-9-]{1,63})*$")] | None
@@ -152,10 +217,18 @@ class ClusterTls(StrictModel):
 
 
 class HealthCheck(StrictModel):
-    """Health checks. Thresholds count consecutive results; passive ones count real requests.
+    """Health checks of each endpoint.
 
-    Below `panic_threshold_percent` healthy endpoints, all endpoints get traffic. 0 disables panic mode, and
-    100 is invalid because it would ignore every check.
+    type: probe with an HTTP request, or only connect.
+    path: the path of an HTTP probe.
+    expected_status: the status of a good HTTP probe.
+    interval_ms: milliseconds between probes.
+    timeout_ms: milliseconds allowed for a probe; less than `interval_ms`.
+    healthy_threshold: good probes in a row that restore an endpoint.
+    unhealthy_threshold: failed probes in a row that remove an endpoint.
+    passive_unhealthy_threshold: failed requests in a row that remove an endpoint; off if unset.
+    passive_healthy_threshold: good requests in a row that restore an endpoint; off if unset.
+    panic_threshold_percent: below this percentage of healthy endpoints, all get traffic; 0 turns that off.
     """
 
     type: Literal["http", "tcp"]
@@ -183,7 +256,12 @@ class HealthCheck(StrictModel):
 
 
 class Strategy(StrictModel):
-    """A load balancing strategy: a bare name, or `consistent_hash: {...}` with the source of the hash key."""
+    """A load balancing strategy: a bare name, or `consistent_hash: {...}` with the source of the hash key.
+
+    name: how an endpoint is picked.
+    header: the request header that `consistent_hash` hashes; the path is hashed if a request lacks it.
+    key: what `consistent_hash` hashes; if unset, `header` or else the path.
+    """
 
     name: StrategyName = "round_robin"
     header: Annotated[str, Field(max_length=256, pattern=r"^[A-Za-z0-9!#$%&'*+.^_`|~-]+$")] | None = None
@@ -221,8 +299,18 @@ class Strategy(StrictModel):
 class Cluster(StrictModel):
     """An upstream cluster.
 
-    first_byte_timeout_ms: until the response head.
-    read_timeout_ms: between reads of the response.
+    name: the name by which routes refer to it.
+    endpoints: the servers that share its requests.
+    connection_timeout_ms: milliseconds for DNS, TCP and TLS; 5000 if unset.
+    total_connection_timeout_ms: overrides `connection_timeout_ms`, and must be at least as long.
+    first_byte_timeout_ms: milliseconds from sending a request to the response head; 300000 if unset.
+    read_timeout_ms: milliseconds between reads of the response; 120000 if unset.
+    write_timeout_ms: ignored.
+    total_timeout_ms: milliseconds for the whole request; unlimited if unset.
+    dns_refresh_ms: the age in milliseconds at which a connection to a DNS name stops being reused.
+    idle_timeout_ms: milliseconds that an idle connection stays pooled; 4000 if unset.
+    max_connections: connections across all endpoints; further requests get 503.
+    max_attempts: endpoints tried for one request.
     host: the upstream Host header; defaults to the SNI, then to the first endpoint.
     """
 
@@ -270,7 +358,12 @@ class Cluster(StrictModel):
 
 
 class ClusterDefaults(StrictModel):
-    """The timeouts and limits of every cluster from a topology, named as in `Cluster`."""
+    """The timeouts and limits of every cluster from a topology.
+
+    connection_timeout_ms, first_byte_timeout_ms, read_timeout_ms: as in `Cluster`, in milliseconds.
+    total_timeout_ms, idle_timeout_ms: as in `Cluster`, in milliseconds.
+    max_connections: connections to each cluster; further requests get 503.
+    """
 
     connection_timeout_ms: Millis | None = None
     first_byte_timeout_ms: Millis | None = None
@@ -283,9 +376,10 @@ class ClusterDefaults(StrictModel):
 class TopologyOptions(StrictModel):
     """Clusters and provider routes that the Grid operator renders.
 
+    files: the topology files to load.
     optional: start even if a file does not exist yet.
-    certs_dir: has ca.crt, tls.crt and tls.key for mutual TLS.
-    credentials_dir: has `<secret>/<key>` for each backend's credential.
+    certs_dir: the directory with ca.crt, tls.crt and tls.key for mutual TLS.
+    credentials_dir: the directory with `<secret>/<key>` for each backend's credential.
     """
 
     files: Annotated[list[FilePath], Field(min_length=1, max_length=64)]
@@ -296,7 +390,10 @@ class TopologyOptions(StrictModel):
 
 
 class StatusEndpoint(StrictModel):
-    """The TLS address at which the operator reads `/status` and pins the site certificate."""
+    """The TLS address at which the operator reads `/status` and pins the site certificate.
+
+    address: a literal `ip:port`.
+    """
 
     address: Address
     tls: ListenerTls
@@ -310,8 +407,9 @@ class StatusEndpoint(StrictModel):
 class Admin(StrictModel):
     """Admin addresses.
 
-    address: loopback or private.
-    readiness_address: serves `/readyz` to a traffic manager.
+    address: the loopback or private `ip:port` of the admin endpoints.
+    verbose: show endpoint addresses at `/details`.
+    readiness_address: the `ip:port` that serves `/readyz` to a traffic manager.
     status: serves `/status` to the operator.
     """
 
@@ -327,7 +425,11 @@ class Admin(StrictModel):
 
 
 class BodyLimits(StrictModel):
-    """Global body limits. Responses are streamed, and unlimited by default."""
+    """Body limits for all listeners.
+
+    max_request_bytes: a request body of more bytes gets 413.
+    max_response_bytes: an upstream body of more bytes gets 502 or is cut off; unlimited if unset.
+    """
 
     max_request_bytes: Annotated[int, Field(ge=0, le=1 << 30)] = 10 * 1024 * 1024
     max_response_bytes: Annotated[int, Field(ge=1, le=1 << 40)] | None = None
@@ -337,9 +439,14 @@ class Runtime(StrictModel):
     """Process-wide settings.
 
     threads: the number of worker processes; 0 and 1 both mean a single process.
-    max_connections: across all listeners.
-    max_memory_bytes: resident memory of one worker above which new requests get 503.
+    work_stealing: ignored.
+    upstream_keepalive_pool_size: idle connections kept for each endpoint.
+    max_connections: open connections, across all listeners, above which new requests get 503.
+    max_memory_bytes: resident bytes of one worker above which new requests get 503.
+    max_open_files: the file descriptor limit for `shed_on_fd_pressure`, if lower than the system's.
+    shed_on_fd_pressure: give new requests 503 above 95 % of the file descriptor limit.
     busy_polling: spend a whole core while there is traffic, to cut latency.
+    log_level: the lowest level in the process log.
     """
 
     threads: Annotated[int, Field(ge=0, le=64)] = 0
@@ -360,8 +467,10 @@ class Runtime(StrictModel):
 class InsecureOptions(StrictModel):
     """Options that relax safety checks. Each enabled one is logged at start.
 
-    Only `allow_public_admin` and `allow_tls_without_sni` have an effect. The others are accepted so that the
-    reference implementation's files load.
+    allow_root, allow_private_health_checks, allow_private_endpoints: ignored.
+    allow_public_admin: allow `admin` on any address.
+    allow_tls_without_sni: allow a cluster's TLS without `sni`.
+    allow_private_upstreams, allow_open_security_filters: ignored.
     """
 
     allow_root: bool = False
@@ -374,7 +483,13 @@ class InsecureOptions(StrictModel):
 
 
 class Gateway(StrictModel):
-    """The root of the configuration file."""
+    """The root of the configuration file.
+
+    listeners: the addresses that accept requests.
+    filter_chains: the sequences of filters that listeners use.
+    clusters: the upstreams that filters route to.
+    shutdown_timeout_secs: seconds that requests in flight may take to finish after SIGTERM.
+    """
 
     listeners: Annotated[list[Listener], Field(min_length=1, max_length=1000)]
     filter_chains: list[FilterChain] = Field(default_factory=list, max_length=1000)

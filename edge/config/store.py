@@ -15,14 +15,17 @@ _FORMS = "must be redis://HOST:PORT/DB, rediss://HOST:PORT/DB or unix:///PATH?db
 
 
 class StoreOptions(StrictModel):
-    """Shared store settings.
+    """A Redis or Valkey server through which gateways share quotas and session bindings.
 
-    url: may name an ACL user, but never a password.
-    ca_file, cert_file, key_file: for `rediss://`; without `ca_file`, the system's CAs are trusted.
-    timeout_ms: the longest that a request waits for one answer.
-    down_after_ms: a store that is silent for this long is down, and no request waits for it.
-    sync_interval_ms: the period of background writes.
-    key_prefix: gateways share state only if theirs are equal.
+    url: `redis://HOST:PORT/DB`, `rediss://HOST:PORT/DB` or `unix:///PATH?db=DB`. It may name an ACL user, but
+        never a password.
+    password_file: the file with the password.
+    ca_file: the CA for `rediss://`; the system's CAs if unset.
+    cert_file, key_file: the client certificate and its private key, for `rediss://`.
+    timeout_ms: milliseconds that a request waits for one answer.
+    down_after_ms: milliseconds of silence after which the store is down, and no request waits for it.
+    sync_interval_ms: milliseconds between background writes.
+    key_prefix: starts every key; gateways share state only if theirs are equal.
     """
 
     url: Address

@@ -60,6 +60,10 @@ environment:
   GRID_SWIM_BIND        ip:port to listen on for gossip (POD_IP or 127.0.0.1, 7946)
   GRID_SWIM_ADVERTISE   gossip host:port advertised to other sites (the bind address)
   GRID_GATEWAY_SERVICE  namespace/name:port of the local gateway's Service
+  GRID_TEST_FAULTS      1 enables gossip fault injection on the admin port, for tests only
+  POD_IP                default address for gossip and the admin port (127.0.0.1)
+  POD_NAME              name of this replica's Pod (the host name)
+  KUBECONFIG            default of --kubeconfig
 """
 _IN_CLUSTER_HINT = (
     "The leader Pod must be reachable, so run this inside the cluster: kubectl exec -n "

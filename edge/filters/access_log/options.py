@@ -10,11 +10,11 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """Access log settings. Responses of 500 and above are always logged.
+    """Responses of 500 and above are always logged.
 
     client: how much of the client address is logged.
     sample_rate: the fraction of requests logged.
-    min_duration_ms: skip faster requests.
+    min_duration_ms: skip requests that took fewer milliseconds.
     """
 
     client: Literal["truncated", "full", "none"] = "truncated"

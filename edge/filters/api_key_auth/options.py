@@ -19,7 +19,11 @@ _SHA256 = re.compile(r"[0-9a-f]{64}")
 
 
 class ApiKey(StrictModel):
-    """The hex SHA-256 of an API key, and its tenant. A tenant may have several keys."""
+    """The hex SHA-256 of an API key, and its tenant. A tenant may have several keys.
+
+    sha256: the key's SHA-256, in lower-case hex.
+    tenant: the tenant that the key identifies.
+    """
 
     sha256: str
     tenant: Annotated[str, Field(pattern=r"^[A-Za-z0-9._-]{1,128}$")]
@@ -51,6 +55,8 @@ class KeyFile(BaseModel):
 class FailureLimit(StrictModel):
     """A token bucket of wrong keys per client address.
 
+    rate: wrong keys per second that an address may send before it gets 429.
+    burst: wrong keys that an address may send at once.
     block_address: over the limit, reject valid keys too, so that a guess reveals nothing. Off by default,
         because one client could then lock out all others behind the same NAT or load balancer.
     """
@@ -61,8 +67,11 @@ class FailureLimit(StrictModel):
 
 
 class Options(StrictModel):
-    """API key settings.
+    """Needs `file` or `keys`. Error statuses: 401, 429.
 
+    file: a JSON file, `{"keys": [{"sha256": "HASH", "tenant": "NAME"}]}`, of up to 8 MiB: at least 10,000
+        keys.
+    keys: keys accepted in addition to those in `file`. A tenant may have several.
     header: `Authorization` carries `Bearer <key>`, with `x-api-key` as a fallback. Others carry the bare key.
     demo_tenant: the tenant of loopback clients without a key. Never use it in production.
     """

@@ -10,4 +10,9 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
+    """Error status: 413.
+
+    max_bytes: the largest request body allowed, in bytes.
+    """
+
     max_bytes: Annotated[int, Field(ge=0, le=1 << 30)]

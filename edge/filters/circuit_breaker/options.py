@@ -11,9 +11,12 @@ from edge.filters.circuit_breaker.state import BreakerSettings
 
 
 class ClusterBreakerOptions(StrictModel):
-    """One cluster's breaker; the name `*` gives one to each cluster that is not listed.
+    """One cluster's breaker.
 
-    An unfinished probe blocks the next for `half_open_timeout_secs`.
+    name: the cluster; `*` gives a breaker to each cluster that is not listed.
+    consecutive_failures: failures in a row that open the circuit.
+    recovery_window_secs: seconds that the circuit stays open before a probe.
+    half_open_timeout_secs: seconds that an unfinished probe blocks the next.
     """
 
     name: str
@@ -29,4 +32,9 @@ class ClusterBreakerOptions(StrictModel):
 
 
 class Options(StrictModel):
+    """Error status: 503.
+
+    clusters: the breaker of each cluster; an unlisted cluster has none.
+    """
+
     clusters: Annotated[list[ClusterBreakerOptions], Field(min_length=1)]

@@ -10,6 +10,13 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
+    """Needs at least one limit. Error status: 429.
+
+    max_requests: requests in flight, over all tenants and workers.
+    max_per_tenant: requests in flight for one tenant, over all workers.
+    retry_after_secs: the `Retry-After` of a refusal, in seconds.
+    """
+
     max_requests: Annotated[int, Field(ge=1)] | None = None
     max_per_tenant: Annotated[int, Field(ge=1)] | None = None
     retry_after_secs: Annotated[int, Field(ge=1, le=3600)] = 1

@@ -14,10 +14,13 @@ Part = Annotated[str, Field(min_length=1, max_length=256, pattern=r"^[A-Za-z0-9.
 
 
 class Credential(StrictModel):
-    """A token file.
+    """A token file, which routes refer to as `namespace/name/key`.
 
-    header: for the api_key strategy; bearer_token always sets Authorization.
-    clusters: these get it unless the route names another, and no other cluster ever does.
+    name, namespace, key: one part of the reference `namespace/name/key`.
+    strategy: send the token as `Authorization: Bearer`, or bare in `header`.
+    header: the request header for `api_key`.
+    file: the file with the token, of up to 16 KiB.
+    clusters: the only clusters that may get it; they do unless the route names another.
     """
 
     name: Part
@@ -34,7 +37,12 @@ class Credential(StrictModel):
 
 
 class Options(StrictModel):
-    """Credentials, and the `default` reference for routes that name none."""
+    """Error status: 503.
+
+    credentials: the providers' tokens; required unless the gateway has a `topology`.
+    default: the `namespace/name/key` of the credential for routes that name none, except to a topology's
+        clusters.
+    """
 
     credentials: Annotated[list[Credential], Field(min_length=1, max_length=1024)] = Field(
         default_factory=list

@@ -27,6 +27,12 @@ Seconds = Annotated[float, Field(gt=0, le=1e9)]
 class StaticCandidate(StrictModel):
     """A provider of a gateway without an overlay.
 
+    kind: whether it serves a model or an MCP tool.
+    name: the model or tool, as named in requests.
+    site: the site that hosts it.
+    cluster: the upstream cluster that reaches it.
+    fresh: if false, it is chosen only when no fresh candidate is open.
+    region: its region, for tenant regions and route classes.
     external: whether it is a third party's API. Required if a tenant is denied external egress.
     weight: its share of the requests among equals, with `spread: least_request`.
     max_concurrency: the requests that it runs at once. With `spread: least_request`, more spill or wait.
@@ -44,7 +50,13 @@ class StaticCandidate(StrictModel):
 
 
 class OverlayScope(StrictModel):
-    """The scope that an overlay must declare. An empty field matches anything."""
+    """The scope that an overlay must declare. An empty field matches anything.
+
+    network: the name of the GridNetwork.
+    gateway: this gateway's name in the network's `gatewayRefs`.
+    namespace: this gateway's namespace, if the overlay states one.
+    local_site: this gateway's site.
+    """
 
     network: str = ""
     gateway: Identity = ""
@@ -53,7 +65,12 @@ class OverlayScope(StrictModel):
 
 
 class Reload(StrictModel):
-    """Overlay hot reload settings. The last good overlay is always kept, so `keep_last_good` must be true."""
+    """Overlay hot reload settings.
+
+    enabled: watch `overlay_file` for changes.
+    debounce_ms: milliseconds without a change before the file is read.
+    keep_last_good: must be true: an invalid overlay never replaces a good one.
+    """
 
     enabled: bool = True
     debounce_ms: Annotated[int, Field(ge=1, le=60_000)] = 25
@@ -61,10 +78,18 @@ class Reload(StrictModel):
 
 
 class AffinityOptions(StrictModel):
-    """Session affinity settings.
+    """Keeps each session on one candidate. Needs a tenant, and `overlay_file` or `spread: least_request`.
 
-    secret_file: at least 16 bytes, used verbatim including any newline.
+    enabled: bind sessions to candidates.
+    session_header: the request header with the session ID.
+    secret_file: the key that hashes sessions: at least 16 bytes, used verbatim including any newline.
     previous_secret_file: keeps existing bindings valid during a rotation.
+    algorithm: the hash that places new sessions.
+    max_session_id_bytes: a session ID of more bytes gets 400.
+    ttl_secs: seconds that an unused binding lasts.
+    max_entries: bindings kept in memory; further sessions are routed by hash alone.
+    creations_per_second: new bindings per second for one tenant; further sessions are routed by hash alone.
+    creation_burst: new bindings that one tenant may create at once.
     shared: share bindings with other gateways through the top-level `store`.
     """
 
@@ -88,7 +113,12 @@ class AffinityOptions(StrictModel):
 
 
 class LocalAffinityOptions(StrictModel):
-    """The reference implementation's `session_affinity`: per process, without a secret file or tenants."""
+    """An alternative to `affinity` that needs no secret file or tenants, and is local to one gateway.
+
+    enabled: bind sessions to candidates.
+    header: the request header with the session ID.
+    ttl_secs: seconds that an unused binding lasts.
+    """
 
     enabled: bool = False
     header: HeaderName = "X-Praxis-Session-ID"
@@ -96,7 +126,13 @@ class LocalAffinityOptions(StrictModel):
 
 
 class AgeOptions(StrictModel):
-    """Overlay age thresholds, in seconds since it was last accepted or refreshed. None disables one."""
+    """Limits on the time since the overlay was last accepted or refreshed. Null disables one.
+
+    degraded_after_seconds: the age in seconds at which it is reported as degraded.
+    not_ready_after_seconds: the age in seconds at which readiness fails.
+    expires_after_seconds: the age in seconds at which it expires, unless its own validity ends sooner.
+    hard_expiry: whether an expired overlay still routes, or requests get 503.
+    """
 
     degraded_after_seconds: Seconds | None = 60
     not_ready_after_seconds: Seconds | None = 300
@@ -114,17 +150,21 @@ class AgeOptions(StrictModel):
 
 
 class RetryBudgetOptions(StrictModel):
-    """Failovers allowed across all requests: a percentage of the traffic, plus a minimum rate."""
+    """Limits failovers across all requests; unlimited if unset.
+
+    percent: failovers allowed per 100 requests.
+    min_retries_per_second: failovers per second allowed whatever the traffic.
+    """
 
     percent: Annotated[float, Field(ge=0, le=100)] = 20.0
     min_retries_per_second: Annotated[int, Field(ge=0, le=1_000_000)] = 10
 
 
 class QueueOptions(StrictModel):
-    """The queue of requests whose providers are all at their ceiling.
+    """The queue of requests whose providers are all at their ceiling, with `spread: least_request`.
 
     max_requests: how many wait in each worker process; 0 refuses them at once.
-    timeout_secs: the longest wait.
+    timeout_secs: the longest wait, in seconds.
     """
 
     max_requests: Annotated[int, Field(ge=0, le=4096)] = 256
@@ -134,6 +174,7 @@ class QueueOptions(StrictModel):
 class StoredResponseOptions(StrictModel):
     """Responses API routing, which needs `affinity`'s secret.
 
+    enabled: rewrite response IDs, so that later requests reach the provider that holds the response.
     allow_provider_ids: forward a `previous_response_id` that no edge issued, without checking its tenant.
     """
 
@@ -144,6 +185,8 @@ class StoredResponseOptions(StrictModel):
 class RouteClassOptions(StrictModel):
     """Where a logical model may be served. Every field that is set must match.
 
+    regions: the regions allowed; any if unset.
+    sites: the sites allowed; any if unset.
     max_tier: the farthest locality tier, as seen from this gateway.
     """
 
@@ -157,30 +200,39 @@ class RouteClassOptions(StrictModel):
 
 
 class LogicalModelOptions(StrictModel):
-    """A name for `models`, in order of preference. `route_class` is a key of `route_classes`."""
+    """A name that clients may use in place of a model.
+
+    models: the real models, in order of preference.
+    route_class: the key of `route_classes` that limits where they are served.
+    """
 
     models: Annotated[list[ModelName], Field(min_length=1, max_length=32)]
     route_class: Text | None = None
 
 
 class Options(StrictModel):
-    """Routing settings.
+    """Needs `overlay_file` or `candidates`. Error statuses: 400, 403, 404, 429, 503.
 
     candidates: a static ranked list, as an alternative to `overlay_file`.
-    local_site, local_region: this gateway's location, for the log; an overlay supplies the site.
+    local_site: this gateway's site; required with `candidates`, while an overlay supplies its own.
+    local_region: this gateway's region, for the log.
+    overlay_file: the routing overlay that the Grid operator renders.
     start_unready: start even without a valid overlay.
+    model_header: json_body_field's header, which is updated when a logical model is resolved.
+    provider_hop_clusters: the clusters that are provider gateways, which get the `x-ai-routing-*` headers.
     required_models: readiness requires all of these to be routable; if empty, any one model.
     sites: restricts the sites that may serve requests.
     spread: how requests without a session are distributed among equal candidates.
     spill_to_external: let load alone send requests to providers outside the grid.
     prefix_affinity: send requests that open with the same messages to the same provider.
-    max_attempts, attempts_secs: failover limits per request.
-    model_header: json_body_field's header, which is updated when a logical model is resolved.
+    max_attempts: candidates tried for one request.
+    attempts_secs: seconds after which a request no longer fails over.
     tenant_regions: the regions that may serve each tenant.
     default_regions: the regions for all other tenants; any if unset.
     tenant_external_egress: whether providers outside the grid may serve each tenant.
-    default_external_egress: the same for all other tenants.
-    logical_models, route_classes: names that clients may use in place of a model, and where each is served.
+    default_external_egress: whether providers outside the grid may serve all other tenants.
+    logical_models: names that clients may use in place of a model.
+    route_classes: named limits on where a logical model is served. Every field that is set must match.
     """
 
     candidates: Annotated[list[StaticCandidate], Field(max_length=1024)] = Field(default_factory=list)

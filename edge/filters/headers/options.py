@@ -9,7 +9,15 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """Header changes, applied in the order remove, set, add. `add` keeps existing values."""
+    """Changes apply in the order remove, set, add.
+
+    request_add: request headers to add, keeping existing values.
+    request_set: request headers to set, replacing existing values.
+    request_remove: names of request headers to remove.
+    response_add: response headers to add, keeping existing values.
+    response_set: response headers to set, replacing existing values.
+    response_remove: names of response headers to remove.
+    """
 
     request_add: list[HeaderField] = Field(default_factory=list)
     request_set: list[HeaderField] = Field(default_factory=list)

@@ -9,7 +9,11 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """Address lists. If `allow` is set, only those addresses pass and `deny` is ignored."""
+    """Needs `allow` or `deny`. Error status: 403.
+
+    allow: the only CIDRs that pass. If it is set, `deny` is ignored.
+    deny: the CIDRs that are refused.
+    """
 
     allow: list[Cidr] = Field(default_factory=list)
     deny: list[Cidr] = Field(default_factory=list)

@@ -11,15 +11,24 @@ from edge.config.strict import StrictModel
 
 
 class FieldMapping(StrictModel):
+    """A field to copy.
+
+    field: the top-level field to read.
+    header: the request header that gets its value.
+    """
+
     field: Annotated[str, Field(pattern=r"^[A-Za-z_][A-Za-z0-9_]{0,63}$")]
     header: HeaderName
 
 
 class Options(StrictModel):
-    """Either `field` and `header`, or a list of `fields`.
+    """Needs `field` and `header`, or `fields`. Error statuses: 400, 413.
 
+    field: the top-level field to read.
+    header: the request header that gets its value.
+    fields: several fields, each with its header.
     required: a request with a body must contain the field.
-    max_body_bytes: a tighter body limit, since the whole body is buffered to find the field.
+    max_body_bytes: a tighter body limit in bytes, since the whole body is buffered to find the field.
     """
 
     field: Annotated[str, Field(pattern=r"^[A-Za-z_][A-Za-z0-9_]{0,63}$")] | None = None

@@ -24,7 +24,7 @@ def secure_url(url: str) -> str:
 
 
 class Options(StrictModel):
-    """Token validation settings.
+    """Error statuses: 401, 503.
 
     issuer: the exact `iss` claim, and the base URL for OIDC discovery.
     audiences: the `aud` claim must contain one of these.
@@ -32,9 +32,9 @@ class Options(StrictModel):
     tenant_claim: the top-level claim that names the tenant.
     jwks_url: where to fetch keys, instead of discovery.
     ca_path: trust this CA for the issuer instead of the system's.
-    leeway_secs: tolerated clock skew.
-    refresh_secs: how often to fetch the keys.
-    max_key_age_secs: how long the last keys stay valid while the issuer is unreachable.
+    leeway_secs: tolerated clock skew, in seconds.
+    refresh_secs: seconds between fetches of the keys.
+    max_key_age_secs: seconds that the last keys stay valid while the issuer is unreachable.
     allow_api_keys: pass requests without a JWT to `api_key_auth`, which must come next.
     """
 

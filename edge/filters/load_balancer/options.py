@@ -9,6 +9,9 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """Inline clusters. They add to the top-level ones, or repeat them without health checks."""
+    """Error statuses: 404 if no filter chose a cluster, 502, 503, 504.
+
+    clusters: clusters in addition to the top-level ones, or repeating them without health checks.
+    """
 
     clusters: list[ClusterOptions] = Field(default_factory=list, max_length=10_000)

@@ -11,7 +11,11 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """The MCP endpoint. With `on_invalid: continue`, other requests to it pass on as ordinary ones."""
+    """Error statuses: 400, 405.
+
+    path: the path of the MCP endpoint.
+    on_invalid: whether a POST that is not a valid message gets 400, or passes on as an ordinary request.
+    """
 
     path: Annotated[str, AfterValidator(check_match_path)] = "/mcp"
     on_invalid: Literal["reject", "continue"] = "reject"

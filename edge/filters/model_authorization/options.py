@@ -12,8 +12,10 @@ Pattern = Annotated[str, Field(min_length=1, max_length=256)]
 
 
 class Options(StrictModel):
-    """Model patterns per tenant, where `*` matches anything. `default` applies to unlisted tenants.
+    """In a pattern, `*` matches anything. Error status: 403.
 
+    tenants: the model patterns that each tenant may use.
+    default: the model patterns for unlisted tenants.
     tools: MCP tool patterns per tenant. An unlisted tenant may call none.
     """
 

@@ -12,11 +12,12 @@ from edge.config.strict import StrictModel
 class TrustedPeer(StrictModel):
     """Criteria for a peer's certificate.
 
-    name: shown in logs.
-    cert_digest: SHA-256 of the leaf's DER.
-    spiffe_id: its URI SAN.
+    name: the peer's name in logs.
+    cert_digest: the hex SHA-256 of the leaf certificate's DER.
+    spiffe_id: the certificate's URI SAN.
     dns_name: an exact DNS SAN.
-    serial_number: decimal, or hex with `0x`.
+    organization: the organization in the certificate's subject.
+    serial_number: the certificate's serial number: decimal, or hex with `0x`.
     """
 
     name: Annotated[str, Field(pattern=r"^[A-Za-z0-9._-]{1,128}$")] | None = None
@@ -34,4 +35,9 @@ class TrustedPeer(StrictModel):
 
 
 class Options(StrictModel):
+    """Must be first in its chain, on listeners that require a client certificate. Error status: 403.
+
+    trusted_peers: a certificate must match all fields of one of these.
+    """
+
     trusted_peers: Annotated[list[TrustedPeer], Field(min_length=1, max_length=256)]

@@ -34,7 +34,13 @@ _INFERENCE_PATHS = (
 
 
 class CandidateRef(StrictModel):
-    """The fields from which a candidate's stable ID is computed."""
+    """The fields from which a candidate's stable ID is computed.
+
+    kind: `inference_model` or `mcp_tool`.
+    name: the model or tool.
+    site: the site that hosts it.
+    cluster: its cluster in the edge's overlay.
+    """
 
     kind: Text = INFERENCE_MODEL
     name: Text
@@ -43,20 +49,34 @@ class CandidateRef(StrictModel):
 
 
 class SecretRef(StrictModel):
+    """Selects the credential with the same namespace, name and key.
+
+    name, namespace, key: one part of the reference `namespace/name/key`.
+    """
+
     name: Text
     namespace: Text
     key: Text
 
 
 class CredentialRef(StrictModel):
-    """A reference to a credential of `credential_inject`."""
+    """A reference to a credential of `credential_inject`.
+
+    strategy: ignored; the credential's own strategy applies.
+    """
 
     strategy: Literal["bearer_token", "api_key"] = "bearer_token"
     secretRef: SecretRef  # noqa: N815  # the reference implementation's spelling
 
 
 class RouteOptions(StrictModel):
-    """A route for one candidate, given by ID or by its fields. The model and raw path must match exactly."""
+    """A route for one candidate, given by `candidate_id` or `candidate`.
+
+    candidate_id: the candidate's stable ID, as the edge sends it.
+    model: the exact model or tool that the request must name.
+    paths: the request paths allowed, matched exactly and without normalisation.
+    cluster: the backend's cluster.
+    """
 
     candidate_id: Text | None = None
     candidate: CandidateRef | None = None
@@ -78,9 +98,13 @@ class RouteOptions(StrictModel):
 
 
 class Options(StrictModel):
-    """Provider routes. `provider_id` is sent to the backend, and with `emit_demo_attribution` to the edge.
+    """Needs `peer_identity_trust` first in its chain. Error statuses: 400, 403, 404, 429.
 
+    provider_id: sent to the backend in `x-ai-provider-attribution`.
+    model_header: ignored; the model comes from `json_body_field`.
+    routes: routes by `candidate_id` or `candidate`; required unless the gateway has a `topology`.
     topology_paths: the paths that the routes of a topology allow.
+    emit_demo_attribution: return `provider_id` to the edge in `x-ai-demo-provider-gateway`.
     """
 
     provider_id: Annotated[str, Field(pattern=r"^[A-Za-z0-9._-]{1,128}$")]

@@ -14,14 +14,24 @@ Usd = Annotated[float, Field(ge=0, le=1e6, allow_inf_nan=False)]
 
 
 class Limits(StrictModel):
-    """What a tenant may use per window. An omitted limit is inherited from `default`; null is unlimited."""
+    """What a tenant may use per window. An omitted limit is inherited from `default`; null is unlimited.
+
+    requests: requests per window.
+    tokens: input and output tokens per window.
+    """
 
     requests: Amount | None = None
     tokens: Amount | None = None
 
 
 class Price(StrictModel):
-    """USD per million tokens. Prompt tokens read from or written to a cache cost `input` unless priced."""
+    """A model's prices.
+
+    input: USD per million prompt tokens.
+    output: USD per million generated tokens.
+    cache_read: USD per million prompt tokens read from a cache; `input` if unset.
+    cache_write: USD per million prompt tokens written to a cache; `input` if unset.
+    """
 
     input: Usd
     output: Usd = 0.0
@@ -30,15 +40,17 @@ class Price(StrictModel):
 
 
 class Options(StrictModel):
-    """Quota settings.
+    """Needs `default`, `tenants` or `prices`. Error statuses: 429, 503.
 
-    window_secs: windows are fixed and aligned to Unix time.
+    window_secs: the length of a window in seconds; windows are aligned to Unix time.
+    default: the limits of each unlisted tenant. An omitted limit is unlimited.
+    tenants: limits by tenant. An omitted limit is inherited from `default`; null is unlimited.
     overshoot_percent: the share of a limit that one process may admit before the store has counted it.
     on_store_failure: `local` goes on counting in each process; `reject` responds with 503.
-    reserve_output_tokens: held for a running request that sets no output limit.
-    bytes_per_token: for estimates, when a provider reports no usage.
+    reserve_output_tokens: tokens held for a running request that sets no output limit.
+    bytes_per_token: the bytes that count as one token when a provider reports no usage.
     request_usage: ask providers for the usage of streams, and hide it from clients that did not ask.
-    prices: by model, or `*` for all others; spend is reported to the operator for budgets.
+    prices: prices by model, or `*` for all others; spend is reported to the operator for budgets.
     """
 
     window_secs: Annotated[int, Field(ge=1, le=31 * 86_400)] = 60

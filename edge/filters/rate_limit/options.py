@@ -10,12 +10,13 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """Token bucket settings.
+    """Error status: 429.
 
+    mode: one bucket for all requests, for each client address or for each tenant.
     rate: requests per second.
-    burst: bucket capacity.
-    ipv6_prefix_len: the prefix that identifies one client; a subscriber usually has a /64.
-    max_entries: the maximum number of buckets.
+    burst: the requests that a full bucket allows at once; at least `rate`.
+    ipv6_prefix_len: the leading bits that identify one IPv6 client; a subscriber usually has a /64.
+    max_entries: the maximum number of buckets; while all are in use, new clients get 429.
     """
 
     mode: Literal["global", "per_ip", "per_tenant"]

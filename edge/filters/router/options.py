@@ -12,7 +12,15 @@ from edge.config.strict import StrictModel
 
 
 class RouteOptions(StrictModel):
-    """One route. `host` may be `*.name` to match one extra label; header values match exactly."""
+    """One route, with `path` or `path_prefix`.
+
+    path: the exact path, after normalisation.
+    path_prefix: a prefix of whole path segments.
+    host: the host without its port; `*.name` matches one extra label.
+    methods: the methods that match; any if empty.
+    headers: header values that must match exactly.
+    cluster: the cluster that gets the request.
+    """
 
     path: str | None = None
     path_prefix: str | None = None
@@ -34,4 +42,9 @@ class RouteOptions(StrictModel):
 
 
 class Options(StrictModel):
+    """Exact paths win, then longer prefixes, then more constraints. Error status: 404.
+
+    routes: each has `path` or `path_prefix`. Among equals, the first wins.
+    """
+
     routes: Annotated[list[RouteOptions], Field(min_length=1, max_length=10_000)]

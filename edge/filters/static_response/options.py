@@ -11,6 +11,13 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
+    """Without `conditions`, it must be last in its chain.
+
+    status: the response's HTTP status.
+    headers: the response's headers.
+    body: the response's body.
+    """
+
     status: Annotated[int, Field(ge=200, le=599)]
     headers: list[HeaderField] = Field(default_factory=list)
     body: Annotated[str, Field(max_length=1 << 20)] = ""

@@ -7,4 +7,10 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
+    """Error status: 504.
+
+    timeout_ms: milliseconds to wait for the response head, if less than the cluster's
+        `first_byte_timeout_ms`.
+    """
+
     timeout_ms: Millis

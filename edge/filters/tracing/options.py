@@ -12,12 +12,15 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """Tracing settings.
+    """Needs the `otlp` extra.
 
     endpoint: the collector's OTLP/HTTP URL, including `/v1/traces`.
+    service_name: the `service.name` of the spans.
     sample_rate: the share of new traces that is recorded.
     follow_parent: obey the sampled flag of a client's `traceparent`; otherwise apply `sample_rate` to it too.
-    authorization_file: has the value of the Authorization header for the collector.
+    authorization_file: a file with the value of the Authorization header for the collector.
+    ca_path: the CA file that verifies the collector.
+    timeout_ms: milliseconds allowed for one export.
     """
 
     endpoint: str

@@ -13,7 +13,13 @@ ModelName = Annotated[str, Field(pattern=r"^[!-~]{1,256}$")]
 
 
 class ClusterRewrite(StrictModel):
-    """One cluster's rewrites. `models` maps the client's model names to the provider's."""
+    """One cluster's rewrites.
+
+    name: the cluster.
+    strip_prefix: removed from the start of the path; a path without it gets 404.
+    add_prefix: put before the remaining path.
+    models: the provider's model name for each name that clients use.
+    """
 
     name: str
     strip_prefix: Prefix = ""
@@ -22,4 +28,9 @@ class ClusterRewrite(StrictModel):
 
 
 class Options(StrictModel):
+    """Responses are unchanged. Error statuses: 400, 404.
+
+    clusters: the rewrites for each cluster; requests to others are unchanged.
+    """
+
     clusters: Annotated[list[ClusterRewrite], Field(min_length=1)]
