@@ -2,29 +2,92 @@
 
 from __future__ import annotations
 
+import argparse
 import inspect
 import json
+import os
 import re
 from pathlib import Path
 
+import pytest
 import yaml
 from pydantic.alias_generators import to_camel
+from pydantic.json_schema import GenerateJsonSchema
 
 from e2e.main import main as e2e
+from edge.admin.status_metrics import register_gauges
+from edge.config.model import Gateway
 from edge.filters.registry import FILTERS
+from edge.main import main as edge_main
+from edge.simulator import settings as simulator
+from edge.simulator.metrics import SimMetrics
 from edge.telemetry.metrics import EdgeMetrics, register_worker_metrics
 from forge.cli.main import app
 from forge.cli.options import GLOBAL_FLAGS
 from forge.spec.schema import schema as forge_schema
 from forge.spec.steps import STEP_TYPES
 from grid.mesh.metrics import MeshMetrics
+from grid.reconcile.main import main as operator_main
 from grid.reconcile.metrics import OperatorMetrics
+from grid.sync.main import main as sync_main
 from grid.sync.metrics import SyncMetrics
 from grid.telemetry.metrics import Metrics
 from tests.kit.command_tree import commands_of
 
 ROOT = Path(__file__).parents[1]
 FIELDS = ("Field", "Type", "Default", "Description")
+ARGUMENTS = ("Argument", "Default", "Description")
+TYPER_PROGRAMS = {"praxis-forge": app, "grid-e2e": e2e}
+ARGUMENT_HELP = {("grid-e2e report", "folder"): "The report directory."}
+FILTERS_INTRO = """\
+Every filter also takes the [common settings](gateway-config.md#filterentry). Filters of the *head* phase run
+before the request body is read, and those of the *body* phase once it is complete.
+
+A typical order is `request_id`, `access_log`, `tracing`, `forwarded_headers`, `ip_acl`, `cors`, `jwt_auth`,
+`api_key_auth`, `rate_limit`, `concurrency_limit`, `body_limit`, `headers`, `timeout`, `mcp`, `json_body_field`,
+`model_authorization`, `quota`, one of `router`, `grid_route` and `provider_route`, then `circuit_breaker`,
+`credential_inject`, `upstream_rewrite` and `load_balancer`."""
+# The variables that no flag or help text declares. test_reference.py compares them with the source.
+VARIABLES = {
+    "praxis-forge": {
+        "FORGE_KIND": "The kind program to run, instead of the one on PATH.",
+        "DOCKER_HOST": "The address of the Docker engine.",
+        "CONTAINER_HOST": "The address of the Podman engine.",
+        "KUBECONFIG": "Your kubeconfig files, instead of `~/.kube/config`.",
+        "XDG_STATE_HOME": "Holds what all labs share, such as subnet claims, instead of `~/.local/state`.",
+        "XDG_CACHE_HOME": "Holds downloads, instead of `~/.cache`.",
+        "HOME": "The base of the default kubeconfig, state and cache paths.",
+        "PATH": "Where tools are found.",
+        "PYTHONPATH": "Passed on to the embedded runtime's supervisor.",
+        "NO_COLOR": "Turns colour off unless empty.",
+        "FORCE_COLOR": "Turns colour on without a terminal, unless empty or `NO_COLOR` is set.",
+        "TERM": "`dumb` turns off colour and live progress.",
+        "GITHUB_ACTIONS": "`true` also prints configuration problems as file annotations.",
+        "FORGE_CLUSTER": "Set by Forge for an `exec` step: the name of its cluster.",
+        "PRAXIS_FORGE_ID": "Set by Forge to recognise the processes of an embedded lab.",
+    },
+    "grid-e2e": {"PROBE_SECRETS": "Set by grid-e2e in its probe pods: the directory of mounted Secrets."},
+    "praxis-edge": {
+        "PRAXIS_CONFIG": "The configuration file, unless `--config` is given.",
+        "UV_THREADPOOL_SIZE": "Concurrent DNS lookups; 16 if unset.",
+    },
+    "praxis-sim": {
+        "PRAXIS_SIM_BEARER": "The token that requests must carry.",
+        "POD_IP": "The default of `--host` and `--admin-host`.",
+        "HOSTNAME": "The default of `--instance`.",
+    },
+    "grid-operator": {"KUBERNETES_SERVICE_HOST": "Set by Kubernetes; selects the Pod's service account."},
+    "grid-overlay-sync": {
+        "KUBECONFIG": "The default of `--kubeconfig`.",
+        "KUBERNETES_SERVICE_HOST": "Set by Kubernetes; selects the Pod's service account.",
+    },
+}
+
+
+def sentence(text):
+    """Capitalise a description and end it with a full stop. A leading identifier stays as it is."""
+    text = re.sub(r"^[a-z](?=[a-z'-]*[ .,;])", lambda m: m[0].upper(), (text or "").strip())
+    return text and text.removesuffix(".") + "."
 
 
 def prose(text):
@@ -67,33 +130,50 @@ def map_values(node):
     return None if "properties" in node else next((one for one in found if isinstance(one, dict)), None)
 
 
-def field_notes(docstring):
-    """Descriptions that a model's docstring gives as `name: text` or `one, other: text`."""
-    parts = re.split(r"(?:\n|(?<=\.) )(\w+(?:, \w+)*): ", docstring)
-    return {
-        name: text for names, text in zip(parts[1::2], parts[2::2], strict=True) for name in names.split(", ")
-    }
+def split_docstring(model):
+    """A model's own text, and the descriptions that its docstring gives as `name: text` or `one, other: text`."""
+    name = f"(?:{'|'.join(model.get('properties', ()))})"
+    text, *parts = re.split(rf"\n({name}(?:, {name})*): ", model.get("description", ""))
+    pairs = zip(parts[::2], parts[1::2], strict=True)
+    return text, {name: note for names, note in pairs for name in names.split(", ")}
 
 
-def fields(node, definitions, prefix=""):
+def type_text(field, definitions):
+    """The description of a field's type."""
+    return next(filter(None, (split_docstring(one)[0] for one in variants(field, definitions))), "")
+
+
+def fields(node, definitions, prefix="", linked=None):
+    """Rows for *node*. The types in *definitions* are expanded; those in *linked* only lend their text."""
     for one in variants(node, definitions):
         if "items" in one:
             yield from fields(one["items"], definitions, f"{prefix[:-1]}[].")
         if values := map_values(one):
             yield from fields(values, definitions, f"{prefix}*.")
-        notes = field_notes(one.get("description", ""))
+        notes = split_docstring(one)[1]
         for name, field in one.get("properties", {}).items():
             default = "" if field.get("default") in (None, [], {}) else f"`{json.dumps(field['default'])}`"
             default = "" if default.startswith("`{") else default
-            texts = [notes.get(name), *(v.get("description") for v in (field, *variants(field, definitions)))]
-            text = next(filter(None, texts), "").partition("\n\n")[0]
+            text = (
+                sentence(notes.get(name))
+                or field.get("description")
+                or type_text(field, linked or definitions)
+            )
             yield (
                 f"`{prefix}{name}`",
                 type_name(field, definitions),
                 "required" if name in one.get("required", ()) else default,
-                text,
+                text.partition("\n\n")[0],
             )
             yield from fields(field, definitions, f"{prefix}{name}.")
+
+
+class WithFactoryDefaults(GenerateJsonSchema):
+    """Also shows the defaults that come from a `default_factory`."""
+
+    def get_default_value(self, schema):
+        factory = schema.get("default_factory")
+        return factory() if factory else super().get_default_value(schema)
 
 
 def forge_yaml():
@@ -103,10 +183,11 @@ def forge_yaml():
         text = node.get("description")
         if templated := templated_fields.get(name):
             text += f" Templates work in {', '.join(f'`{to_camel(field)}`' for field in templated)}."
-        yield section(name, text, FIELDS, fields(node, {}))
+        yield section(name, text, FIELDS, fields(node, {}, linked=schema["$defs"]))
 
 
 def crds():
+    yield "A duration is a whole number and a unit: `300ms`, `10s`, `5m` or `1h`."
     for file in sorted((ROOT / "grid/deploy/crds").glob("*.yaml")):
         crd = yaml.safe_load(file.read_text("utf-8"))["spec"]
         schema = crd["versions"][0]["schema"]["openAPIV3Schema"]
@@ -115,18 +196,69 @@ def crds():
             yield section(f"{crd['names']['kind']} {part}", node.get("description"), FIELDS, fields(node, {}))
 
 
+def gateway_config():
+    yield "The file that `praxis-edge` reads. Each filter's options are in the [filter reference](filters.md)."
+    schema = Gateway.model_json_schema()
+    for name, node in {"Gateway": schema, **schema["$defs"]}.items():
+        yield section(name, split_docstring(node)[0], FIELDS, fields(node, {}, linked=schema["$defs"]))
+
+
 def filters():
+    yield FILTERS_INTRO
     first_name = {}
     for name, kind in FILTERS.items():
         if first_name.setdefault(kind, name) != name:
             yield f"## {name}\n\nAnother name for `{first_name[kind]}`."
             continue
-        schema, summary = kind.config.model_json_schema(), inspect.getmodule(kind).__doc__.splitlines()[0]
-        yield section(name, summary, FIELDS, fields(schema, schema.get("$defs", {})))
+        schema = kind.config.model_json_schema(schema_generator=WithFactoryDefaults)
+        own = {title: node for title, node in schema.get("$defs", {}).items() if title != "Cluster"}
+        summary = inspect.getmodule(kind).__doc__.splitlines()[0]
+        phase = "body" if hasattr(kind, "on_body") else "head"
+        text = f"{summary} Phase: *{phase}*. {split_docstring(schema)[0]}"
+        yield section(name, text, FIELDS, fields(schema, own)).replace("](#", "](gateway-config.md#")
+
+
+def parser_of(main):
+    """The parser that *main* builds, caught before it parses anything."""
+
+    class Built(Exception):
+        pass
+
+    def stop(parser, *_):
+        raise Built(parser)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(argparse.ArgumentParser, "parse_args", stop)
+        patch.setattr(os, "environ", {})
+        with pytest.raises(Built) as built:
+            main()
+    return built.value.args[0]
+
+
+def argparse_programs():
+    mains = (edge_main, lambda: simulator.parse([], {}), operator_main, sync_main)
+    return {parser.prog: parser for parser in map(parser_of, mains)}
+
+
+def argparse_sections(parser):
+    rows, children = [], []
+    for action in parser._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            children += action.choices.values()
+        elif action.dest != "help":
+            default = "" if action.nargs == 0 or action.default is None else str(action.default)
+            text = sentence(re.sub(r" \((default: )?%\(default\)s\)", "", action.help or ""))
+            if text and action.choices:
+                text += f" One of {', '.join(f'`{choice}`' for choice in action.choices)}."
+            name = ", ".join(action.option_strings) or action.dest.upper()
+            rows.append((f"`{name}`", "required" if action.required else default, text))
+    yield section(parser.prog, parser.description, ARGUMENTS, rows)
+    for child in children:
+        yield from argparse_sections(child)
 
 
 def commands():
-    for program, application in (("praxis-forge", app), ("grid-e2e", e2e)):
+    for program, application in TYPER_PROGRAMS.items():
         for name, command in commands_of(application).items():
             if name and hasattr(command, "commands"):
                 continue
@@ -135,14 +267,32 @@ def commands():
                 (
                     f"`{', '.join(p.opts) if p.opts[0].startswith('-') else p.metavar or p.name.upper()}`",
                     str(p.default or ""),
-                    p.help,
+                    p.help or ARGUMENT_HELP.get((f"{program} {name}", p.name)),
                 )
                 for p in command.params
                 if p.name not in shared and not p.hidden
             ]
-            yield section(
-                f"{program} {name}".strip(), command.help, ("Argument", "Default", "Description"), rows
-            )
+            yield section(f"{program} {name}".strip(), command.help, ARGUMENTS, rows)
+    for parser in argparse_programs().values():
+        yield from argparse_sections(parser)
+
+
+def environment():
+    found = {program: {} for program in VARIABLES}
+    for program, application in TYPER_PROGRAMS.items():
+        for command in commands_of(application).values():
+            for p in command.params:
+                if p.envvar:
+                    found[program].setdefault(p.envvar, f"The default of `{p.opts[-1]}`. {p.help}")
+    for name, text in simulator._HELP.items():
+        flag = name.replace("_", "-")
+        found["praxis-sim"][f"PRAXIS_SIM_{name.upper()}"] = f"The default of `--{flag}`: {text}"
+    epilog = argparse_programs()["grid-operator"].epilog
+    for name, text in re.findall(r"(?m)^  ([A-Z_]+)  +(.+)", epilog):
+        found["grid-operator"][name] = re.sub(r"\((?!required)(.+)\)$", r"(default: \1)", text)
+    for program, declared in found.items():
+        rows = [(f"`{name}`", sentence(text)) for name, text in (declared | VARIABLES[program]).items()]
+        yield section(program, "", ("Variable", "Description"), rows)
 
 
 def metrics():
@@ -151,12 +301,16 @@ def metrics():
 
     operator = registry(OperatorMetrics(lambda: False))
     MeshMetrics(operator, lambda: None)
-    edge = registry(EdgeMetrics())
-    register_worker_metrics(edge, int, int)
+    edge = EdgeMetrics()
+    edge.register_endpoint_gauges(dict, dict, dict)
+    register_gauges(edge, None)
+    register_worker_metrics(edge.metrics, int, int)
     programs = {
-        "praxis-edge": edge,
+        "praxis-edge": edge.metrics,
         "grid-operator": operator,
         "grid-overlay-sync": registry(SyncMetrics(lambda: None, float)),
+        "praxis-sim": SimMetrics(simulator.Settings(), None).metrics,
+        "praxis-sim --metrics all": SimMetrics(simulator.Settings(metrics="all"), None).metrics,
     }
     for program, found in programs.items():
         rows = [
@@ -171,6 +325,8 @@ PAGES = {
     "commands": ("Command reference", commands),
     "crds": ("Custom resource reference", crds),
     "filters": ("Gateway filter reference", filters),
+    "gateway-config": ("Gateway configuration reference", gateway_config),
+    "environment": ("Environment variable reference", environment),
     "metrics": ("Metric reference", metrics),
 }
 
