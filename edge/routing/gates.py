@@ -44,7 +44,7 @@ def choices(candidates: Candidates, *, tiered: bool) -> Choices:
     """Apply the snapshot-only gates. Without tiers, only the top-ranked candidate gets new work."""
     new = fresh_first(open_to_new(candidates))
     equals = best_tier(new) if tiered else new[:1]
-    overflow = tuple(each for each in open_to_existing(candidates) if each.overflow and each.fresh)
+    overflow = tuple(each for each in candidates if _takes_overflow(each))
     return Choices(
         {each.stable_id: Decision(each, Reason.BOUND, 1) for each in open_to_existing(candidates)},
         equals,
@@ -52,17 +52,27 @@ def choices(candidates: Candidates, *, tiered: bool) -> Choices:
         Decision(equals[0], Reason.RANK, len(equals)) if equals else None,
         len({each.weight for each in equals}) > 1,
         any(each.ramp_percent < FULL_PERCENT for each in equals),
-        _grouped(new, tiered) + _grouped(overflow, tiered),
+        _groups(new, overflow, tiered),
         _own_groups(new, overflow, tiered),
     )
 
 
-def _grouped(candidates: Candidates, tiered: bool) -> Groups:
+def _takes_overflow(candidate: Candidate) -> bool:
+    return candidate.overflow and candidate.fresh and candidate.admission is Admission.EXISTING_ONLY
+
+
+def _groups(new: Candidates, overflow: Candidates, tiered: bool) -> Groups:
+    """Return the open groups, each with the overflow candidates of its tier, and then those on their own."""
+    open_, closed = _by_tier(new, tiered), _by_tier(overflow, tiered)
+    return (*(group + closed.get(key, ()) for key, group in open_.items()), *closed.values())
+
+
+def _by_tier(candidates: Candidates, tiered: bool) -> dict[object, Candidates]:
     """Group by tier and model, in the order of each group's best rank."""
     groups: dict[object, list[Candidate]] = {}
     for each in candidates:
         groups.setdefault((each.tier, each.name) if tiered else each.stable_id, []).append(each)
-    return tuple(tuple(group) for group in groups.values())
+    return {key: tuple(group) for key, group in groups.items()}
 
 
 def _own_groups(new: Candidates, overflow: Candidates, tiered: bool) -> Groups:
@@ -70,9 +80,9 @@ def _own_groups(new: Candidates, overflow: Candidates, tiered: bool) -> Groups:
     own = tuple(each for each in new if not each.may_be_external)
     own_overflow = tuple(each for each in overflow if not each.may_be_external)
     if not own and not own_overflow:
-        return _grouped(new, tiered) + _grouped(overflow, tiered)
-    preferred = _grouped(new, tiered)[:1] if own and new[0].may_be_external else ()
-    return preferred + _grouped(own, tiered) + _grouped(own_overflow, tiered)
+        return _groups(new, overflow, tiered)
+    preferred = _groups(new, (), tiered)[:1] if own and new[0].may_be_external else ()
+    return preferred + _groups(own, own_overflow, tiered)
 
 
 def resident(candidates: Candidates, sites: frozenset[str] | None) -> Candidates:

@@ -18,7 +18,7 @@ from edge.routing.affinity import lp, weighted_rendezvous
 from edge.routing.decision import Decision, Reason
 from edge.routing.gates import Groups
 from edge.routing.load import Backend, Load
-from grid.contract.overlay import FULL_PERCENT, Candidate
+from grid.contract.overlay import FULL_PERCENT, Admission, Candidate
 
 # A key keeps its candidate until that has this many times the least busy one's requests, plus the margin.
 _KEYED_FACTOR: Final = 1.25
@@ -26,6 +26,9 @@ _KEYED_MARGIN: Final = 6
 # The wait for a first event that never counts as a queue. A cached prompt is worth a longer one.
 _PATIENCE_S: Final = 0.5
 _PREFIX_PATIENCE_S: Final = 2.0
+# A provider that load closed is used beside its open equals if it has this many fewer requests. A prefix
+# stays there regardless, as a bound session does.
+_OVERFLOW_HANDICAP: Final = 2
 # Below this `load_percent`, Grid sees a standing queue, whoever causes it.
 _SWAMPED_PERCENT: Final = 25
 
@@ -77,6 +80,8 @@ def least_request(groups: Groups, view: LoadView, key: bytes | None, reason: Rea
     patience_s = _PREFIX_PATIENCE_S if reason is Reason.PREFIX else _PATIENCE_S
     for group in groups:
         roomy = [candidate for candidate in group if view.has_room(candidate, patience_s)]
+        if group[-1].admission is not group[0].admission:
+            roomy = _with_idle_overflow(roomy, view, 0 if reason is Reason.PREFIX else _OVERFLOW_HANDICAP)
         if roomy:
             chosen = _least_busy(roomy, view) if key is None else _keyed(roomy, view, key)
             return Decision(chosen, reason, len(roomy))
@@ -85,6 +90,18 @@ def least_request(groups: Groups, view: LoadView, key: bytes | None, reason: Rea
     if not crowded:
         return Decision(None, Reason.FULL, sum(len(group) for group in groups))
     return Decision(_least_busy(crowded, view), Reason.CROWDED, len(crowded))
+
+
+def _with_idle_overflow(roomy: list[Candidate], view: LoadView, handicap: int) -> list[Candidate]:
+    """Keep the open candidates, and beside them the closed ones that are *handicap* requests less busy.
+
+    Grid reopens a provider long after its load has gone, and its equals carry its share until then.
+    """
+    open_ = [candidate for candidate in roomy if candidate.admission is Admission.NEW_AND_EXISTING]
+    if not open_ or not handicap:
+        return open_ and roomy
+    least = min(view.pressure(candidate) for candidate in open_)
+    return [each for each in roomy if each in open_ or view.pressure(each) + handicap / each.weight <= least]
 
 
 def _least_busy(candidates: Sequence[Candidate], view: LoadView) -> Candidate:

@@ -87,7 +87,7 @@ class Candidate:
     load_percent: the percentage of `weight` that its recent load leaves it.
     max_concurrency: the requests that its provider runs at once, as declared; 0 if unknown.
     learned_concurrency: the same, estimated from the provider's metrics; 0 if unknown.
-    overflow: only load closed it, so it may take new work for which no open candidate has room.
+    overflow: only load closed it, so it may take new work when the open candidates are busier.
     """
 
     kind: str

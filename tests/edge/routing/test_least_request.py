@@ -35,9 +35,11 @@ class World:
     def send(self, rank, *, stream=True):
         return Flight(self.load, self.load.backend(self.listed[rank].cluster), self.now, stream)
 
-    def choose(self, policy=POLICY, tried=(), **session):
+    def choose(self, policy=POLICY, tried=(), prefix=None, **session):
         view = LoadView(self.load, frozenset(), self.now, (), self.chance.random)
-        query = RouteQuery(KIND, MODEL, tried=tried, turn=self.chance.getrandbits(30), load=view)
+        query = RouteQuery(
+            KIND, MODEL, tried=tried, turn=self.chance.getrandbits(30), load=view, prefix=prefix
+        )
         found = select(snapshot(*self.listed), query, policy, **session)
         return found.candidate and found.candidate.rank, found.reason
 
@@ -54,7 +56,11 @@ class World:
         ([{"load_percent": 10}, FAR], (1, Reason.SPILL)),
         ([{"busy": 1, "learned_concurrency": 1}], (0, Reason.CROWDED)),
         ([{"busy": 1, **ONE}, LOAD_CLOSED], (1, Reason.SPILL)),
-        ([{"busy": 99}, LOAD_CLOSED], (0, Reason.SPREAD)),
+        ([{"busy": 1}, LOAD_CLOSED], (0, Reason.SPREAD)),
+        ([{"busy": 2}, LOAD_CLOSED], (1, Reason.SPREAD)),
+        ([{"busy": 9}, {**LOAD_CLOSED, "load_percent": 10}], (0, Reason.SPREAD)),
+        ([{"busy": 99}, {**LOAD_CLOSED, **FAR}], (0, Reason.SPREAD)),
+        ([{"busy": 1, **ONE}, FAR, LOAD_CLOSED], (1, Reason.SPILL)),
         ([{"busy": 1, **ONE}, {"admission": Admission.EXISTING_ONLY}], (None, Reason.FULL)),
         ([{"busy": 1, **ONE}, {"fresh": False}], (None, Reason.FULL)),
         ([{"busy": 1, **ONE}, API], (None, Reason.FULL)),
@@ -89,6 +95,13 @@ def test_a_new_session_avoids_a_much_busier_candidate_and_a_bound_one_stays():
     assert loaded.choose(key=keys[0], bound=loaded.listed[0].stable_id) == (0, Reason.BOUND)
     full = World({"busy": 1, **ONE}, {})
     assert full.choose(key=keys[0], bound=full.listed[0].stable_id) == (None, Reason.FULL)
+
+
+def test_a_prefix_stays_on_a_provider_that_load_closed_and_a_new_session_does_not():
+    calm, closed = World({}, {}), World({}, LOAD_CLOSED)
+    keys = [bytes([n]) * 32 for n in range(40)]
+    assert [closed.choose(prefix=key) for key in keys] == [calm.choose(prefix=key) for key in keys]
+    assert {closed.choose(key=key)[0] for key in keys} == {0}
 
 
 def test_a_stream_without_a_first_token_diverts_others_until_one_overtakes_it():
