@@ -161,6 +161,7 @@ class TwoHops(AsyncExitStack):
             "filter_chains": [{"name": "main", "filters": [*chain, {"filter": "load_balancer"}]}],
             "clusters": clusters,
         }
-        return await self.enter_async_context(
-            edge(self.folder / name, json.dumps(config | top), follow=follow)
-        )
+        return await self._run(name, config | top, follow)
+
+    async def _run(self, name, config, follow):
+        return await self.enter_async_context(edge(self.folder / name, json.dumps(config), follow=follow))

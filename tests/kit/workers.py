@@ -94,13 +94,13 @@ class GatewayProcess:
 
 
 @contextmanager
-def gateway_process(file: Path, admin_port: int) -> Iterator[GatewayProcess]:
-    """Start a gateway and wait until it is ready."""
+def gateway_process(file: Path, admin_port: int, source: Path | None = None) -> Iterator[GatewayProcess]:
+    """Start a gateway and wait until it is ready. source: another tree of the project to run it from."""
     output = file.parent.with_name(f"{file.parent.name}.log")
     argv = [sys.executable, "-m", "edge", "-c", str(file)]
     with (
         output.open("wb") as stdout,
-        subprocess.Popen(argv, stdout=stdout) as process,
+        subprocess.Popen(argv, stdout=stdout, cwd=source) as process,
         httpx.Client(base_url=f"http://127.0.0.1:{admin_port}", timeout=_CLIENT_TIMEOUT_S) as admin,
     ):
         try:
