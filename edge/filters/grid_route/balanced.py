@@ -65,6 +65,7 @@ class BalancedFailover(RequestFailover):
         self._prefix: bytes | None = None
         self._refused: tuple[str, ...] = ()
         self._reason: Reason | None = None
+        self._error: Exception | None = None
         self._queued_s = -1.0
         self._is_pinned = True
         self._sent_ceiling = False
@@ -113,7 +114,13 @@ class BalancedFailover(RequestFailover):
         if self._attempts is not None:  # time in the queue is not time spent on attempts
             self._attempts = replace(self._attempts, until=now + self._routing.within_s)
         self._began_at = now
-        self._reason = self._place(now)
+        try:
+            self._reason = self._place(now)
+        except Exception as error:  # noqa: BLE001 - raised in `_answer`, so that only this request fails
+            self._error = error
+            return True
+        if self._reason is _FULL:
+            self._join_lane(now)
         return self._reason is not _FULL
 
     def leave(self, now: float, *, claimed: bool) -> None:
@@ -123,6 +130,8 @@ class BalancedFailover(RequestFailover):
             self._exchange.resume(partial(self._answer, self._reason if claimed else self._shed()))
 
     def _answer(self, reason: Reason | None) -> Response | None:
+        if self._error is not None:
+            raise self._error
         if reason is None:
             return None
         return refusal(self._exchange, Reason.CLOSED if reason is Reason.UNKNOWN else reason)
@@ -134,9 +143,7 @@ class BalancedFailover(RequestFailover):
         """Queue the request and return QUEUED, or return FULL if it may not wait."""
         routing, exchange, room = self._routing, self._exchange, self._balancing.room
         self._target = exchange.cluster = exchange.candidate = exchange.upstream = None
-        query = self._query()
-        line = Line(exchange.tenant or "", self._model, self._bound_to(query.kind, now))
-        self.lane = (id(self._snapshot), query.kind, self._model, line.bound, tuple(query.tried))
+        line = Line(exchange.tenant or "", self._model, self._join_lane(now))
         if self._queued_s >= 0:
             room.queue.put(line, self)
         elif room.queue.admit(line, self, self._balancing.max_queued, now):
@@ -147,6 +154,13 @@ class BalancedFailover(RequestFailover):
         room.watch()
         exchange.decision = Reason.QUEUED
         return Reason.QUEUED
+
+    def _join_lane(self, now: float) -> str:
+        """Set `lane` by the current snapshot, and return the stable ID that the session is bound to."""
+        query = self._query()
+        bound = self._bound_to(query.kind, now)
+        self.lane = (id(self._snapshot), query.kind, self._model, bound, tuple(query.tried))
+        return bound
 
     def _shed(self) -> Reason:
         self._exchange.decision = _FULL
