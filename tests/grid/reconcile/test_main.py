@@ -17,12 +17,11 @@ from grid.sync.main import main as sync
 from grid.telemetry import admin
 
 # Enables test-only features.
-_UNSAID = {"GRID_TEST_FAULTS"}
 
 
 def test_every_variable_that_is_read_is_in_the_help() -> None:
     read = set(re.findall(r'"(GRID_[A-Z_]+)"', Path(settings.__file__).read_text(encoding="utf-8")))
-    assert read - _UNSAID == set(re.findall(r"GRID_[A-Z_]+", parser().format_help()))
+    assert read == set(re.findall(r"GRID_[A-Z_]+", parser().format_help()))
 
 
 @pytest.mark.parametrize("command", [main, sync])
