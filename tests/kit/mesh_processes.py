@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import sys
 from asyncio.subprocess import PIPE, Process
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
+
+from tests.kit.meshes import KEY
 
 ROOT = Path(__file__).parents[2]
 PORT = 7946
@@ -66,9 +69,9 @@ async def started(start: MeshCommand) -> MeshProcess:
         start.name,
         *start.seeds,
     )
-    return MeshProcess(
-        start.name, await asyncio.create_subprocess_exec(*argv, stdin=PIPE, stdout=PIPE, cwd=ROOT)
-    )
+    env = os.environ | {"GRID_TEST_MESH_KEY": KEY.hex()}
+    process = await asyncio.create_subprocess_exec(*argv, stdin=PIPE, stdout=PIPE, cwd=ROOT, env=env)
+    return MeshProcess(start.name, process)
 
 
 @asynccontextmanager
