@@ -40,11 +40,14 @@ class Choices:
     own_groups: Groups = ()
 
 
-def choices(candidates: Candidates, *, tiered: bool) -> Choices:
-    """Apply the snapshot-only gates. Without tiers, only the top-ranked candidate gets new work."""
+def choices(candidates: Candidates, *, tiered: bool, grouped: bool = True) -> Choices:
+    """Apply the snapshot-only gates. Without tiers, only the top-ranked candidate gets new work.
+
+    grouped: also compute the groups, which only least-request reads.
+    """
     new = fresh_first(open_to_new(candidates))
     equals = best_tier(new) if tiered else new[:1]
-    overflow = tuple(each for each in candidates if _takes_overflow(each))
+    overflow = tuple(each for each in candidates if _takes_overflow(each)) if grouped else ()
     return Choices(
         {each.stable_id: Decision(each, Reason.BOUND, 1) for each in open_to_existing(candidates)},
         equals,
@@ -52,8 +55,8 @@ def choices(candidates: Candidates, *, tiered: bool) -> Choices:
         Decision(equals[0], Reason.RANK, len(equals)) if equals else None,
         len({each.weight for each in equals}) > 1,
         any(each.ramp_percent < FULL_PERCENT for each in equals),
-        _groups(new, overflow, tiered),
-        _own_groups(new, overflow, tiered),
+        _groups(new, overflow, tiered) if grouped else (),
+        _own_groups(new, overflow, tiered) if grouped else (),
     )
 
 

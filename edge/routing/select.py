@@ -112,7 +112,7 @@ def select(
     open_, left = route.choices, route.candidates
     if asked.tried or policy.sites is not None:
         left = untried(resident(route.candidates, policy.sites), asked.tried)
-        open_ = choices(left, tiered=route.tiered)
+        open_ = choices(left, tiered=route.tiered, grouped=asked.load is not None)
     if not route.tiered:
         key = bound = None
     held = None if bound is None or asked.may_rebind else bound_decision(open_, bound)
@@ -122,7 +122,7 @@ def select(
     preferred = open_
     if open_.ramping:
         draw = int.from_bytes(sha256(key or b"%d" % asked.turn).digest()[:4], "big") % FULL_PERCENT
-        preferred = choices(ramped(left, draw), tiered=route.tiered)
+        preferred = choices(ramped(left, draw), tiered=route.tiered, grouped=asked.load is not None)
     if asked.load is not None and open_.groups:
         groups = preferred.groups if policy.spills_outside else preferred.own_groups
         if preferred is not open_:  # a ramp holds back no request for which the others lack room
