@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
-from edge.routing.load import Flight
+from edge.routing.load import ActiveAttempt
 from edge.routing.mcp_message import McpMessage
 from edge.telemetry.model_calls import runs_model
 from edge.telemetry.token_usage import Tokens, UsageReader
@@ -63,6 +63,7 @@ class Exchange(Handler):
         "_proceed",
         "_resume_at",
         "_skip_cause",
+        "active_attempt",
         "allowed_models",
         "attempts",
         "candidate",
@@ -76,7 +77,6 @@ class Exchange(Handler):
         "fault",
         "first_byte_s",
         "first_event_at",
-        "flight",
         "identity",
         "listed_at",
         "mcp",
@@ -123,7 +123,7 @@ class Exchange(Handler):
         self.decision: str | None = None  # grid_route: the selection reason
         self.cluster: str | None = None  # router, grid_route, provider_route
         self.credential: str | None = None  # provider_route, grid_route: which one to inject
-        self.flight: Flight | None = None  # grid_route, provider_route: counts the current attempt
+        self.active_attempt: ActiveAttempt | None = None  # grid_route, provider_route: counts as load
         self.first_byte_s: float | None = None  # timeout: this request's first-byte timeout
         self.upstream: Cluster | None = None  # load_balancer
         self.next_upstream: NextUpstream | None = None  # grid_route: picks the failover candidate
@@ -209,14 +209,14 @@ class Exchange(Handler):
             self._checkpoint.restore(self.request)
         self._checkpoint = self.next_upstream = self.upstream = self.candidate = self.credential = None
         self.trusts_unsent, self.rewriter = False, None
-        self._end_flight()
+        self._end_attempt()
 
-    def _end_flight(self) -> None:
-        flight, self.flight = self.flight, None
-        if flight is not None and self.fault is not None:
-            flight.refused(self.clock())
-        elif flight is not None:
-            flight.end(self.clock())
+    def _end_attempt(self) -> None:
+        attempt, self.active_attempt = self.active_attempt, None
+        if attempt is not None and self.fault is not None:
+            attempt.back_off(self.clock())
+        elif attempt is not None:
+            attempt.end(self.clock())
 
     def _run_body(self, start: int) -> Response | Cluster:
         """Run the body filters from index *start*, saving the request once a route offers failover."""
@@ -311,8 +311,8 @@ class Exchange(Handler):
     def on_first_event(self) -> None:
         """Record when the first server-sent event arrived."""
         self.first_event_at = now = self.clock()
-        if self.flight is not None:
-            self.flight.answered(now)
+        if self.active_attempt is not None:
+            self.active_attempt.answered(now)
         for on_stream in self._chain.stream:
             on_stream(self)
 
@@ -321,7 +321,7 @@ class Exchange(Handler):
         self.ended_at = self.clock()
         self.end = end
         self.sent_bytes = sent_bytes
-        self._end_flight()
+        self._end_attempt()
         usage = self.usage
         if usage is not None:
             if tail:

@@ -24,11 +24,11 @@ from grid.contract.overlay import FULL_PERCENT, Admission, Candidate
 _KEYED_FACTOR: Final = 1.25
 _KEYED_MARGIN: Final = 6
 # The wait for a first event that never counts as a queue. A cached prompt is worth a longer one.
-_PATIENCE_S: Final = 0.5
-_PREFIX_PATIENCE_S: Final = 2.0
+_SLOW_AFTER_S: Final = 0.5
+_PREFIX_SLOW_AFTER_S: Final = 2.0
 # A provider that load closed is used beside its open equals if it has this many fewer requests. A prefix
 # stays there regardless, as a bound session does.
-_OVERFLOW_HANDICAP: Final = 2
+_OVERFLOW_MARGIN: Final = 2
 # Below this `load_percent`, Grid sees a standing queue, whoever causes it.
 _SWAMPED_PERCENT: Final = 25
 
@@ -54,12 +54,12 @@ class LoadView:
     def is_full(self, candidate: Candidate) -> bool:
         return self._reached(candidate, self.backend(candidate), candidate.max_concurrency)
 
-    def has_room(self, candidate: Candidate, patience_s: float) -> bool:
+    def has_room(self, candidate: Candidate, slow_after_s: float) -> bool:
         backend, ceiling = self.backend(candidate), candidate.max_concurrency or candidate.learned_concurrency
         return not (
             candidate.load_percent < _SWAMPED_PERCENT
             or self._reached(candidate, backend, ceiling)
-            or backend.is_backed_up(self.now, patience_s)
+            or backend.is_backed_up(self.now, slow_after_s)
         )
 
     def pressure(self, candidate: Candidate) -> float:
@@ -77,14 +77,16 @@ class LoadView:
 
 def least_request(groups: Groups, view: LoadView, key: bytes | None, reason: Reason) -> Decision:
     """Choose from *groups*, best first. *reason* is reported for a choice in the first of them."""
-    patience_s = _PREFIX_PATIENCE_S if reason is Reason.PREFIX else _PATIENCE_S
+    slow_after_s = _PREFIX_SLOW_AFTER_S if reason is Reason.PREFIX else _SLOW_AFTER_S
     for group in groups:
-        roomy = [candidate for candidate in group if view.has_room(candidate, patience_s)]
+        available = [candidate for candidate in group if view.has_room(candidate, slow_after_s)]
         if group[-1].admission is not group[0].admission:
-            roomy = _with_idle_overflow(roomy, view, 0 if reason is Reason.PREFIX else _OVERFLOW_HANDICAP)
-        if roomy:
-            chosen = _least_busy(roomy, view) if key is None else _keyed(roomy, view, key)
-            return Decision(chosen, reason, len(roomy))
+            available = _with_idle_overflow(
+                available, view, 0 if reason is Reason.PREFIX else _OVERFLOW_MARGIN
+            )
+        if available:
+            chosen = _least_busy(available, view) if key is None else _keyed(available, view, key)
+            return Decision(chosen, reason, len(available))
         reason = Reason.SPILL
     crowded = [candidate for group in groups for candidate in group if not view.is_full(candidate)]
     if not crowded:
@@ -92,16 +94,18 @@ def least_request(groups: Groups, view: LoadView, key: bytes | None, reason: Rea
     return Decision(_least_busy(crowded, view), Reason.CROWDED, len(crowded))
 
 
-def _with_idle_overflow(roomy: list[Candidate], view: LoadView, handicap: int) -> list[Candidate]:
-    """Keep the open candidates, and beside them the closed ones that are *handicap* requests less busy.
+def _with_idle_overflow(available: list[Candidate], view: LoadView, margin: int) -> list[Candidate]:
+    """Keep the open candidates, and beside them the closed ones that are *margin* requests less busy.
 
     Grid reopens a provider long after its load has gone, and its equals carry its share until then.
     """
-    open_ = [candidate for candidate in roomy if candidate.admission is Admission.NEW_AND_EXISTING]
-    if not open_ or not handicap:
-        return open_ and roomy
+    open_ = [candidate for candidate in available if candidate.admission is Admission.NEW_AND_EXISTING]
+    if not open_ or not margin:
+        return open_ and available
     least = min(view.pressure(candidate) for candidate in open_)
-    return [each for each in roomy if each in open_ or view.pressure(each) + handicap / each.weight <= least]
+    return [
+        each for each in available if each in open_ or view.pressure(each) + margin / each.weight <= least
+    ]
 
 
 def _least_busy(candidates: Sequence[Candidate], view: LoadView) -> Candidate:

@@ -30,16 +30,16 @@ class Backend:
     def __init__(self, key: str) -> None:
         self.key = key
         self.in_flight = 0
-        self.unanswered: dict[Flight, None] = {}
+        self.unanswered: dict[ActiveAttempt, None] = {}
         self.usual_s = 0.0
         self.full_until = 0.0
 
-    def is_backed_up(self, now: float, patience_s: float) -> bool:
-        """Return whether a stream has waited for its first event unusually long, and over *patience_s*."""
+    def is_backed_up(self, now: float, slow_after_s: float) -> bool:
+        """Return whether a stream has waited for its first event unusually long, and over *slow_after_s*."""
         if not self.unanswered:
             return False
         waited_s = now - next(iter(self.unanswered)).sent_at
-        return waited_s > patience_s and waited_s > _SLOW_FACTOR * self.usual_s
+        return waited_s > slow_after_s and waited_s > _SLOW_FACTOR * self.usual_s
 
 
 class Load:
@@ -64,8 +64,8 @@ class Load:
         backend.in_flight += change
 
 
-class Flight:
-    """One attempt at a backend, counted from its creation until `end` or `refused`."""
+class ActiveAttempt:
+    """One attempt at a backend, counted from its creation until `end` or `back_off`."""
 
     __slots__ = ("_backend", "_is_first", "_load", "sent_at")
 
@@ -90,7 +90,7 @@ class Flight:
         if self._load.on_room is not None:
             self._load.on_room(now - self.sent_at)
 
-    def refused(self, now: float) -> None:
+    def back_off(self, now: float) -> None:
         """End an attempt without offering its slot at once: the backend is full, or may be dying."""
         self._leave(now + _FULL_S)
 

@@ -15,7 +15,7 @@ from edge.filters.grid_route.targets import CEILING, RouteTarget
 from edge.routing.bindings import BindingOutcome
 from edge.routing.decision import Reason
 from edge.routing.least_request import LoadView
-from edge.routing.load import Flight
+from edge.routing.load import ActiveAttempt
 from edge.routing.placement import Session
 from edge.routing.prefix import prefix_key
 from edge.routing.queue import Line
@@ -79,19 +79,19 @@ class BalancedFailover(RequestFailover):
         if self._balancing.by_prefix and self._session is None:
             secret, body = routing.rules.secrets[0], exchange.request.body
             self._prefix = prefix_key(secret, exchange.tenant or "", self._model, body)
-        if self._model in self._balancing.room.queue.models:  # do not overtake those that wait
+        if self._model in self._balancing.scheduler.queue.models:  # do not overtake those that wait
             return self._enqueue(now)
         reason = self._place(now)
         return self._enqueue(now) if reason is _FULL else reason
 
     def next(self, fault: RemoteFault) -> Response | Cluster | None:
         exchange, now = self._exchange, self._routing.now()
-        flight, exchange.flight = exchange.flight, None
-        if flight is None or fault.cause is not Cause.BUSY or not self._sent_ceiling:
-            if flight is not None:
-                flight.end(now)
+        attempt, exchange.active_attempt = exchange.active_attempt, None
+        if attempt is None or fault.cause is not Cause.BUSY or not self._sent_ceiling:
+            if attempt is not None:
+                attempt.end(now)
             return super().next(fault)
-        flight.refused(now)
+        attempt.back_off(now)
         self._refused += (self.candidate.stable_id,)
         self._just_bound |= self._outcome in (BindingOutcome.CREATED, BindingOutcome.REBOUND)
         reason = self._place(now)
@@ -141,17 +141,17 @@ class BalancedFailover(RequestFailover):
 
     def _enqueue(self, now: float) -> Reason:
         """Queue the request and return QUEUED, or return FULL if it may not wait."""
-        routing, exchange, room = self._routing, self._exchange, self._balancing.room
+        routing, exchange, scheduler = self._routing, self._exchange, self._balancing.scheduler
         self._target = exchange.cluster = exchange.candidate = exchange.upstream = None
         line = Line(exchange.tenant or "", self._model, self._join_lane(now))
         if self._queued_s >= 0:
-            room.queue.put(line, self)
-        elif room.queue.admit(line, self, self._balancing.max_queued, now):
+            scheduler.queue.put(line, self)
+        elif scheduler.queue.admit(line, self, self._balancing.max_queued, now):
             routing.decision_counts[Reason.QUEUED].value += 1
         else:
             return self._shed()
         routing.metrics.queued.value += 1
-        room.watch()
+        scheduler.watch()
         exchange.decision = Reason.QUEUED
         return Reason.QUEUED
 
@@ -188,7 +188,9 @@ class BalancedFailover(RequestFailover):
         super()._send_to(target, now)
         exchange, candidate, request = self._exchange, target.candidate, self._exchange.request
         backend = self._view().backend(candidate)
-        exchange.flight = Flight(self._balancing.load, backend, now, _asks_for_stream(request.body))
+        exchange.active_attempt = ActiveAttempt(
+            self._balancing.load, backend, now, _asks_for_stream(request.body)
+        )
         has_choice = exchange.decision is not _BOUND and exchange.decision is not _CROWDED
         ceiling = candidate.max_concurrency or (candidate.learned_concurrency if has_choice else 0)
         self._sent_ceiling = ceiling > 0 and target.trusts_unsent and not self._is_pinned

@@ -20,12 +20,12 @@ from edge.filters.grid_route.balanced import start_failover
 from edge.filters.grid_route.decision_log import DecisionFormatter
 from edge.filters.grid_route.models_endpoint import AllowedModels, list_response, model_response
 from edge.filters.grid_route.options import AffinityOptions, Options, StoredResponseOptions
+from edge.filters.grid_route.queue_scheduler import QueueScheduler
 from edge.filters.grid_route.refusals import refusal
 from edge.filters.grid_route.shared_bindings import BindingBacklog, SharedBindings
 from edge.filters.grid_route.sources import overlay_file, read_secrets, static_snapshot
 from edge.filters.grid_route.state import Balancing, RoutingState
 from edge.filters.grid_route.stored_responses import StoredResponses
-from edge.filters.grid_route.waiting_room import WaitingRoom
 from edge.filters.model_field import replace_model_or_refuse
 from edge.filters.shared_load import load_of
 from edge.overlay_reload import OverlayFile
@@ -282,11 +282,11 @@ def _build_balancing(
     options: Options, view: OverlayView, restrictions: Restrictions | None, context: FilterContext
 ) -> Balancing:
     load, queue = load_of(context), options.queue
-    make_room = partial(WaitingRoom, load, context.now, random.random)
-    room = context.state.get_or_create(context.filter_id, WaitingRoom, make_room)
+    make_scheduler = partial(QueueScheduler, load, context.now, random.random)
+    scheduler = context.state.get_or_create(context.filter_id, QueueScheduler, make_scheduler)
     by_prefix = options.prefix_affinity
     return Balancing(
-        load, room, queue.max_requests, queue.timeout_secs, by_prefix, view, restrictions, random.random
+        load, scheduler, queue.max_requests, queue.timeout_secs, by_prefix, view, restrictions, random.random
     )
 
 

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field, replace
 from edge.chain import Exchange, Reply
 from edge.filters.failure_policy import BY_CAUSE, FailurePolicy, parse_retry_after, policy_for_status
 from edge.filters.grid_route.decision_log import DecisionFormatter
+from edge.filters.grid_route.queue_scheduler import QueueScheduler
 from edge.filters.grid_route.shared_bindings import SharedBindings
 from edge.filters.grid_route.targets import ModelTargets, RouteTarget, TargetCache, build_target
-from edge.filters.grid_route.waiting_room import WaitingRoom
 from edge.routing.attempts import RetryBudget
 from edge.routing.bindings import BindingOutcome, SessionBindings
 from edge.routing.decision import Reason
@@ -34,7 +34,7 @@ class Balancing:
     """The settings and state of `spread: least_request`. `draw` returns a random number from 0 to 1."""
 
     load: Load
-    room: WaitingRoom
+    scheduler: QueueScheduler
     max_queued: int
     timeout_s: float
     by_prefix: bool

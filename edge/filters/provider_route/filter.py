@@ -17,7 +17,7 @@ from edge.chain import Exchange, Reply, Request, Response, Traits, refuse
 from edge.filters.context import FilterConfigError, FilterContext, GeneratedRouting
 from edge.filters.provider_route.options import CredentialRef, Options
 from edge.filters.shared_load import load_of
-from edge.routing.load import Flight, Load
+from edge.routing.load import ActiveAttempt, Load
 from edge.routing.response_ids import match_path
 from grid.contract.names import MCP_TOOL
 
@@ -118,7 +118,7 @@ class ProviderRoute(_FilterMetadata):
         backend = self.load.backend(route.cluster)
         if _IS_CEILING(ceiling) and self.load.in_flight(backend) >= int(ceiling):
             return refuse(exchange, 429, "backend_full", retry_after_s=1, fields=_FULL)
-        exchange.flight = Flight(self.load, backend, exchange.started_at, is_stream=False)
+        exchange.active_attempt = ActiveAttempt(self.load, backend, exchange.started_at, is_stream=False)
         exchange.credential = route.credential
         if route.base_path:
             exchange.request.set_target(route.base_path + exchange.request.target)

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from edge.routing.decision import Reason
 from edge.routing.least_request import LoadView
-from edge.routing.load import Flight, Load
+from edge.routing.load import ActiveAttempt, Load
 from edge.routing.select import RouteQuery, SelectionPolicy, Spread, select
 from grid.contract.overlay import Admission, Tier
 from tests.kit.routing import KIND, MODEL, SITES, candidate, snapshot
@@ -33,7 +33,7 @@ class World:
                 self.send(rank, stream=False)
 
     def send(self, rank, *, stream=True):
-        return Flight(self.load, self.load.backend(self.listed[rank].cluster), self.now, stream)
+        return ActiveAttempt(self.load, self.load.backend(self.listed[rank].cluster), self.now, stream)
 
     def choose(self, policy=POLICY, tried=(), prefix=None, **session):
         view = LoadView(self.load, frozenset(), self.now, (), self.chance.random)

@@ -17,7 +17,7 @@ _POLL_S: Final = 0.05
 _YIELD_SHARE: Final = 0.02
 
 
-class WaitingRoom:
+class QueueScheduler:
     """A filter's queue and its timer, which survive reloads. *draw* returns a random number from 0 to 1."""
 
     def __init__(self, load: Load, now: Callable[[], float], draw: Callable[[], float]) -> None:
