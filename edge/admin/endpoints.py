@@ -18,8 +18,8 @@ import msgspec
 
 from edge.admin.readiness import Readiness
 from edge.admin.status import status
-from edge.config.model import split_address
 from edge.config.redact import redact
+from edge.config.values import split_address
 from edge.server.runtime_config import RuntimeConfig
 from edge.telemetry.metrics import EdgeMetrics
 from edge.telemetry.usage_ledger import UsageLedger

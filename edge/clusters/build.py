@@ -15,10 +15,10 @@ from typing import Any
 
 from edge.clusters.topology import cluster_model
 from edge.config import validate
+from edge.config.clusters import Cluster as Model
 from edge.config.load import LoadedConfig, lacks_sni
-from edge.config.model import Cluster as Model
-from edge.config.model import split_address
 from edge.config.problems import ConfigProblem, Path
+from edge.config.values import split_address
 from edge.filters.load_balancer import options as load_balancer
 from edge.tls import TlsConfigError, UpstreamContext, UpstreamFiles
 from edge.wire.load_balancing import KeyFrom, build_strategy

@@ -7,8 +7,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from edge.config.clusters import ClientCert, Cluster, ClusterCa, ClusterTls, Endpoint, TopologyOptions
 from edge.config.load import LoadedConfig
-from edge.config.model import ClientCert, Cluster, ClusterCa, ClusterTls, Endpoint, TopologyOptions
 from edge.config.problems import ConfigProblem
 from edge.filters.context import GeneratedRouting
 from grid.contract.topology import MAX_BYTES, Topology, TopologyRejected, Upstream, parse_topology

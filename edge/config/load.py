@@ -14,11 +14,13 @@ from typing import Any
 from pydantic import Field
 
 from edge.config import document, validate
+from edge.config.clusters import Cluster
 from edge.config.document import YamlDocument
 from edge.config.expand import LoadContext
-from edge.config.model import Cluster, Gateway, Listener, split_address
+from edge.config.model import Gateway, Listener
 from edge.config.problems import ConfigProblem, ConfigRejected, Path, did_you_mean
 from edge.config.validate import ValidationResult
+from edge.config.values import split_address
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from edge.config.clusters import Cluster
 from edge.config.load import LoadedConfig
-from edge.config.model import Cluster
 from edge.filters.registry import FILTERS
 
 

@@ -17,10 +17,10 @@ from functools import partial
 
 from edge.clusters.health_check import HealthCheck, HealthCheckSettings
 from edge.clusters.health_state import HealthThresholds
-from edge.config.model import HealthCheck as CheckModel
+from edge.config.clusters import HealthCheck as CheckModel
 from edge.config.model import Listener as ListenerModel
-from edge.config.model import split_address
 from edge.config.networks import CidrSet
+from edge.config.values import split_address
 from edge.server import overload
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
 from edge.server.service import ChainService, OverloadState

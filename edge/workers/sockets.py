@@ -7,7 +7,8 @@ from collections.abc import Iterable, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass
 
-from edge.config.model import Listener, split_address
+from edge.config.model import Listener
+from edge.config.values import split_address
 from edge.wire.engine import BACKLOG
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pydantic import Field
 
-from edge.config.model import Cluster as ClusterOptions
+from edge.config.clusters import Cluster as ClusterOptions
 from edge.config.strict import StrictModel
 
 

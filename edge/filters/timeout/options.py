@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from edge.config.model import Millis
 from edge.config.strict import StrictModel
+from edge.config.values import Millis
 
 
 class Options(StrictModel):
