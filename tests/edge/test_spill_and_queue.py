@@ -3,6 +3,7 @@
 # ruff: noqa: TID251 - a request ends with its gateway
 import asyncio
 import json
+import re
 
 import pytest
 
@@ -109,6 +110,8 @@ async def test_a_request_waits_for_a_slot_that_another_edge_holds(hops):
     second = await enqueue(hops)
     refusals = hops.providers[0].process.metrics.refusals
     await eventually(lambda: refusals.value("backend_full") > 20, "more refusals than a request has attempts")
+    scraped = hops.edge.process.metrics.metrics.scrape()
+    assert re.findall(rb"(?m)^praxis_upstream_connect_seconds_count.* (.*)$", scraped) == [b"1.0"]
     held.release(2)
     assert [(await first).status, (await second).status] == [200, 200]
     assert [each.body for each in near.received] == [BODY] * 2
