@@ -42,9 +42,6 @@ def lab(docker: DockerApi, kind, tmp_path_factory: pytest.TempPathFactory) -> It
     folder = tmp_path_factory.mktemp("two")
     mark = secrets.token_hex(3)
     port = two_clusters.copied(folder, f"two-{mark}")
-    two_clusters.replaced(
-        folder / "app/echo.py", "(address, 8080)", '("", 8080)'
-    )  # a forward dials localhost
     use_test_node(folder / "forge.yaml", announce_delay_s=10)
     state = folder / "xdg"
     env = {**kind.env, "ECHO_BASE": BASE, "XDG_STATE_HOME": str(state), "FORGE_RUNTIME": "docker"}

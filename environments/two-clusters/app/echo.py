@@ -37,5 +37,6 @@ def asked() -> str:
 
 
 if __name__ == "__main__":
+    # The embedded runtime sets POD_IP, because its pods share the host's network.
     address = os.environ.get("POD_IP", "0.0.0.0")  # noqa: S104 - runs in a container
     ThreadingHTTPServer((address, 8080), Echo).serve_forever()

@@ -23,8 +23,6 @@ spec:
         command: [python3, /srv/echo.py, /tls]
         env:
         - {name: NAME, value: "{{ cluster.name }}"}
-        - name: POD_IP
-          valueFrom: {fieldRef: {fieldPath: status.podIP}}
         - name: PEER
           valueFrom: {configMapKeyRef: {name: peers, key: PEER, optional: true}}
         ports: [{containerPort: 8080}]
