@@ -2,12 +2,22 @@
 
 from __future__ import annotations
 
+import time
+
 from e2e.bounds import Bound
 from e2e.lab.grid_lab import EAST, EAST_A, EAST_B, SIM_B
-from e2e.runner.scenario import Step, eventually
-from e2e.steps import fleet, routing
+from e2e.runner.scenario import ScenarioContext, Step, eventually
+from e2e.steps import actions, fleet, routing
 
 _SESSIONS = tuple(f"hung-{n:02d}" for n in range(24))
+_MARGIN_S = 3.0
+"""Time for a background request to reach the paused provider."""
+
+
+def _outlast_hang_bound(run: ScenarioContext) -> None:
+    """An earlier resume would end the hung requests within their bound, even at an edge without timeouts."""
+    run.cancel.wait(run.outages[-1].injected_by + run.bound(Bound.HANG) + _MARGIN_S - time.time())
+
 
 SCENARIO = fleet.scenario(
     "hung_provider",
@@ -27,7 +37,7 @@ SCENARIO = fleet.scenario(
     ),
     Step(
         "Resume the provider: it serves again.",
-        action=fleet.restore,
+        action=actions.in_order(_outlast_hang_bound, fleet.restore),
         checks=(fleet.RECOVERS, eventually(routing.answered_by_site(EAST, EAST_B), Bound.RECOVERY)),
     ),
 )
