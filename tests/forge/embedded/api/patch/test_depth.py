@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from typing import Any
 
@@ -14,9 +15,9 @@ from forge.embedded.api.patch.merge import apply_merge
 from forge.embedded.api.patch.strategic import apply_strategic
 
 
-def nested(depth: int) -> dict[str, Any]:
+def too_deep() -> dict[str, Any]:
     made: dict[str, Any] = {}
-    for _ in range(depth):
+    for _ in range(sys.getrecursionlimit()):  # an API server in this process raises the limit
         made = {"a": made}
     return made
 
@@ -28,9 +29,9 @@ def strategic(doc: Any, patch: Any) -> Any:
 
 
 PATCHES: list[Any] = [
-    pytest.param(lambda: apply_merge({}, nested(5000)), id="merge"),
-    pytest.param(lambda: apply_json(nested(5000), []), id="JSON"),
-    pytest.param(lambda: strategic({}, nested(5000)), id="strategic"),
+    pytest.param(lambda: apply_merge({}, too_deep()), id="merge"),
+    pytest.param(lambda: apply_json(too_deep(), []), id="JSON"),
+    pytest.param(lambda: strategic({}, too_deep()), id="strategic"),
 ]
 
 
