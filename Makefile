@@ -100,7 +100,8 @@ test-long: $(TOOLS) ## run test, test-slow and the exhaustive tests
 
 test-real-long: real-tools ## run the real-component tests that CI has no time for (as root)
 	$(BIN)/python -m tests.real.vm
-	$(ISOLATED) --modules-marked=docker,kind,apiserver,llama -m 'long and ($(REAL))'
+	$(ISOLATED) --modules-marked=docker,kind,apiserver,llama -m 'long and ($(REAL))' --ignore=tests/real/convergence
+	$(ISOLATED) -n $(JOBS) -m long tests/real/convergence
 
 lint: $(TOOLS) ## formatting, lint, types, import contracts
 	$(BIN)/ruff format --check .
