@@ -145,5 +145,5 @@ async def _exchange(client: Stream, pod: Stream) -> None:
             while data := await pod.read():
                 await client.write(data)
             uploading.cancel()
-    except* OSError as failed:
+    except ExceptionGroup as failed:  # before Python 3.11.4, `except*` wraps what its clause raises
         raise failed.exceptions[0] from None
