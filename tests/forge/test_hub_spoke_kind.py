@@ -13,7 +13,7 @@ from tests.kit.forked_forge import ForkedForge
 from tests.kit.guides import ROOT
 from tests.kit.images import import_tree, library_files, tar
 
-pytestmark = pytest.mark.kind
+pytestmark = [pytest.mark.kind, pytest.mark.long]
 
 IMAGE = "praxis.test/kubectl:dev"
 AWKWARD = 'it\'s "$1"\n`two` lines'
