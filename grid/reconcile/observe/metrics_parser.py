@@ -41,7 +41,8 @@ _REPLICA_LABELS = frozenset({"engine", "dp_rank", "worker_addr", "WorkerId", "Re
 # SGLang repeats a scheduler's gauges for each model shard, and lists each priority beside the total.
 _SGLANG_REPEAT_LABELS = frozenset({"tp_rank", "pp_rank", "moe_ep_rank", "priority"})
 # A sample line up to its OpenMetrics exemplar. Quoted label values may contain `#`.
-_WITHOUT_EXEMPLAR = re.compile(r'(?:[^"#]++|"(?:[^"\\]|\\.)*+")*+')
+# The groups are atomic because, before Python 3.11.5, `(?:...)*+` keeps part of a failed repetition.
+_WITHOUT_EXEMPLAR = re.compile(r'(?>[^"#]++|"(?>[^"\\]|\\.)*+")*+')
 # The start of JSON or HTML. A sample with a quoted name also starts with `{"`, but no colon follows the name.
 _OTHER_FORMAT = re.compile(rb'\s*+(?:[\[<]|\{\s*+(?:\}|"[^"]*+"\s*+:))')
 
