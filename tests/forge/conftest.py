@@ -1,4 +1,4 @@
-"""Keep test labs out of the developer's own lab registry."""
+"""Keep test labs out of the developer's own lab registry and locks."""
 
 from __future__ import annotations
 
@@ -7,15 +7,16 @@ from pathlib import Path
 
 import pytest
 
-from forge.state import registry
+from forge.state import lock, registry
 
 
 @pytest.fixture(autouse=True)
-def own_registry(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Use a temporary lab registry, so tests that do not set XDG_STATE_HOME leave the user's untouched."""
-    everybodys = registry._folder
+def own_host_directory(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Serve tests that do not set XDG_STATE_HOME. Labs of one name in two workers would lock each other out."""
+    everybodys = lock.host_directory
 
     def folder() -> Path:
-        return everybodys() if os.environ.get("XDG_STATE_HOME") else tmp_path_factory.getbasetemp() / "noted"
+        return everybodys() if os.environ.get("XDG_STATE_HOME") else tmp_path_factory.getbasetemp() / "host"
 
-    monkeypatch.setattr(registry, "_folder", folder)
+    for module in (lock, registry):
+        monkeypatch.setattr(module, "host_directory", folder)
