@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib
 import shutil
+import sysconfig
 from importlib import metadata
 from pathlib import Path
 
@@ -31,8 +32,10 @@ def base(engine: Engine, tag: str) -> None:
     pip = Path(str(importlib.import_module("pip").__file__)).parent
     files = python_files()
     library = next(Path(place).parent for place in files if place.endswith("/os.py"))
+    # Outside a venv, Debian's Python looks only in dist-packages.
+    packages = "dist-packages" if "deb_system" in sysconfig.get_scheme_names() else "site-packages"
     files |= {
-        str(library / "site-packages" / "pip" / path.relative_to(pip)): path
+        str(library / packages / "pip" / path.relative_to(pip)): path
         for path in pip.rglob("*")
         if path.is_file() and "__pycache__" not in path.parts
     }
