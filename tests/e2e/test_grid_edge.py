@@ -101,6 +101,7 @@ def test_exported_logs_cover_the_lab_and_hold_no_secret(lab, tmp_path):
     assert {secret.read_bytes() in exported for secret in lab.state.glob("secrets/*/value")} == {False}
 
 
+@pytest.mark.long
 async def test_the_readmes_entries_add_a_region_and_an_edge_to_the_running_lab(lab):
     """This changes the lab, so it comes last."""
     lab.api.mark_services()

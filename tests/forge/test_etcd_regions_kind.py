@@ -17,7 +17,7 @@ from tests.kit.images import import_tree, tar
 from tests.kit.praxis_forge import Forge
 from tests.kit.user_pytest import failure, run_pytest
 
-pytestmark = pytest.mark.kind
+pytestmark = [pytest.mark.kind, pytest.mark.long]
 
 IMAGE = "praxis.test/etcd:dev"
 
@@ -84,7 +84,6 @@ def test_plan_shows_a_deleted_route_and_up_repairs_it(forge, docker):
     assert node("ip route show proto 70") == routes
 
 
-@pytest.mark.long
 def test_members_keep_their_data_when_every_pod_restarts(forge):
     assert eventually(lambda: etcdctl(forge, "east", "put", "kept", "yes", at="east")) == ["OK"]
     pods = [f"{region}/statefulset/etcd" for region in ("east", "west", "north")]
@@ -94,7 +93,6 @@ def test_members_keep_their_data_when_every_pod_restarts(forge):
     assert planned(forge) == []
 
 
-@pytest.mark.long
 def test_the_templates_first_test_goes_red_if_a_member_is_missing_already(forge):
     forge("fault", "kill", "north/statefulset/etcd")
     try:
@@ -104,7 +102,6 @@ def test_the_templates_first_test_goes_red_if_a_member_is_missing_already(forge)
     assert "requests failed outside the 7 s" in failure(*cases.values()), output
 
 
-@pytest.mark.long
 def test_the_templates_second_test_goes_red_if_members_need_no_quorum(forge):
     """This splits the cluster for good, so it comes last."""
     manifest = forge.folder / "etcd.yaml"

@@ -23,7 +23,7 @@ from tests.kit.images import python_image
 from tests.kit.praxis_forge import Forge
 from tests.kit.two_clusters import said
 
-pytestmark = pytest.mark.kind
+pytestmark = [pytest.mark.kind, pytest.mark.long]
 
 WHOLE = "door > west > east"
 BASE = "praxis.test/echo-base:dev"
@@ -125,7 +125,6 @@ def test_a_stopped_lab_survives_an_engine_restart_and_answers_as_soon_as_start_r
     assert planned(lab) == []
 
 
-@pytest.mark.long
 def test_after_an_engine_restart_the_lab_answers_as_soon_as_up_returns(lab: Two) -> None:
     restart_engine(lab)
     assert {"start cluster/east", "start cluster/west"} <= set(planned(lab))

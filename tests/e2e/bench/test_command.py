@@ -37,7 +37,7 @@ def test_bad_options_start_nothing(words, code, why, tmp_path, monkeypatch):
     assert (result.exit_code, why in result.output) == (code, True), result.output
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_overload_spills_and_then_refuses_with_retry_after(tmp_path):
     folder = copied(tmp_path).parent.with_name("grid-bench")
     shutil.copytree(ROOT / "environments" / "grid-bench", folder, ignore=shutil.ignore_patterns(".forge"))

@@ -42,7 +42,7 @@ def kube(cluster: EmbeddedCluster) -> Iterator[KubernetesClient]:
 
 
 class TestApiKube(KubeContract):
-    @pytest.mark.slow
+    @pytest.mark.long
     def test_five_thousand_documents(self, kube: KubernetesClient, space: str) -> None:
         told: list[str] = []
         refs = kube.apply(
