@@ -48,7 +48,9 @@ _GENERATED_FILES = (
     "evidence/*.tmp",
     "evidence/*.json",
     "logs/*.failed.log",
-    "secrets/_forge/*/.*.tmp",  # left by a kill during a resource's first write, before it can be observed
+    # Left by a kill during a resource's first write, before it can be observed.
+    "clusters/*/.about.json.tmp",
+    "secrets/_forge/*/.*.tmp",
     "secrets/._captures.json.tmp",
     f"{undo.FOLDER}/*",
     activity.FILE,

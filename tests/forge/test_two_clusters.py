@@ -224,6 +224,22 @@ def test_killed_at_any_write_of_its_journal_down_leaves_nothing(empty: tuple[For
     empty[0].killed_at(point, "up")
 
 
+@pytest.mark.parametrize(
+    ("pattern", "point"),
+    [
+        ("*/clusters/*/.about.json.tmp", 1),
+        ("*/clusters/*/.about.json.tmp", 2),
+        *(
+            pytest.param(f"*/.forge/{folder}*", point, marks=pytest.mark.long)
+            for folder in ("clusters", "secrets", "runtime")
+            for point in range(1, 13)
+        ),
+    ],
+)
+def test_killed_between_two_changes_of_its_files_down_leaves_nothing(empty, pattern, point):
+    assert empty[0].killed_before(pattern, point, "up")
+
+
 def test_concurrent_ups_are_serialized(empty: tuple[Forge, int]) -> None:
     forge, port = empty
     with forge.running("up") as first:

@@ -10,6 +10,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+from fnmatch import fnmatch
 from functools import partial
 from pathlib import Path
 
@@ -46,7 +47,14 @@ class ForkedForge(Forge):
 
     def killed_at(self, point, *arguments):
         """Run a command and kill it after the point-th write of its state. Returns False if it had fewer."""
-        done = self._fork(arguments, partial(_kill_after_write, point))
+        return self._is_killed(arguments, partial(_kill_after_write, point))
+
+    def killed_before(self, pattern, point, *arguments):
+        """Likewise, just before it creates or renames, for the point-th time, a path that matches."""
+        return self._is_killed(arguments, partial(_kill_before_change, pattern, point))
+
+    def _is_killed(self, arguments, prepare):
+        done = self._fork(arguments, prepare)
         assert done.returncode in (0, -signal.SIGKILL), done.stderr
         return done.returncode != 0
 
@@ -114,6 +122,17 @@ def _kill_after_write(point):
         return result
 
     StateStore.write = counted
+
+
+def _kill_before_change(pattern, point):
+    changes = itertools.count(1)
+
+    def audit(event, details):
+        is_change = event in ("os.mkdir", "os.rename") or (event == "open" and details[2] & os.O_CREAT)
+        if is_change and fnmatch(str(details[0]), pattern) and next(changes) == point:
+            os.kill(os.getpid(), signal.SIGKILL)
+
+    sys.addaudithook(audit)
 
 
 def _arm(point, delay_s):
