@@ -97,7 +97,10 @@ class SimulatorProcess:
                     await self._changed.wait()
             self._changed.clear()
             self.simulator.apply_capacity_fault()
-            if self._listener is None and not self._is_down():
+            if self._is_down():
+                await asyncio.sleep(0)  # those accepted as the listener closed are known only now
+                self._abort_connections()
+            elif self._listener is None:
                 await self._listen(self.port)
 
     def _on_change(self) -> None:
@@ -122,8 +125,12 @@ class SimulatorProcess:
         self.port = int(listener.sockets[0].getsockname()[1])
 
     def _close_listener(self) -> None:
+        """Stop accepting, and close on the loop's next turn: asyncio would leak what it has just accepted."""
         if self._listener is not None:
-            self._listener.close()
+            loop = asyncio.get_running_loop()
+            for sock in self._listener.sockets:
+                loop.remove_reader(sock.fileno())
+            loop.call_soon(self._listener.close)
             self._listener = None
 
     def _abort_connections(self) -> None:
