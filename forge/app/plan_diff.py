@@ -127,6 +127,9 @@ class _ClusterPreview:
             yield ObjectDiff(
                 key, Verb.UPDATE, None, note="fields that the chart no longer sets are not shown"
             )
+        elif shared := next((write for write in writes if _loses_a_writer(write, view)), None):
+            note = f"{ObjectRef.of(shared.manifest)} had two writers, and may lose fields that are not shown"
+            yield ObjectDiff(key, Verb.UPDATE, None, note=note)
         for write in (*writes, *self._crd_writes(key, filter(None, sources), view)):
             self._writes[ObjectRef.of(write.manifest).identity, write.release is None] = write
         for target in view.deleted_by(step):
@@ -209,8 +212,13 @@ def _manager(write: _Write, view: ClusterView) -> str:
     if write.release is not None:
         moves_in = write.live and has_forge_fields(write.live) and not (holder and view.inventory.has(ref))
         return FIELD_MANAGER if moves_in else HELM_MANAGER
-    moves_out = holder is not None and holder in view.namespaces.releases and view.has_left(ref, holder)
-    return HELM_MANAGER if moves_out else FIELD_MANAGER
+    return HELM_MANAGER if view.leaves_its_chart(ref, write.live) else FIELD_MANAGER
+
+
+def _loses_a_writer(write: _Write, view: ClusterView) -> bool:
+    """Whether helm's and Forge's fields go to one of them. A dry run drops only those of one manager."""
+    is_shared = release_of(write.live) is not None and has_forge_fields(write.live)
+    return is_shared and _manager(write, view) != (HELM_MANAGER if write.release else FIELD_MANAGER)
 
 
 def _rejection(error: OperationFailed, key: Key) -> str:

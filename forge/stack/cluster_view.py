@@ -14,6 +14,7 @@ from forge.plan.objects import FIELD_MANAGER, Chart, HelmRelease, Object, Object
 from forge.plan.resources import StepResource
 from forge.plan.values import Key, Recorded
 from forge.stack.expand import RenderedStep, expand_resource, leaf_steps, rendered_so_far
+from forge.stack.handover import release_of, with_manager
 from forge.stack.ignored_fields import may_have_placeholders, without_ceded_fields
 from forge.stack.inventory import Identity, StepInventory, build_inventory, identities
 from forge.stack.namespaces import DefaultNamespaces
@@ -75,8 +76,15 @@ class ClusterView:
         ref = ObjectRef.of(manifest)
         ignored = step.ignored_fields(ref)
         if (ignored or may_have_placeholders(manifest)) and (live := self.kube.get(*ref.address)):
+            if self.leaves_its_chart(ref, live):  # the step inherits helm's fields, so it must set them
+                live = with_manager(live, FIELD_MANAGER)
             return without_ceded_fields(manifest, live, ignored, FIELD_MANAGER)
         return manifest
+
+    def leaves_its_chart(self, ref: ObjectRef, live: Object) -> bool:
+        """Whether one of the lab's releases holds the object, and its chart no longer has it."""
+        holder = release_of(live)
+        return holder is not None and holder in self.namespaces.releases and self.has_left(ref, holder)
 
     def chart(self, release: HelmRelease) -> list[Object] | None:
         """Return the objects of a release's chart: none if no step has it, None if it cannot be rendered."""

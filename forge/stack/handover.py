@@ -62,6 +62,11 @@ def to_forge(live: Object, owner: Owner, key: str) -> Object:
     return {"metadata": {"labels": labels, "annotations": annotations, **_managed_by(live, FIELD_MANAGER)}}
 
 
+def with_manager(live: Object, manager: str) -> Object:
+    """Return the object with the managed fields that it will have after a move."""
+    return {**live, "metadata": {**live["metadata"], **_managed_by(live, manager)}}
+
+
 def _managed_by(live: Object, manager: str) -> Object:
     entries = live["metadata"].get("managedFields") or ()
     moved = [e for e in entries if _is_forge_apply(e) or e.get("manager") == HELM_MANAGER]

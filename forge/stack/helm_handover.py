@@ -12,10 +12,11 @@ from forge.plan.resources import StepResource
 from forge.plan.values import Owner
 from forge.stack.cluster_view import ClusterView
 from forge.stack.handover import HELM_MANAGER, has_forge_fields, release_of, to_forge, to_helm
+from forge.stack.helm_fields import reapply
 from forge.stack.helm_storage import decode, release_objects, without_objects
 from forge.stack.inventory import identities
 from forge.stack.other_labs import revisions
-from forge.stack.string_data import data_claim
+from forge.stack.string_data import data_claim, with_data_only
 from forge.stack.task import StepTask
 
 
@@ -112,6 +113,23 @@ def take_into_chart(task: StepTask, release: HelmRelease) -> bool:
             task.kube.patch(*ref.address, to_helm(live, release))
             adopted = True
     return adopted
+
+
+def reset_adopted(task: StepTask, release: HelmRelease, errors: str) -> bool:
+    """Apply the chart's version of the adopted objects that helm cannot patch. Return whether there were any.
+
+    Helm 3 merges an adopted object's lists with the chart's, which can be invalid. The other objects are left
+    to helm, because a chart may `lookup` their values.
+    """
+    is_reset = False
+    for manifest in task.view.chart(release) or ():
+        ref = ObjectRef.of(manifest)
+        if f'cannot patch "{ref.name}" with kind {ref.kind}:' not in errors:
+            continue
+        live = task.kube.get(*ref.address)
+        if live and release_of(live) == release and is_owned(live, task.context.owner):
+            is_reset |= reapply(with_data_only(manifest), live, release, (), task.kube) is not live
+    return is_reset
 
 
 def is_known(task: StepTask, release: HelmRelease) -> bool:

@@ -29,7 +29,7 @@ from forge.stack.helm_chart import ChartOptions, chart_arguments, local_chart, r
 from forge.stack.helm_client import HelmClient
 from forge.stack.helm_crds import apply_crds
 from forge.stack.helm_fields import reapply
-from forge.stack.helm_handover import ReleaseObjects, is_known, take_into_chart
+from forge.stack.helm_handover import ReleaseObjects, is_known, reset_adopted, take_into_chart
 from forge.stack.helm_storage import located_objects, record_ref, with_status
 from forge.stack.ignored_fields import DriftCheckedStep
 from forge.stack.inputs import File, StepInput, digest, is_local
@@ -272,6 +272,12 @@ def _upgrade(
 
     result = run()
     if owned and _failed_with(result, "cannot be imported") and take_into_chart(task, release):
+        result = run()
+    if (
+        owned
+        and _failed_with(result, "cannot patch")
+        and reset_adopted(task, release, "\n".join(result.lines))
+    ):
         result = run()
     # Only a release that uses server-side apply has conflicts, and only it accepts the flag.
     if owned and _failed_with(result, _CONFLICT):
