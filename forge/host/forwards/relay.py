@@ -24,6 +24,8 @@ log = logging.getLogger(__name__)
 
 _ATTEMPTS = 3
 """Pods to try for one connection. An EndpointSlice lists a deleted pod for a moment longer."""
+_TURNS_TO_SERVE = 6
+"""Event loop iterations between accepting a connection and entering its handler, plus one spare."""
 
 
 @contextmanager
@@ -84,6 +86,9 @@ class ServiceRelay:
         async def serve() -> None:
             server = await asyncio.start_server(self._serve_client, sock=listener)
             await done.wait()
+            loop.remove_reader(listener)  # closing the server first would leak connections just accepted
+            for _ in range(_TURNS_TO_SERVE):
+                await asyncio.sleep(0)
             server.close()
 
         def run() -> None:
@@ -123,8 +128,8 @@ class ServiceRelay:
             with suppress(OSError):  # a reset, so that the client does not take a cut response for whole
                 linger = struct.pack("ii", 1, 0)
                 writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
-        except asyncio.CancelledError:
-            pass  # before Python 3.12.8, asyncio logs a cancelled handler as an error
+        except asyncio.CancelledError:  # before Python 3.12.8, asyncio logs a cancelled handler as an error
+            writer.transport.abort()  # closing would wait for a client that does not read
         finally:
             writer.close()
 

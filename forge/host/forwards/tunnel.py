@@ -98,6 +98,9 @@ async def connect_directly(endpoint: Endpoint) -> AsyncIterator[Stream]:
         reader, writer = await asyncio.open_connection(endpoint.address, endpoint.port)
     try:
         yield TcpStream(reader, writer)
+    except BaseException:
+        writer.transport.abort()  # closing would wait for a pod that does not read
+        raise
     finally:
         writer.close()
 

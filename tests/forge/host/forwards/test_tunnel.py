@@ -5,14 +5,16 @@ import base64
 import os
 import socket
 import ssl
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 
 import psutil
 import pytest
 from aiohttp import web
 
 from forge.errors import OperationFailed
+from forge.host.forwards.endpoints import Endpoint
 from forge.host.forwards.relay import ServiceRelay, forwarding
+from forge.host.forwards.tunnel import connect_directly
 from forge.host.kube.kubeconfig import KubeContext
 from forge.host.kube.session import ApiSession
 from forge.plan.interfaces.clusters import ClusterAccess
@@ -113,3 +115,39 @@ async def test_closing_leaves_no_connection_to_an_api_server_that_is_silent(acce
         with ExitStack() as stack:  # closing it blocks this loop, and so the server
             await asyncio.to_thread(connect, stack)
         assert [c for c in psutil.Process().net_connections() if c.raddr and c.raddr.port == port] == []
+
+
+async def test_a_connection_that_arrives_as_the_forward_closes_is_closed(access):
+    def arrive():
+        with socket.socket() as client, suppress(ConnectionResetError):
+            client.settimeout(10)
+            with forwarding(access, ServiceTarget("east", "echo")) as address:
+                client.connect(address)
+            assert client.recv(1) == b""
+
+    for _ in range(20):  # the two threads race
+        await asyncio.to_thread(arrive)
+
+
+async def test_closing_ends_the_connection_of_a_client_that_does_not_read(access):
+    def stall():
+        with socket.socket() as client:
+            with forwarding(access, ServiceTarget("east", "echo")) as address, suppress(TimeoutError):
+                client.connect(address)
+                client.settimeout(1)
+                while True:
+                    client.sendall(bytes(65536))
+            return [c for c in psutil.Process().net_connections() if c.laddr == address]
+
+    assert await asyncio.to_thread(stall) == []
+
+
+async def test_an_interrupted_upload_leaves_no_connection_to_a_pod_that_does_not_read():
+    with socket.create_server(("127.0.0.1", 0)) as pod:
+        address = pod.getsockname()
+        with suppress(TimeoutError):
+            async with connect_directly(Endpoint("shop", "deaf", *address)) as stream, asyncio.timeout(0.2):
+                while True:
+                    await stream.write(bytes(65536))
+        await asyncio.sleep(0)
+        assert [c for c in psutil.Process().net_connections() if c.raddr == address] == []
