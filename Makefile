@@ -10,9 +10,11 @@ LAB_RUNTIME ?= embedded
 # An editable install is never compiled, so do not download mypyc for it.
 PIP    := PRAXIS_COMPILE=0 $(BIN)/python -m pip install --quiet --disable-pip-version-check
 # uv is several times faster. It does not read pip's settings, so it is told pip's index, and pip is the fallback.
+# It needs the system's certificates behind a company's proxy.
 INDEX   = $${PIP_INDEX_URL:-$$($(BIN)/python -m pip config get global.index-url 2>/dev/null)}
 install = (index=$(INDEX); [ -z "$$index" ] || export UV_DEFAULT_INDEX="$$index"; \
-  PRAXIS_COMPILE=0 $(BIN)/uv pip install --quiet --python $(BIN)/python $(1) $(2)) || $(PIP) $(1)
+  UV_SYSTEM_CERTS=$${UV_SYSTEM_CERTS:-1} PRAXIS_COMPILE=0 $(BIN)/uv pip install --quiet --python $(BIN)/python $(1) $(2)) \
+  || { echo "uv failed; installing with pip instead, which is slower"; $(PIP) $(1); }
 # Without bytecode, each of a lab's processes would compile its imports again.
 unexport PYTHONDONTWRITEBYTECODE
 
