@@ -105,11 +105,15 @@ def test_a_misspelt_corpus_is_refused(tmp_path):
     assert (code, "correct or unset it" in output) == (pytest.ExitCode.USAGE_ERROR, True)
 
 
-def test_replaying_no_recordings_fails():
-    env = {k: v for k, v in os.environ.items() if k != "PRAXIS_TEST_CORPUS"}
+@pytest.mark.parametrize(
+    ("corpus", "message"),
+    [("", "set PRAXIS_TEST_CORPUS"), ("typo", "typo/data/kubernetes-oracle has no recordings")],
+)
+def test_replaying_no_recordings_fails(corpus, message):
+    env = os.environ | {"PRAXIS_TEST_CORPUS": corpus}
     argv = [sys.executable, "-m", "tests.kit.oracle"]
     done = subprocess.run(argv, cwd=ROOT, env=env, capture_output=True, text=True, check=False)
-    assert (done.returncode, "set PRAXIS_TEST_CORPUS" in done.stdout) == (1, True)
+    assert (done.returncode, message in done.stdout) == (1, True)
 
 
 MARKED = ("-p", "tests.kit.marked_modules", "-o", "markers=kind")

@@ -10,6 +10,7 @@ oracle_differences.md explains it.
 from __future__ import annotations
 
 import json
+import os
 import re
 import subprocess
 import sys
@@ -19,7 +20,7 @@ from fnmatch import fnmatch
 from pathlib import Path
 
 from tests.kit.embedded_cluster import running
-from tests.kit.skips import CORPUS, NO_CORPUS
+from tests.kit.skips import CORPUS, CORPUS_VARIABLE, NO_CORPUS
 
 RECORDINGS = CORPUS / "data" / "kubernetes-oracle"
 MATCHER = CORPUS / "tools" / "oracle" / "replay.py"
@@ -105,7 +106,8 @@ def _say(text: str) -> None:
 def main() -> int:
     """Print match rates and mismatches by topic. Fail on a rate below target or an undocumented mismatch."""
     if not topics():
-        _say(f"nothing to replay: {NO_CORPUS}")
+        why = f"{RECORDINGS} has no recordings; correct {CORPUS_VARIABLE}"
+        _say(f"nothing to replay: {why if os.environ.get(CORPUS_VARIABLE) else NO_CORPUS}")
         return 1
     outcomes, bugs, table = [], [], explained(DIFFERENCES.read_text(encoding="utf-8"))
     for topic in sys.argv[1:] or topics():
