@@ -63,7 +63,8 @@ spec:
         authority: public-ca
         organization: praxis-grid
         sans:
-          dns: [api.grid.test]
+          dns: [api.grid.test, localhost]
+          ip: [127.0.0.1]
         usages: [server]
 
   secrets:

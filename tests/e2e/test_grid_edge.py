@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
+import openai
 import pytest
 
 from e2e.lab.grid_lab import CLUSTERS, EAST, EU, MODEL, US, WEST, GridLab
@@ -41,6 +42,15 @@ def lab(folder: Path) -> Iterator[GridLab]:
 
 def test_up_twice_changes_nothing(lab: GridLab) -> None:
     assert "No changes" in lab.forge("plan")
+
+
+@pytest.mark.parametrize("host", ["localhost", "127.0.0.1"])
+def test_the_openai_sdk_reaches_the_edge_by_a_local_name(lab, host, monkeypatch):
+    monkeypatch.setenv("SSL_CERT_FILE", str(lab.state / "runtime/certs/public-ca/ca.crt"))
+    monkeypatch.setenv("no_proxy", "*")
+    with openai.OpenAI(base_url=f"https://{host}:{lab.public().port}/v1", api_key=lab.api_key()) as client:
+        answer = client.chat.completions.create(model=MODEL, messages=[{"role": "user", "content": "hello"}])
+    assert answer.choices[0].message.content
 
 
 def runs():
