@@ -31,8 +31,12 @@ class _BestEffortStderr(io.TextIOBase):
 
     def write(self, text: str) -> int:
         with suppress(OSError, ValueError, AttributeError):  # full, closed or None
-            sys.stderr.write(text)
-            sys.stderr.flush()
+            try:
+                sys.stderr.write(text)
+                sys.stderr.flush()
+            except OSError:  # the text stays buffered, and a failed flush at exit would make the code 120
+                with Path(os.devnull).open("wb") as null:
+                    os.dup2(null.fileno(), sys.stderr.fileno())
         return len(text)
 
     def isatty(self) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from io import FileIO
@@ -90,14 +91,20 @@ def test_an_unusable_report_path_is_rejected_before_the_run(tmp_path: Path) -> N
     assert "cannot write the report" in " ".join(done.output.split())
 
 
-def test_a_run_continues_when_its_output_pipe_closes() -> None:
-    """`run 2>&1
+def closed_pipe() -> FileIO:
+    reader, writer = os.pipe()
+    os.close(reader)
+    return FileIO(writer, "wb")
 
-    head` must not abort a scenario or lose the report.
-    """
+
+@pytest.mark.parametrize("unbuffered", ["", "1"])
+@pytest.mark.parametrize("broken", [closed_pipe, lambda: FileIO("/dev/full", "wb")], ids=["pipe", "disk"])
+def test_a_run_keeps_its_exit_code_when_it_cannot_print(broken, unbuffered) -> None:
+    """As in `grid-e2e run 2>&1 | head`."""
     words = [sys.executable, "-m", "e2e.main", "run", "-c", "nowhere/forge.yaml"]
-    with FileIO("/dev/full", "wb") as full:
-        assert subprocess.run(words, stderr=full, check=False).returncode == NO_LAB
+    env = os.environ | {"PYTHONUNBUFFERED": unbuffered}
+    with broken() as stderr:
+        assert subprocess.run(words, stderr=stderr, env=env, check=False).returncode == NO_LAB
 
 
 def test_concurrent_runs_on_one_lab_are_refused(tmp_path: Path) -> None:
