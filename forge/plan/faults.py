@@ -14,7 +14,7 @@ therefore restored like any other, and restoring a target that never stopped cha
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
@@ -235,6 +235,27 @@ def with_faults_restored(
             wanted[fault.key] = Desired(fault.key, fault.name, "", None, needs=(Need(cluster),))
             for key in (k for k in wanted if k.kind == "step" and k.cluster == cluster.name):
                 wanted[key] = replace(wanted[key], needs=(*wanted[key].needs, Need(fault.key)))
+    return wanted
+
+
+def with_other_faults_kept(
+    faults: Iterable[Fault], desired: Mapping[Key, Desired], only: Collection[Key]
+) -> dict[Key, Desired]:
+    """Keep the services of a partial run from ending the faults of what they depend on."""
+    held = {fault.key for fault in faults}.difference(only)
+    wanted = dict(desired)
+    if not only or not held:
+        return wanted
+    growing = True
+    while growing:  # a step is as unavailable as the cluster or workload that it needs
+        blocked = {
+            k for k, one in desired.items() if k.kind != "service" and any(n.key in held for n in one.needs)
+        }
+        growing = not blocked <= held
+        held |= blocked
+    for key, one in desired.items():
+        if key.kind == "service":
+            wanted[key] = replace(one, needs=tuple(need for need in one.needs if need.key not in held))
     return wanted
 
 

@@ -29,7 +29,7 @@ from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult
 from forge.plan.reports.run import ActionEvent, RunOutcome
-from forge.plan.values import Action, Condition, Desired, Key, Plan, RecordPhase, Verb
+from forge.plan.values import Action, Condition, Desired, Key, Phase, Plan, RecordPhase, Verb
 from forge.scheduler import SchedulerCallbacks, apply
 from forge.stack.drift import observe_objects
 from forge.state.registry import RegistryEntry, register
@@ -196,6 +196,8 @@ def _repair_records(journal: Journal, prepared: PreparedPlan) -> None:
     for key in kept & wanted.keys():
         instance, record = prepared.observed.get(key), journal.state.resources.get(key)
         is_stale = record is None or record.phase is not RecordPhase.CREATED or record.resume
+        if record is not None and record.stopped and instance is not None and instance.phase is Phase.RUNNING:
+            is_stale = True  # someone else started it
         if instance is not None and (is_stale or has_other_key(record, journal.state.key)):
             journal.mark_created(wanted[key], ApplyResult(instance.id))
     for key, record in tuple(journal.state.resources.items()):

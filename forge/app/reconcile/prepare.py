@@ -17,7 +17,13 @@ from forge.app.reconcile.restarts import RestartTracker
 from forge.app.reconcile.resume import with_resumed, without_reruns
 from forge.errors import UsageError
 from forge.plan.faults import KIND as FAULT
-from forge.plan.faults import Fault, faulted_uids, with_fault_causes, with_faults_restored
+from forge.plan.faults import (
+    Fault,
+    faulted_uids,
+    with_fault_causes,
+    with_faults_restored,
+    with_other_faults_kept,
+)
 from forge.plan.fingerprint import has_other_key
 from forge.plan.flat_network import with_routes
 from forge.plan.interfaces.host import Host
@@ -119,6 +125,7 @@ def _requested_state(
 ) -> DesiredState:
     """Add the restoration of active faults, then narrow to the requested resources."""
     restored = with_faults_restored(faults, desired_state.resources, partial=bool(only))
+    restored = with_other_faults_kept(faults, restored, only)
     # A fault that its timer ended while this command waited for the lock is no error.
     ended = {key: Desired(key, key.name, "", None) for key in only if key.kind == FAULT}
     resources, only = with_routes(ended | restored, only, running)
