@@ -10,7 +10,7 @@ from forge.api.certificates import Certificate
 from forge.api.drawing import PAGE_STYLE, Lane, draw_timeline
 from forge.api.faults import Faults, Injection
 from forge.api.lab import Lab, open_lab
-from forge.api.observations import Request, TimelineEvent
+from forge.api.observations import FaultSpan, Request, TimelineEvent
 from forge.api.traffic import Traffic
 from forge.app.monitor.monitor import Monitor
 from forge.app.monitor.views import Details, Item, ItemHealth, LogTail, Snapshot
@@ -27,6 +27,7 @@ __all__ = [
     "Details",
     "Duration",
     "Fault",
+    "FaultSpan",
     "Faults",
     "Injection",
     "Item",

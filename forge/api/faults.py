@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+import time
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Literal, Self
 
 from forge.api.bounds import Duration, invalid, seconds
-from forge.api.observations import FAULT, RESTORE
+from forge.api.observations import FAULT, RESTORE, FaultSpan
 from forge.api.runner import OnEvent, Runner, UseCase
 from forge.api.timeline import Timeline
 from forge.app import fault as use_case
 from forge.app.log_bundle import workload_logs
 from forge.app.network_fault import ALL_TRAFFIC, TrafficOptions
 from forge.errors import LockHeld, UsageError
-from forge.plan.faults import Direction, Fault, FaultMode
+from forge.plan.faults import Direction, Fault, FaultMode, matching_faults, parse
 from forge.spec.links import fraction
 
 Way = Literal["both", "out", "in"]
@@ -23,7 +25,10 @@ Way = Literal["both", "out", "in"]
 
 @dataclass(frozen=True, slots=True)
 class Injection:
-    """The faults of one call, which are in effect already. Leaving its `with` block restores them."""
+    """The faults of one call, which are in effect already. Leaving its `with` block restores them.
+
+    The block fails if one of them lost its effect or was ended early, unless this Lab was asked to end it.
+    """
 
     faults: tuple[Fault, ...]
     _restore: Callable[[], None] = field(repr=False)
@@ -31,12 +36,13 @@ class Injection:
 
     def restore(self) -> None:
         """End these faults, except those that were active before the call or have ended since."""
-        self._restore()
+        self.__exit__(None)
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        __tracebackhide__ = True
         try:
             if kind is None:
                 self._settle()
@@ -55,6 +61,7 @@ class Faults:
     def __init__(self, runner: Runner, timeline: Timeline) -> None:
         self._runner = runner
         self._timeline = timeline
+        self._ended_on_request: set[str] = set()
 
     def stop(self, *targets: str, grace: Duration = "10s", duration: Duration | None = None) -> Injection:
         """Stop services, workloads or clusters. A service gets SIGKILL *grace* after SIGTERM."""
@@ -118,9 +125,23 @@ class Faults:
         """Return the lab's faults, whoever injected them, oldest first."""
         return use_case.active_faults(self._runner.lab)
 
+    def spans(self) -> tuple[FaultSpan, ...]:
+        """Return when each fault since this Lab was opened began and ended, whoever injected it."""
+        return tuple(self._timeline.inspect())
+
     def restore(self, *targets: str, on_event: OnEvent | None = None) -> None:
-        """End the faults of these targets, or all, and wait until they and what they need are ready."""
+        """End the faults of these targets, or all, and wait until they are ready. Other faults stay."""
+        asked = [fault for fault in self.active() if not targets or any(_names(t, fault) for t in targets)]
+        if asked:
+            self._timeline.settle(min(fault.at for fault in asked))
+            self._timeline.inspect()
+        self._restore(targets, asked, on_event)
+
+    def _restore(
+        self, targets: Sequence[str], asked: Sequence[Fault], on_event: OnEvent | None = None
+    ) -> None:
         lab = self._runner.lab
+        self._ended_on_request |= identities(asked)
         with self._timeline.span(RESTORE, f"restore {', '.join(targets) or 'all'}"):
             self._runner.apply(
                 lambda listener, cancel, options: use_case.restore(
@@ -128,6 +149,18 @@ class Faults:
                 ),
                 on_event,
             )
+        self._timeline.faults()
+
+    @contextmanager
+    def _repairing(self) -> Iterator[None]:
+        """Surround a change that starts services, and so may end faults and hide a crash."""
+        self._timeline.inspect()
+        before = identities(self.active())
+        try:
+            yield
+        finally:
+            self._ended_on_request |= before - identities(self.active())
+        self._timeline.find_crashes(report=False)
 
     def _inject(
         self,
@@ -162,7 +195,9 @@ class Faults:
         """Run any use case that returns the faults that it injected."""
         if not targets:
             raise invalid(f"`{how}` has no target", "name at least one")
-        before = identities(self.active())
+        self._timeline.find_crashes()
+        earlier = self.active()
+        before = identities(earlier)
         try:
             with self._timeline.span(FAULT, f"{how} {', '.join(targets)}"):
                 faults = self._runner.change(inject)
@@ -170,8 +205,47 @@ class Faults:
             if not isinstance(error, UsageError | LockHeld):  # these come before any change
                 restore_only(self, identities(self.active()) - before)
             raise
+        self._timeline.faults()
         own = identities(faults) - before
-        return Injection(faults, lambda: restore_only(self, own), self._timeline.settle)
+        replaced = [
+            fault for fault in earlier if identities([fault]) <= identities(faults) and fault not in faults
+        ]
+        began = time.time()
+        return Injection(faults, lambda: self._end(own, replaced), lambda: self._confirm(faults, began))
+
+    def _confirm(self, faults: Sequence[Fault], began: float) -> None:
+        """Let the traffic meet the faults of a block that is ending, and fail if they did not last."""
+        __tracebackhide__ = True
+        if identities(faults) & identities(self.active()):
+            self._timeline.settle(began)
+        lapses = {
+            span.name: span.lapse for span in self._timeline.inspect() if span.lapse and span.ended_at > began
+        }
+        if self._runner.lab.store.read() is None:
+            return
+        accounted_for = identities(self.active()) | self._ended_on_request
+        for fault in faults:
+            has_expired = fault.until is not None and fault.until <= time.time()
+            if fault.name in lapses:
+                raise AssertionError(f"{fault} did not last until its block ended: {lapses[fault.name]}")
+            if not has_expired and not identities([fault]) <= accounted_for:
+                why = "another command, a timer or the restore of another fault ended it"
+                raise AssertionError(f"{fault} did not last until its block ended: {why}")
+
+    def _end(self, own: Collection[str], replaced: list[Fault]) -> None:
+        """Restore a block's faults, and give those of an outer block their settings back, once."""
+        restore_only(self, own)
+        if replaced and self.active():
+            lab = self._runner.lab
+            self._runner.change(lambda *run: use_case.reinstate(lab, replaced, *run))
+        replaced.clear()
+
+
+def _names(target: str, fault: Fault) -> bool:
+    """Whether an argument of `restore` selects a fault."""
+    with suppress(ValueError):
+        return target == fault.name or bool(matching_faults([fault], parse(target)))
+    return False
 
 
 def _traffic(peers: str | Sequence[str], direction: Way, **values: float) -> TrafficOptions:
@@ -189,5 +263,12 @@ def identities(faults: Sequence[Fault]) -> set[str]:
 
 def restore_only(faults: Faults, wanted: Collection[str]) -> None:
     """End the active faults that have one of these identities."""
-    if names := [fault.name for fault in faults.active() if not identities([fault]).isdisjoint(wanted)]:
-        faults.restore(*dict.fromkeys(names))
+    asked = [fault for fault in faults.active() if not identities([fault]).isdisjoint(wanted)]
+    if not asked:
+        return
+    try:
+        faults._restore([fault.name for fault in asked], asked)
+    except UsageError:
+        if identities(asked) <= identities(faults.active()):
+            raise
+        restore_only(faults, wanted)  # a timer ended one of them meanwhile

@@ -19,7 +19,7 @@ from forge.api.addresses import Address, find_address
 from forge.api.bounds import Duration, MeasuredTime, invalid, seconds
 from forge.api.certificates import Certificate, find_certificate
 from forge.api.faults import Faults
-from forge.api.observations import FAILED_WAIT, NOTE, WAIT, TimelineEvent
+from forge.api.observations import CRASH, FAILED_WAIT, NOTE, WAIT, TimelineEvent
 from forge.api.report import render_page
 from forge.api.runner import OnEvent, Runner
 from forge.api.timeline import Timeline
@@ -94,12 +94,13 @@ class Lab:
     def __init__(self, located: labs.Lab, options: up.RunOptions = up.DEFAULTS) -> None:
         self._lab = located
         self._runner = Runner(located, options)
-        self._timeline = Timeline()
+        self._timeline = Timeline(self._runner)
         self._lock = threading.RLock()
         self._opened = ExitStack()
         self._sessions: dict[str, ApiSession] = {}
         self._forwards: dict[ServiceTarget, Address] = {}
         self._fault = Faults(self._runner, self._timeline)
+        self._crashes_reported = 0
         self.bounds: Mapping[str, float] = {}
 
     def __repr__(self) -> str:
@@ -160,7 +161,8 @@ class Lab:
     def up(self, *, keep_data: bool = False, on_event: OnEvent | None = None) -> None:
         """Create or update the lab, and end all faults. *keep_data* refuses edits that may delete data."""
         use_case = pause.start if keep_data and self.is_up else up.up
-        self._runner.apply(lambda *run: use_case(self._lab, *run), on_event)
+        with self._fault._repairing():
+            self._runner.apply(lambda *run: use_case(self._lab, *run), on_event)
 
     def down(self, *, on_event: OnEvent | None = None) -> None:
         """Remove the lab, if it is up."""
@@ -175,15 +177,18 @@ class Lab:
 
     def apply(self, cluster: str, stack: str | None = None) -> None:
         """Apply one stack of a cluster, or all of them, which repairs what a test changed."""
-        self._runner.apply(lambda *run: stacks.apply(self._lab, cluster, stack, *run))
+        with self._fault._repairing():
+            self._runner.apply(lambda *run: stacks.apply(self._lab, cluster, stack, *run))
 
     def start(self, *names: str) -> None:
-        """Start services and their dependencies, and wait until they are ready."""
-        self._runner.apply(lambda *run: services.start(self._lab, names, *run))
+        """Start services and wait until they are ready. Dependencies start too, unless they have a fault."""
+        with self._fault._repairing():
+            self._runner.apply(lambda *run: services.start(self._lab, names, *run))
 
     def stop(self, *names: str, grace: Duration = "10s") -> None:
         """Stop these services, or all, until `start` or `up`. This is not a fault, so nothing restores it."""
         grace_s = seconds(grace, "grace")
+        self._timeline.find_crashes()
         self._runner.change(
             lambda listener, cancel, _: services.stop(
                 self._lab, names, listener, grace_s=grace_s, is_cancelled=cancel.is_set
@@ -326,7 +331,9 @@ class Lab:
             name=name,
             events=self._timeline.events,
             masker=self.masker,
+            faults=self._timeline.inspect,
         )
+        self._timeline.find_crashes()
         self._timeline.traffic.append(traffic)
         return traffic
 
@@ -352,6 +359,23 @@ class Lab:
         if not measured.ok:
             raise AssertionError(measured.violation)
         return cast("T", waited.value)
+
+    def expect_crash(self, *services: str) -> None:
+        """Let these services exit without a fault from now on, which otherwise fails the test."""
+        self._timeline.may_crash.update(services)
+
+    def assert_no_crashes(self) -> None:
+        """Fail if a service exited without a fault since the last call. The fixtures call it for each test.
+
+        The first call, traffic or fault of a Lab only looks at how the services are.
+        """
+        __tracebackhide__ = True
+        self._timeline.find_crashes()
+        crashed = [event.text for event in self._timeline.events if event.lane == CRASH]
+        new = crashed[self._crashes_reported :]
+        self._crashes_reported = len(crashed)
+        if new:
+            raise AssertionError(f"{'; '.join(new)}. If that is intended, call lab.expect_crash first")
 
     def note(self, text: str) -> None:
         """Put an event of your own on the timeline."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -10,7 +11,9 @@ RESTORE: Final = "restore"
 NOTE: Final = "note"
 WAIT: Final = "wait"
 FAILED_WAIT: Final = "failed-wait"
+CRASH: Final = "crash"
 NOT_SENT: Final = "not sent"
+NO_CALL: Final = "returned something that it did not run"
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,10 +50,32 @@ class Request:
 class TimelineEvent:
     """An event at *at*, in Unix seconds. took_s: how long it took.
 
-    lane: `fault`, `restore`, `note`, `wait` or `failed-wait`.
+    lane: `fault`, `restore`, `note`, `wait`, `failed-wait` or `crash`. A crash is seen at *at*, and happened
+    up to *took_s* earlier.
     """
 
     at: float
     lane: str
     text: str
     took_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class FaultSpan:
+    """The life of one fault. Times are Unix seconds, and infinite until they are reached.
+
+    name: as in `fault list`. at, in_effect_at: when its injection began, and was complete.
+    ending_at, ended_at: the same for its restore. lapse: how it lost its effect before that, if it did.
+    """
+
+    name: str
+    text: str
+    at: float
+    in_effect_at: float = math.inf
+    ending_at: float = math.inf
+    ended_at: float = math.inf
+    lapse: str = ""
+
+    def contains(self, request: Request) -> bool:
+        """Whether the fault was in effect for the whole of a request."""
+        return self.in_effect_at <= request.at and request.ended_at <= self.ending_at

@@ -1,29 +1,48 @@
-"""Collect the faults, traffic and measured times of a test."""
+"""Collect the faults, crashes, traffic and measured times of a test."""
 
 from __future__ import annotations
 
+import math
+import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from forge.api.bounds import MeasuredTime
-from forge.api.observations import TimelineEvent
+from forge.api.observations import CRASH, NOTE, FaultSpan, TimelineEvent
+from forge.api.runner import Runner
+from forge.api.spans import spans_from_log
 from forge.api.traffic import Traffic
+from forge.app import fault_checks
+from forge.app.fault import active_faults
+from forge.plan.crashes import ServiceRun, crashes
+from forge.state.activity import INJECTED, Activity, ActivityLog, describe
+from forge.state.lock import current_holder
 
-_SETTLE_S = 1.0
 _KEPT_FILES = 100
 
 
 @dataclass
 class Timeline:
-    """What was done through one Lab. Lists are in order of completion."""
+    """What happened to a lab since one Lab object was opened. Lists are in order of completion.
 
+    may_crash: the services whose crash the test expects.
+    """
+
+    runner: Runner
     started: float = field(default_factory=time.time)
     events: list[TimelineEvent] = field(default_factory=list)
     traffic: list[Traffic] = field(default_factory=list)
     measured: list[MeasuredTime] = field(default_factory=list)
     logs: dict[str, object] = field(default_factory=dict, repr=False)
+    may_crash: set[str] = field(default_factory=set)
+    _activity: dict[Activity, None] = field(default_factory=dict, repr=False)
+    _lapses: dict[tuple[str, float], str] = field(default_factory=dict)
+    _runs: dict[str, ServiceRun] | None = None
+    _inspected_at: float = 0.0
+    _read_at: float = 0.0
+    _lock: threading.RLock = field(default_factory=threading.RLock, repr=False)
 
     def keep_logs(self, files: dict[str, object]) -> None:
         """Keep the newest files about pods that faults removed."""
@@ -36,8 +55,68 @@ class Timeline:
         yield
         self.events.append(TimelineEvent(at, lane, text, time.time() - at))
 
-    def settle(self) -> None:
-        """Let each running traffic make one more call, so that the shortest fault is put to the test."""
+    def settle(self, since: float) -> None:
+        """Let each running traffic put the faults since then to the test, however short their block is."""
         for traffic in self.traffic:
-            if traffic.is_running:
-                traffic.wait(1, at_most=_SETTLE_S)
+            traffic._settle(since)
+
+    def faults(self) -> list[FaultSpan]:
+        """Return the faults that were active at any time since the start, from any source."""
+        with self._lock:
+            self._read_activity()
+            spans = [span for span in spans_from_log(self._activity) if span.ended_at >= self.started]
+            return [replace(span, lapse=self._lapses.get((span.name, span.at), "")) for span in spans]
+
+    def inspect(self) -> list[FaultSpan]:
+        """Look for services that crashed and faults that lost their effect, and return `faults`."""
+        with self._lock:
+            self.find_crashes()
+            before = self.faults()
+            holding = [span for span in before if span.ended_at == math.inf]
+            is_steady = all(span.in_effect_at < span.ending_at == math.inf for span in holding)
+            if not holding or not is_steady:
+                return before
+            with self.runner.reading() as options:
+                lapses = fault_checks.lapses(self.runner.lab, options)
+            if self.faults() == before:  # otherwise another command was changing the faults meanwhile
+                for span in holding:
+                    if span.name in lapses:
+                        self._lapses[span.name, span.at] = lapses[span.name]
+            return self.faults()
+
+    def find_crashes(self, *, report: bool = True) -> None:
+        """Record each crash since the last call as an event, which lasts back to that call."""
+        with self._lock:
+            runs = fault_checks.service_runs(self.runner.lab)
+            now = time.time()
+            if report and self._runs is not None:
+                for name, how in crashes(self._runs, runs).items():
+                    lane = NOTE if name in self.may_crash else CRASH
+                    text = f"service {name} {how} without a fault"
+                    self.events.append(TimelineEvent(now, lane, text, now - self._inspected_at))
+            self._runs = runs
+            self._inspected_at = now
+
+    def _read_activity(self) -> None:
+        """Keep the log's entries, because it is trimmed. The state decides where the log has lost one."""
+        lab = self.runner.lab
+        now = time.time()
+        before = active_faults(lab)
+        self._activity.update(dict.fromkeys(ActivityLog(lab.state_dir).read()))
+        active = {fault.name: fault for fault in active_faults(lab)}
+        if current_holder(lab.state_dir) is not None or list(before) != list(active.values()):
+            return
+        logged = {span.name: span for span in spans_from_log(self._activity) if span.ended_at == math.inf}
+        lost = []
+        if any(span.ending_at < math.inf for span in logged.values()):
+            lost.append(Activity(now, "end"))
+        for name in logged.keys() - active.keys():
+            last_seen = max(self._read_at, logged[name].at)
+            lost.append(Activity(last_seen, "restore", name))
+        for name, fault in active.items():
+            if name not in logged:
+                lost.append(Activity(fault.at, "fault", name, text=describe(fault)))
+            if name not in logged or (fault.at < self.started and logged[name].in_effect_at == math.inf):
+                lost.append(Activity(self.started if fault.at < self.started else now, INJECTED, name))
+        self._activity.update(dict.fromkeys(lost))
+        self._read_at = now

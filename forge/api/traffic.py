@@ -9,15 +9,24 @@ import math
 import threading
 import time
 from collections.abc import Callable, Sequence
+from concurrent.futures import Future
+from functools import partial
 from typing import Self
 
 from forge.api import verdicts
 from forge.api.bounds import Duration, invalid, seconds
-from forge.api.observations import NOT_SENT, Request, TimelineEvent
+from forge.api.evidence import Recording
+from forge.api.observations import NO_CALL, NOT_SENT, FaultSpan, Request, TimelineEvent
+from forge.api.spans import spans_from_events
 
 MAX_RATE = 1000
 _TIMED_OUT = "timed out"
 _MAX_DETAIL = 20_000
+_NEXT_CALL_S = 5.0
+_SETTLE_S = 2.0
+_SETTLE_CALLS = 10
+"""At its end, a fault is held for the next call, for the open ones, and then until so many have met it,
+or for so many more if one failed."""
 
 
 class Traffic:
@@ -25,6 +34,10 @@ class Traffic:
 
     Calls begin on schedule, however slow earlier ones are. A call fails if it raises, returns False or takes
     longer than *timeout*. One that is due while *concurrency* others still run fails as `not sent`.
+
+    No assertion passes without evidence. Each also fails if a fault during the traffic met no request or lost
+    its effect, if a service crashed, or if the function has a mistake such as a NameError. Those about
+    failures and latency also fail if less than 80% of the rate was sent.
     """
 
     def __init__(
@@ -37,6 +50,7 @@ class Traffic:
         name: str = "",
         events: Sequence[TimelineEvent] = (),
         masker: Callable[[], verdicts.Mask] = lambda: str,
+        faults: Callable[[], Sequence[FaultSpan]] | None = None,
     ) -> None:
         if not 0 < rate <= MAX_RATE:
             raise invalid(f"rate={rate!r} is out of range", f"ask for up to {MAX_RATE} requests a second")
@@ -45,6 +59,9 @@ class Traffic:
         self.name = function_name(call, name)
         self._call, self._pause_s, self._timeout_s = call, 1 / rate, seconds(timeout, "timeout")
         self._events, self._masker = events, masker
+        self._faults = faults or (lambda: spans_from_events(self._events))
+        self._began = math.inf
+        self._ended = math.inf
         self._slots = threading.Semaphore(concurrency)
         self._changed = threading.Condition()
         self._begun = 0
@@ -54,6 +71,7 @@ class Traffic:
         self._scheduler = threading.Thread(target=self._schedule, name=f"traffic {self.name}", daemon=True)
 
     def __enter__(self) -> Self:
+        self._began = time.time()
         self._send()
         self._scheduler.start()
         return self
@@ -61,6 +79,7 @@ class Traffic:
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         """Let open calls finish or time out, except after Ctrl-C."""
         self._stop.set()
+        self._ended = time.time()
         self._scheduler.join()
         if kind is None or issubclass(kind, Exception):
             self._await(range(self._begun), math.inf)
@@ -90,27 +109,61 @@ class Traffic:
             numbers = range(self._begun, self._begun + requests)
         self._await(numbers, math.inf if at_most is None else seconds(at_most, "at_most"))
 
-    def assert_no_failures(self, *, except_within: Duration | None = None) -> None:
-        """Fail if a request failed, or none was made.
+    def assert_no_failures(
+        self, *, except_within: Duration | None = None, recovers_on_restore: bool = False
+    ) -> None:
+        """Fail if a request failed, or if requests were not answered while each fault lasted.
 
         *except_within* allows failures from the start of each fault or restore until this long after it is
-        complete. A later request must then have succeeded, either during the fault or past that time.
+        complete. They must end while the fault lasts. *recovers_on_restore* expects no failover: requests may
+        fail or hang for as long as a fault lasts, and must succeed afterwards.
         """
         __tracebackhide__ = True
         grace_s = None if except_within is None else seconds(except_within, "except_within")
-        self._check(verdicts.unexcused_failures(self.requests, tuple(self._events), grace_s, self._masker))
+        self._check(
+            verdicts.failures(self._recording(), grace_s, self._masker, on_restore=recovers_on_restore)
+        )
 
     def assert_no_successes(self) -> None:
-        """Fail if a request succeeded, or none was made."""
+        """Fail if a request succeeded. An error such as KeyError or ValueError counts as a mistake here."""
         __tracebackhide__ = True
-        self._check(verdicts.successes(self.requests))
+        self._check(verdicts.successes(self._recording()))
 
     def assert_latency(self, within: Duration, *, percentile: float = 100) -> None:
-        """Fail if this percentile of the successful requests is slower than *within*, or none succeeded."""
+        """Fail if this percentile of the requests is slower than *within*. Quick failures are left out.
+
+        Over half of the requests must have succeeded, and one during each fault.
+        """
         __tracebackhide__ = True
         if not 0 < percentile <= 100:
             raise invalid(f"percentile={percentile!r} is out of range", "write one such as 50, 99 or 100")
-        self._check(verdicts.slowness(self.requests, seconds(within, "within"), percentile))
+        self._check(verdicts.slowness(self._recording(), seconds(within, "within"), percentile))
+
+    def _recording(self) -> Recording:
+        """Account for every call that has begun: inside the block, wait for those that are open."""
+        with self._changed:
+            numbers = range(self._begun)
+            ended = min(self._ended, time.time())
+        self._await(numbers, math.inf)
+        with self._changed:
+            requests = [self._finished[number] for number in numbers]
+        spans = self._faults()
+        return Recording(requests, self._began, ended, 1 / self._pause_s, spans, tuple(self._events))
+
+    def _settle(self, since: float) -> None:
+        if not self.is_running:
+            return
+        with self._changed:
+            following = self._begun
+            self._changed.wait_for(
+                lambda: self._begun > following, min(_NEXT_CALL_S, self._pause_s + _SETTLE_S)
+            )
+            numbers = range(self._begun)
+        deadline = time.monotonic() + _SETTLE_S
+        self._await(numbers, _SETTLE_S)
+        met = [request for request in self.requests if request.at >= since]
+        more = _SETTLE_CALLS - len(met) if all(request.ok for request in met) else _SETTLE_CALLS
+        self._await(range(numbers.stop, numbers.stop + more), deadline - time.monotonic())
 
     def _check(self, problem: str) -> None:
         __tracebackhide__ = True
@@ -143,7 +196,10 @@ class Traffic:
         value, error, detail = None, "", ""
         try:
             value = call_now(self._call)
-            error = "returned False" if value is False else ""
+            if value is False:
+                error = "returned False"
+            elif is_not_run(value):
+                error = NO_CALL
         except BaseException as raised:  # noqa: BLE001 - pytest.fail raises no Exception
             error, detail = type(raised).__name__, str(raised)[:_MAX_DETAIL]
         self._slots.release()
@@ -176,7 +232,17 @@ class Traffic:
 def call_now(function: Callable[[], object]) -> object:
     """Run an `async` function too, which would otherwise succeed without doing anything."""
     value = function()
-    return asyncio.run(value) if inspect.iscoroutine(value) else value
+    while inspect.iscoroutine(value):
+        value = asyncio.run(value)
+    return value
+
+
+def is_not_run(value: object) -> bool:
+    """Whether a function handed its work back undone, as `lambda: get` or a generator function does."""
+    is_lazy = (
+        inspect.isgenerator(value) or inspect.isasyncgen(value) or isinstance(value, Future | asyncio.Future)
+    )
+    return is_lazy or inspect.isroutine(value) or isinstance(value, partial)
 
 
 def function_name(function: Callable[[], object], given: str) -> str:

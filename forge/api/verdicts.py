@@ -1,4 +1,7 @@
-"""Judge recorded requests. Each function returns what is wrong, or an empty string."""
+"""Judge recorded requests. Each function returns what is wrong, or an empty string.
+
+Every verdict applies the rule of evidence.py, so none passes on requests that prove nothing.
+"""
 
 from __future__ import annotations
 
@@ -6,85 +9,192 @@ import math
 import re
 from collections import Counter
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import replace
 
 from forge.api.bounds import MeasuredTime
-from forge.api.observations import FAULT, RESTORE, Request, TimelineEvent
+from forge.api.evidence import HOLD_LONGER, LIKELY_MISTAKES, Recording, missed_rate, missing_evidence
+from forge.api.observations import FaultSpan, Request
 
-NO_REQUESTS = "no request has finished, so there is nothing to judge"
 _CAUSES_SHOWN = 5
 _DETAIL_SHOWN = 500
 _SHORTENED = re.compile(r"(?<!\S)\S*\.\.\.\S*")
+_CONVINCING = 20
+_HELD = "answered only after the restore"
+_HELD_S = 1.0
+"""A request that has waited less when the restore begins may merely be in flight."""
+_EXPECT_RESTORE = "if the system is meant to recover only then, pass recovers_on_restore=True"
 
 Mask = Callable[[str], str]
+_Window = tuple[float, float]
 
 
-@dataclass(frozen=True, slots=True)
-class _Window:
-    """The time in which failures are allowed. lasts_until: the next restore, if the event is a fault."""
-
-    event: TimelineEvent
-    end: float
-    lasts_until: float
-
-    def covers(self, request: Request) -> bool:
-        return request.ended_at >= self.event.at and request.at <= self.end
-
-
-def unexcused_failures(
-    requests: Sequence[Request],
-    events: Sequence[TimelineEvent],
-    grace_s: float | None,
-    masker: Callable[[], Mask],
+def failures(
+    recording: Recording, grace_s: float | None, masker: Callable[[], Mask], *, on_restore: bool = False
 ) -> str:
-    """Allow failures only from a fault or restore until *grace_s* after it, and only if they ended."""
-    if not requests:
-        return NO_REQUESTS
-    windows = [] if grace_s is None else _windows(events, grace_s)
-    outside = [r for r in requests if not any(window.covers(r) for window in windows)]
-    if failed := [r for r in outside if not r.ok]:
-        where = "" if grace_s is None else f" outside the {grace_s:g} s after a fault or restore"
-        first = min(r.at for r in failed)
-        before = max((e for e in events if e.at <= first), key=lambda e: e.at, default=None)
-        when = f", the first {first - before.at:.2f} s after `{before.text}`" if before else ""
-        return f"{len(failed)} of {len(requests)} requests failed{where}{when}: {_causes(failed, masker())}"
-    for window in windows:
-        excused = [r for r in requests if not r.ok and window.covers(r) and r.at <= window.lasts_until]
-        last = max((r.at for r in excused), default=math.inf)
-        proofs = (*outside, *(r for r in requests if r.ok and r.ended_at <= window.lasts_until))
-        if excused and not any(r.at > last for r in proofs):
-            return (
-                f"requests failed after `{window.event.text}`, and nothing shows that they recover within "
-                f"{grace_s:g} s; keep the fault and traffic going longer: {_causes(excused, masker())}"
-            )
+    """Allow failures only from a fault or restore until *grace_s* after it, and only if they ended.
+
+    on_restore: allow them for as long as a fault lasts.
+    """
+    requests = recording.requests
+    if not on_restore:
+        requests = _with_held_as_failed(requests, recording.faults)
+    has_allowance = on_restore or grace_s is not None
+    windows = _windows(recording.spans, grace_s or 0.0, on_restore=on_restore) if has_allowance else []
+    unexcused = [r for r in requests if not r.ok and not any(_covers(window, r) for window in windows)]
+    if unexcused:
+        where = f" outside the {grace_s or 0:g} s after a fault or restore" if has_allowance else ""
+        when = _when(min(request.at for request in unexcused), recording.spans)
+        causes = _causes(unexcused, masker())
+        return f"{len(unexcused)} of {len(requests)} requests failed{where}{when}: {causes}"
+    problem = missing_evidence(recording) or missed_rate(recording)
+    if problem:
+        return problem
+    if has_allowance and not any(
+        start <= recording.ended and end >= recording.began for start, end in windows
+    ):
+        return "the assertion allows for a fault, but none was in effect during the traffic"
+    for span in () if on_restore else recording.faults:
+        problem = _no_failover(requests, span, recording.spans, grace_s or 0.0, masker)
+        if problem:
+            return problem
+    failed = [request for request in requests if not request.ok]
+    if not requests[-1].ok:
+        causes = _causes(failed, masker())
+        return (
+            f"the last request failed, so nothing shows that they recover; keep the traffic going: {causes}"
+        )
     return ""
 
 
-def _windows(events: Sequence[TimelineEvent], grace_s: float) -> list[_Window]:
-    def next_restore(fault: TimelineEvent) -> float:
-        return min((e.at for e in events if e.lane == RESTORE and e.at > fault.at), default=math.inf)
-
-    return [
-        _Window(e, e.at + e.took_s + grace_s, next_restore(e) if e.lane == FAULT else math.inf)
-        for e in events
-        if e.lane in (FAULT, RESTORE)
-    ]
-
-
-def successes(requests: Sequence[Request]) -> str:
-    if not requests:
-        return NO_REQUESTS
-    count = sum(request.ok for request in requests)
-    return f"{count} of {len(requests)} requests succeeded" if count else ""
+def _windows(spans: Sequence[FaultSpan], grace_s: float, *, on_restore: bool) -> list[_Window]:
+    """The times in which failures are allowed."""
+    windows = []
+    for span in spans:
+        if on_restore:
+            windows.append((span.at, span.ended_at + grace_s))
+            continue
+        windows.append((span.at, span.in_effect_at + grace_s))
+        if span.ending_at < math.inf:
+            windows.append((span.ending_at, span.ended_at + grace_s))
+    return windows
 
 
-def slowness(requests: Sequence[Request], bound_s: float, percentile: float) -> str:
-    """Take the nearest rank among the successes."""
-    times = sorted(request.took_s for request in requests if request.ok)
-    if not times:
+def _covers(window: _Window, request: Request) -> bool:
+    start, end = window
+    return request.ended_at >= start and request.at <= end
+
+
+def _when(at: float, spans: Sequence[FaultSpan]) -> str:
+    """Place a time after the latest fault or restore before it."""
+    changes = [(span.at, span.text) for span in spans]
+    changes += [(span.ending_at, f"restore {span.name}") for span in spans]
+    earlier = [change for change in changes if change[0] <= at]
+    if not earlier:
+        return ""
+    changed_at, text = max(earlier)
+    return f", the first {at - changed_at:.2f} s after `{text}`"
+
+
+def _slowest_during(requests: Sequence[Request], span: FaultSpan) -> float:
+    return max((r.took_s for r in requests if r.ok and span.contains(r)), default=0.0)
+
+
+def _with_held_as_failed(requests: Sequence[Request], spans: Sequence[FaultSpan]) -> list[Request]:
+    """A request that hung until a restore released it would have failed if the fault had lasted."""
+    judged = list(requests)
+    for span in spans:
+        sent_by = span.ending_at - max(_HELD_S, 2 * _slowest_during(requests, span))
+        for index, request in enumerate(judged):
+            if request.ok and request.at < sent_by and request.ended_at > span.ending_at:
+                judged[index] = replace(request, error=_HELD)
+    return judged
+
+
+def _no_failover(
+    requests: Sequence[Request],
+    span: FaultSpan,
+    spans: Sequence[FaultSpan],
+    grace_s: float,
+    masker: Callable[[], Mask],
+) -> str:
+    """Requests must succeed while the fault lasts.
+
+    What fails after another fault's restore is left to that one, if this fault had proved harmless by then.
+    """
+    allowed_until = span.in_effect_at + grace_s
+    slowest_s = _slowest_during(requests, span)
+    restores = {other.ending_at for other in spans if allowed_until < other.ending_at < span.ending_at}
+    failed: list[Request] = []
+    for until in sorted({*restores, span.ending_at}):
+        # The restore itself may break a request that is in flight, but not one that is overdue by then.
+        failed = [
+            r
+            for r in requests
+            if not r.ok and r.ended_at >= span.at and min(r.ended_at, r.at + slowest_s) < until
+        ]
+        answered = [r for r in requests if r.ok and r.at >= span.in_effect_at and r.ended_at <= until]
+        if _has_recovered(answered, failed, allowed_until):
+            return ""
+    if not failed:
+        return f"no request was answered while `{span.text}` lasted; {HOLD_LONGER}, or, {_EXPECT_RESTORE}"
+    return (
+        f"requests failed after `{span.text}`, and nothing shows that they recover while it lasts; "
+        f"hold the fault longer or, {_EXPECT_RESTORE}: {_causes(failed, masker())}"
+    )
+
+
+def _has_recovered(requests: Sequence[Request], failed: Sequence[Request], allowed_until: float) -> bool:
+    """Whether enough successes follow the last failure.
+
+    A balancer that still tries a dead server also ends on a success now and then. So it takes over twice as
+    many as ever lay between two failures, and three unless one came after the time allowed for failures.
+    Twenty are always enough.
+    """
+    outcomes = sorted([*((r.at, True) for r in requests if r.ok), *((r.at, False) for r in failed)])
+    streak = 0
+    longest_between = 0
+    has_failed = False
+    for _, ok in outcomes:
+        if ok:
+            streak += 1
+            continue
+        if has_failed:
+            longest_between = max(longest_between, streak)
+        has_failed = True
+        streak = 0
+    if has_failed and outcomes[-1][0] <= allowed_until:
+        longest_between = max(longest_between, 1)
+    return streak > 2 * longest_between or streak >= _CONVINCING
+
+
+def successes(recording: Recording) -> str:
+    """Allow no success. Every call must have reached the system."""
+    count = sum(request.ok for request in recording.requests)
+    if count:
+        return f"{count} of {len(recording.requests)} requests succeeded"
+    return missing_evidence(recording, LIKELY_MISTAKES) or missed_rate(recording)
+
+
+def slowness(recording: Recording, bound_s: float, percentile: float) -> str:
+    """Take the nearest rank among the successes, and the failures that took longer than the bound."""
+    requests = recording.requests
+    succeeded = sum(request.ok for request in requests)
+    if not succeeded:
         return "no request has succeeded, so there is nothing to judge"
+    times = sorted(request.took_s for request in requests if request.ok or request.took_s > bound_s)
     took_s = times[math.ceil(len(times) * percentile / 100) - 1]
-    return MeasuredTime(f"p{percentile:g} of {len(times)} requests", took_s, bound_s).violation
+    violation = MeasuredTime(f"p{percentile:g} of {len(times)} requests", took_s, bound_s).violation
+    problem = violation or missing_evidence(recording) or missed_rate(recording)
+    if problem:
+        return problem
+    if 2 * succeeded <= len(requests):
+        return f"only {succeeded} of {len(requests)} requests succeeded, so their latency says little"
+    for span in recording.faults:
+        if not any(r.ok and span.in_effect_at <= r.at < span.ending_at for r in requests):
+            return (
+                f"no request that met `{span.text}` succeeded, so the latency says nothing about that fault"
+            )
+    return ""
 
 
 def _causes(failed: Sequence[Request], mask: Mask) -> str:

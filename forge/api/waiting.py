@@ -6,8 +6,8 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-from forge.api.observations import Request
-from forge.api.traffic import call_now
+from forge.api.observations import NO_CALL, Request
+from forge.api.traffic import call_now, is_not_run
 from forge.host.kube.threads import CallAbandoned, call_until
 
 _POLL_S = 0.05
@@ -23,7 +23,10 @@ def poll(condition: Callable[[], object], limit_s: float) -> Request:
 
     while True:
         try:
-            if value := call_until(partial(call_now, condition), lambda: elapsed() > limit_s):
+            value = call_until(partial(call_now, condition), lambda: elapsed() > limit_s)
+            if is_not_run(value):
+                return Request(at, elapsed(), f"it {NO_CALL}")
+            if value:
                 return Request(at, elapsed(), value=value)
             error, detail = "it returned", repr(value)
         except CallAbandoned:

@@ -11,7 +11,7 @@ from forge.app.fault_injections import FaultContext, network_injections, parse_t
 from forge.app.lab import Lab, now, require_running
 from forge.app.network_fault import ALL_TRAFFIC, TrafficOptions, check_duration, impairment_of
 from forge.app.reconcile.journal import Journal
-from forge.app.reconcile.links import tool_images
+from forge.app.reconcile.links import LinkSync, tool_images
 from forge.app.up import DEFAULTS, RunListener, RunOptions, up
 from forge.errors import ForgeError, UsageError
 from forge.kinds import fault as faults
@@ -78,7 +78,24 @@ def inject(  # noqa: PLR0913 - the options of six commands
             for fault, act in injections:
                 injected.append(record(replace(fault, at=now())))
                 act(injected[-1])
+            context.journal.activity.injected(injected)
             return tuple(map(record, injected) if duration_s else injected)
+
+
+def reinstate(
+    lab: Lab, earlier: Sequence[Fault], listener: RunListener, cancel: Cancel, request: RunOptions = DEFAULTS
+) -> None:
+    """Give active faults the settings and deadline back that they had before they were injected again."""
+    with _locked_context(lab, "praxis-forge fault", listener, cancel, 0.0, request) as context:
+        active = {(fault.name, fault.at) for fault in context.state.faults}
+        wanted = [fault for fault in earlier if (fault.name, fault.at) in active]
+        timed = [fault.name for fault in wanted if fault.until is not None]
+        with fault_timer.started(lab, timed) if timed else nullcontext():
+            for fault in wanted:
+                context.journal.add_fault(fault)
+            if any(fault.traffic for fault in wanted):
+                LinkSync(context.journal, context.adapters).apply(())
+            context.journal.activity.injected(wanted)
 
 
 def restore(

@@ -77,6 +77,8 @@ def status_lines(status: LabStatus, now: float, style: Style, width: int) -> tup
         + "; `up` restores it"
         for fault in status.faults
     ]
+    for name, why in status.lapsed:
+        drift.append(f"{style.paint('!', 'red')} {name}: the fault has lost its effect, because {why}")
     if status.is_stopped:
         drift.append(style.paint("The lab is stopped; `praxis-forge start` resumes it.", "yellow"))
     verdict = (
@@ -142,6 +144,7 @@ def _problems(row: ResourceStatus) -> tuple[str, ...]:
 
 
 def status_json(status: LabStatus) -> dict[str, Any]:
+    lapses = {name: {"lapsed": why} for name, why in status.lapsed}
     return {
         "environment": status.environment,
         "runtime": status.runtime,
@@ -150,7 +153,7 @@ def status_json(status: LabStatus) -> dict[str, Any]:
         "ok": status.ok,
         "configError": None if status.config_error is None else status.config_error.what,
         "lastOperation": status.last_operation or None,
-        "faults": list(map(fault_json, status.faults)),
+        "faults": [fault_json(fault) | lapses.get(fault.name, {}) for fault in status.faults],
         "resources": [
             {
                 "kind": row.key.kind,

@@ -1,6 +1,6 @@
 """The activity log: runs, their actions and faults, as JSON lines that other processes can follow.
 
-Only the holder of the lab's lock appends. Nothing depends on the log, so it is not synced, a failed write is
+Only the holder of the lab's lock appends. The state outranks the log, so it is not synced, a failed write is
 ignored and an unreadable line is skipped. It holds no progress text, which may quote a tool's output.
 """
 
@@ -19,6 +19,7 @@ from forge.plan.faults import Fault
 from forge.plan.reports.run import ActionEvent, ActionEventType, RunOutcome
 
 FILE = "activity.log"
+INJECTED = "injected"
 _MAX_BYTES = 256 * 1024
 _KEPT_ENTRIES = 300
 _MAX_TEXT = 400
@@ -34,6 +35,7 @@ class Activity:
     action    a resource     its stage     the verb, or why it failed
     end                      the outcome
     fault     its name                     its description
+    injected  its name       `in effect`   `fault`
     restore   its name
     """
 
@@ -81,6 +83,10 @@ class ActivityLog:
         for name, text in new.items():
             if old.get(name) != text:
                 self._append(Activity(time.time(), "fault", name, text=text))
+
+    def injected(self, faults: Collection[Fault]) -> None:
+        for fault in faults:
+            self._append(Activity(time.time(), INJECTED, fault.name, "in effect", "fault"))
 
     def read(self) -> Iterator[Activity]:
         """Yield the entries, oldest first."""

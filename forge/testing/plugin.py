@@ -58,7 +58,10 @@ def _forge_run(pytestconfig: pytest.Config) -> Run:
 
 @pytest.fixture
 def lab(request: pytest.FixtureRequest, _forge_run: Run) -> Iterator[Lab]:
-    """The running lab of the nearest forge.yaml. No other test uses it meanwhile, and faults are restored."""
+    """The running lab of the nearest forge.yaml. No other test uses it meanwhile, and faults are restored.
+
+    A service that exits without a fault fails the test, and is started again for the next one.
+    """
     with _forge_run.turn(request.node) as running:
         yield running
 
@@ -78,6 +81,14 @@ def pytest_collection_finish(session: pytest.Session) -> None:
             item.path for item in session.items if "_forge_run" in getattr(item, "fixturenames", ())
         }:
             _run(session.config).reserve(path)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
+    __tracebackhide__ = True
+    yield
+    if _RUN in item.config.stash:
+        item.config.stash[_RUN].check_crashes(item)
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)

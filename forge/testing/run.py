@@ -15,6 +15,7 @@ import pytest
 
 from forge.api import Lab, open_lab, parse_bounds
 from forge.api.bounds import invalid
+from forge.app.fault_checks import service_runs
 from forge.app.lab import LabOptions, find
 from forge.errors import ForgeError
 from forge.render.problems import error_text
@@ -61,7 +62,35 @@ class Run:
         except ForgeError as error:
             self._broken[lab.state_dir] = error_text(error)
         node.stash[_LAB] = stack.enter_context(self._open(node.path))
-        return self._broken.get(lab.state_dir, "")
+        if lab.state_dir in self._broken:
+            return self._broken[lab.state_dir]
+        try:
+            self._revive(lab)
+            node.stash[_LAB].assert_no_crashes()  # the first look, which later ones are compared with
+        except ForgeError as error:
+            return error_text(error)
+        return ""
+
+    def _revive(self, lab: Lab) -> None:
+        """Start the services that crashed in an earlier test, so that this one is not blamed for it."""
+        located = find(LabOptions(lab.config, lab.state_dir, name=lab.name))
+        dead = [name for name, run in service_runs(located).items() if run.is_dead]
+        if dead:
+            self._say(f"starting {', '.join(dead)} again after a crash")
+            lab.start(*dead)
+
+    def check_crashes(self, item: pytest.Item) -> None:
+        """Fail a test during which a service crashed."""
+        __tracebackhide__ = True
+        labs = [node.stash[_LAB] for node in item.listchain() if _LAB in node.stash]
+        if not labs:
+            return
+        try:
+            labs[-1].assert_no_crashes()
+        except AssertionError:
+            with suppress(ForgeError):  # a module's next test takes no turn of its own
+                self._revive(labs[-1])
+            raise
 
     def _open(self, test_file: Path) -> Lab:
         option, here = self._config.option, self._config.invocation_params.dir

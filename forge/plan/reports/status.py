@@ -43,6 +43,7 @@ class LabStatus:
     is_up: the state file has resources. last_operation: the last command and its outcome, if any.
     config_error: set if forge.yaml is invalid; rows then show only recorded and live state.
     is_stopped: by `stop`, and nothing that it halted runs again. overdue: faults that should have ended.
+    lapsed: the name of each fault that has lost its effect, with the reason.
     """
 
     environment: str
@@ -54,11 +55,13 @@ class LabStatus:
     faults: tuple[Fault, ...] = ()
     is_stopped: bool = False
     overdue: tuple[Fault, ...] = ()
+    lapsed: tuple[tuple[str, str], ...] = ()
 
     @property
     def ok(self) -> bool:
-        """Whether forge.yaml is valid, every resource is healthy and free of drift, and no fault overdue."""
-        return self.config_error is None and not self.overdue and all(row.ok for row in self.rows)
+        """Whether forge.yaml is valid, every resource is healthy and free of drift, and so is every fault."""
+        has_bad_fault = bool(self.overdue or self.lapsed)
+        return self.config_error is None and not has_bad_fault and all(row.ok for row in self.rows)
 
 
 def resource_status(

@@ -181,10 +181,13 @@ def test_a_mistake_is_explained(lab, call, told):
 
 def test_the_shortest_fault_cannot_hide_an_outage(lab):
     address = lab.address("db")
-    with lab.traffic(lambda: read(address) == b"hello", rate=50) as reads, lab.fault.kill("db"):
-        pass
+    with lab.traffic(lambda: read(address) == b"hello", rate=2) as reads:
+        with lab.fault.kill("db"):
+            pass
+        reads.wait(2)
     with pytest.raises(AssertionError, match="nothing shows that they recover"):
         reads.assert_no_failures(except_within="1m")
+    reads.assert_no_failures(except_within="1m", recovers_on_restore=True)
 
 
 def test_ctrl_c_stops_a_change_before_it_is_raised(lab):

@@ -36,6 +36,8 @@ async def refuse():
         (lambda: 1 / 0, "ZeroDivisionError"),
         (lambda: pytest.fail("no"), "Failed"),
         (refuse, "ConnectionError"),
+        (lambda: refuse, "returned something that it did not run"),
+        (lambda: (yield), "returned something that it did not run"),
     ],
 )
 def test_what_counts_as_a_failure(call, error):
@@ -58,7 +60,8 @@ def test_hanging_calls_fail_and_use_a_bounded_number_of_threads(hang):
         traffic.wait(6)
     assert [thread.name for thread in threading.enumerate()].count("hanging") == 3
     assert [request.was_sent for request in traffic.requests[:5]] == [True] * 3 + [False] * 2
-    traffic.assert_no_successes()
+    with pytest.raises(AssertionError, match="were not sent"):
+        traffic.assert_no_successes()
     with pytest.raises(AssertionError, match="3 x timed out"):
         traffic.assert_no_failures()
 

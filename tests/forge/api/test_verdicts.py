@@ -3,6 +3,8 @@
 import pytest
 
 from forge.api import Request, TimelineEvent, verdicts
+from forge.api.evidence import Recording
+from forge.api.spans import spans_from_events
 
 KILL, RESTORE = TimelineEvent(10, "fault", "kill db", 1), TimelineEvent(20, "restore", "restore db", 1)
 EARLY = TimelineEvent(12, "restore", "restore db", 1)
@@ -29,28 +31,54 @@ def bad(at, took_s=0.1):
         pytest.param([bad(14, 5), ok(15)], [KILL], 3, "", id="the allowance starts when the fault is complete"),
         pytest.param([bad(14.1), ok(15)], [KILL], 3, "outside the 3 s", id="too late"),
         pytest.param([ok(15), bad(22), ok(23)], [KILL, RESTORE], 3, "", id="after a restore"),
-        pytest.param([ok(15), bad(22)], [KILL, RESTORE], 3, "nothing shows", id="the last request fails"),
-        pytest.param([bad(11), ok(11.5)], [KILL, EARLY], 3, "", id="recovered during a short fault"),
+        pytest.param([ok(15), bad(22)], [KILL, RESTORE], 3, "last request failed", id="the last request fails"),
+        pytest.param([bad(11), ok(11.2), ok(11.4), ok(11.6)], [KILL, EARLY], 3, "", id="recovered during a short fault"),
+        pytest.param([bad(11), ok(11.5)], [KILL, EARLY], 3, "nothing shows", id="one success may be luck"),
         pytest.param([ok(9), bad(11), ok(13)], [KILL, EARLY], 3, "nothing shows", id="only the restore helped"),
         pytest.param([bad(11), ok(11.5, 2)], [KILL, EARLY], 3, "nothing shows", id="answered after the restore"),
-        pytest.param([bad(11), ok(17)], [KILL, EARLY], 3, "", id="a restart with traffic afterwards"),
+        pytest.param([bad(11), ok(17)], [KILL, EARLY], 3, "recovers_on_restore", id="traffic after the restore"),
+        pytest.param([ok(9), ok(14)], [KILL, EARLY], None, "no request was sent", id="between two requests"),
+        pytest.param([ok(11.5, 1), ok(14)], [KILL, EARLY], None, "no request was answered", id="frozen until the restore"),
+        pytest.param([ok(12), ok(13, 8), ok(14)], [KILL, RESTORE], None, "only after the restore", id="one hangs until the restore"),
+        pytest.param([bad(11), ok(12), bad(13), ok(14)], [KILL, RESTORE], 30, "nothing shows", id="every other one fails"),
+        pytest.param([ok(1)], [], 3, "none was in effect", id="an allowance without a fault"),
+        pytest.param([Request(11, 0, "NameError"), ok(15)], [KILL], 3, "mistake", id="a mistake is not excused"),
     ],
 )  # fmt: skip
 def test_failures(requests, events, grace_s, problem):
-    found = verdicts.unexcused_failures(requests, events, grace_s, lambda: str)
+    found = verdicts.failures(Recording(requests, spans=spans_from_events(events)), grace_s, lambda: str)
     assert (problem in found, bool(found)) == (True, bool(problem)), found
 
 
 @pytest.mark.parametrize(("requests", "holds"), [([], False), ([bad(1)], True), ([bad(1), ok(2)], False)])
 def test_no_successes(requests, holds):
-    assert (verdicts.successes(requests) == "") is holds
+    assert (verdicts.successes(Recording(requests)) == "") is holds
 
 
 @pytest.mark.parametrize(("percentile", "holds"), [(1, True), (90, True), (91, False), (100, False)])
 def test_latency_is_the_nearest_rank_of_the_successes(percentile, holds):
-    requests = [bad(0, 99), *(ok(0, took_s) for took_s in range(1, 11))]
-    assert (verdicts.slowness(requests, 9, percentile) == "") is holds
-    assert "nothing to judge" in verdicts.slowness([bad(0)], 9, percentile)
+    requests = [bad(0), *(ok(0, took_s) for took_s in range(1, 11))]
+    assert (verdicts.slowness(Recording(requests), 9, percentile) == "") is holds
+    assert "nothing to judge" in verdicts.slowness(Recording([bad(0)]), 9, percentile)
+
+
+@pytest.mark.parametrize(
+    ("requests", "problem"),
+    [
+        pytest.param([ok(0), ok(1), bad(2, 5)], "took 5.000 s", id="a timeout is slow"),
+        pytest.param([ok(0), bad(1), bad(2)], "only 1 of 3", id="a few survivors"),
+        pytest.param([ok(0), ok(1), bad(15)], "says nothing about that fault", id="none survived the fault"),
+    ],
+)
+def test_latency_needs_more_than_the_survivors(requests, problem):
+    spans = spans_from_events([KILL]) if requests[-1].at > KILL.at else ()
+    assert problem in verdicts.slowness(Recording(requests, spans=spans), 1, 100)
+
+
+@pytest.mark.parametrize(("last", "holds"), [(ok(23), True), (bad(23), False), (bad(25), False)])
+def test_a_test_may_expect_the_restore_to_bring_recovery(last, holds):
+    recording = Recording([bad(11), bad(19), last], spans=spans_from_events([KILL, RESTORE]))
+    assert (verdicts.failures(recording, 3, lambda: str, on_restore=True) == "") is holds
 
 
 def test_a_summary_has_no_part_of_a_secret():

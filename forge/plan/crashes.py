@@ -1,0 +1,47 @@
+"""Tell the services that crashed from those that Forge stopped or restarted."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from forge.plan.values import Observed, Phase
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceRun:
+    """A service at one moment.
+
+    is_held: a fault or `service stop` keeps it down.
+    is_server: it has ports or a health check, so even a clean exit is a crash.
+    """
+
+    live: Observed
+    is_held: bool = False
+    is_server: bool = False
+
+    @property
+    def is_dead(self) -> bool:
+        """Whether it is down although nobody asked for that."""
+        if self.is_held:
+            return False
+        if self.live.phase is Phase.COMPLETED:
+            return self.is_server
+        return self.live.phase in (Phase.FAILED, Phase.STARTING, Phase.BROKEN)
+
+
+def crashes(before: Mapping[str, ServiceRun], after: Mapping[str, ServiceRun]) -> dict[str, str]:
+    """Return what happened to each service that crashed between two moments."""
+    found = {}
+    for name, run in after.items():
+        earlier = before.get(name)
+        if earlier is None or earlier.live.id != run.live.id:
+            continue
+        was_dead_already = earlier.is_dead and earlier.live.started_at == run.live.started_at
+        restart_was_due = earlier.live.phase is Phase.STARTING
+        if run.is_dead and not was_dead_already:
+            code = run.live.exit_code
+            found[name] = "stopped running" if code is None else f"exited with {code}"
+        elif run.live.restarts > earlier.live.restarts + restart_was_due:
+            found[name] = "exited and was restarted"
+    return found

@@ -1,0 +1,123 @@
+"""Faults that nest, expire or are ended from outside, and services that crash, on a running embedded lab."""
+
+import os
+import secrets
+import signal
+import subprocess
+
+import pytest
+import yaml
+
+from forge.api import open_lab
+from tests.kit.praxis_forge import Forge
+from tests.kit.user_pytest import failure, run_pytest
+
+pytestmark = pytest.mark.slow
+
+SERVICE = {"image": "app", "network": "environment", "args": ["sleep", "3600"]}
+SPEC = {
+    "runtime": {"provider": "embedded"},
+    "images": [{"name": "app", "process": []}],
+    "services": [
+        {"name": "db", **SERVICE},
+        {"name": "web", **SERVICE, "dependsOn": ["db"]},
+        {"name": "cache", **SERVICE, "restart": "always"},
+    ],
+}
+CRASHING = """
+import os, signal
+
+def row(lab):
+    return next(row.live for row in lab.status().rows if row.key.name == "db")
+
+def test_crashes(lab):
+    os.kill(row(lab).pid, signal.SIGKILL)
+    lab.wait_until(lambda: row(lab).pid is None, within="1m")
+
+def test_next(lab):
+    assert lab.status().ok
+"""
+
+
+@pytest.fixture(scope="module")
+def running(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("evidence")
+    head = {"apiVersion": "forge.praxis.dev/v1alpha1", "kind": "Environment", "metadata": {"name": "proof"}}
+    (folder / "forge.yaml").write_text(yaml.safe_dump({**head, "spec": SPEC}))
+    with pytest.MonkeyPatch.context() as patch, open_lab(folder, name=f"e{secrets.token_hex(4)}") as lab:
+        patch.setenv("XDG_STATE_HOME", str(folder / "xdg"))
+        try:
+            lab.up()
+            yield lab
+        finally:
+            lab.down()
+
+
+@pytest.fixture
+def lab(running):
+    with open_lab(running.config, name=running.name) as own:
+        yield own
+
+
+def live(lab, name):
+    return next(row.live for row in lab.status().rows if row.key.name == name)
+
+
+def test_a_fault_outlasts_the_restore_and_start_of_a_service_that_depends_on_it(lab):
+    with lab.fault.kill("db") as outer:
+        lab.fault.pause("web").restore()
+        lab.start("web")
+        assert lab.fault.active() == outer.faults
+        assert live(lab, "db").pid is None
+    lab.assert_no_crashes()
+
+
+def test_a_block_fails_if_another_command_ends_its_fault(lab):
+    with pytest.raises(AssertionError, match="did not last until its block ended"), lab.fault.kill("db"):
+        subprocess.run(lab.command("fault", "restore", "db"), check=True, capture_output=True)
+    with lab.fault.kill("db"):
+        lab.fault.restore("db")
+
+
+def test_a_block_and_status_fail_if_the_fault_loses_its_effect(lab):
+    pid = live(lab, "db").pid
+    fault = lab.fault.pause("db")
+    os.kill(pid, signal.SIGCONT)
+    lab.wait_until(lambda: not lab.status().ok, within="1m")
+    with pytest.raises(AssertionError, match="service/db runs again"):
+        fault.restore()
+    assert lab.status().ok
+
+
+def test_a_timed_fault_from_the_command_line_has_a_span_that_ends(lab):
+    subprocess.run(lab.command("fault", "kill", "web", "--for=100ms"), check=True, capture_output=True)
+    lab.wait_until(lambda: not lab.fault.active(), within="1m")
+    (span,) = lab.fault.spans()
+    assert span.text == "kill service/web"
+    assert span.at <= span.in_effect_at < span.ending_at <= span.ended_at < span.at + 120
+
+
+@pytest.mark.parametrize("is_expected", [False, True])
+def test_a_crash_is_noticed_although_the_service_restarts(lab, is_expected):
+    if is_expected:
+        lab.expect_crash("cache")
+    with lab.traffic(lambda: True, rate=1) as calls:
+        before = live(lab, "cache")
+        os.kill(before.pid, signal.SIGKILL)
+        lab.wait_until(lambda: live(lab, "cache").pid not in (None, before.pid), within="1m")
+    for check in (calls.assert_no_failures, lab.assert_no_crashes):
+        if is_expected:
+            check()
+        else:
+            with pytest.raises(AssertionError, match="cache exited and was restarted without a fault"):
+                check()
+
+
+def test_a_crash_fails_its_own_test_and_not_the_next(lab):
+    folder = lab.config.parent
+    (folder / "test_crashing.py").write_text(CRASHING)
+    forge = Forge(folder, {"XDG_STATE_HOME": str(folder / "xdg"), "FORGE_NAME": lab.name}, timeout_s=240)
+    output, cases = run_pytest(forge, "test_crashing.py", code=1)
+    crashed, following = map(failure, cases.values())
+    assert "service db exited with 137 without a fault" in crashed, output
+    assert not following, output
