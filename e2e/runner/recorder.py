@@ -17,8 +17,8 @@ from e2e.runner.outages import durations
 from e2e.runner.revision_watch import RevisionWatch
 from e2e.runner.scenario import Scenario, ScenarioContext, ScenarioResult, Step, StepResult, run_scenario
 from e2e.runner.traffic import CONNECTIONS, RATE, Sender, background_traffic, join_access_log
-from e2e.runner.verdict import FailedRequest, failed_requests, judge_times, judge_traffic
-from forge.api import MeasuredTime, TimelineEvent
+from e2e.runner.verdict import FailedRequest, failed_requests, judge_times, judge_traffic, with_evidence
+from forge.api import FaultSpan, MeasuredTime, TimelineEvent, Traffic
 from forge.errors import ForgeError
 
 StepCallback = Callable[[Scenario, Step, StepResult | None], None]
@@ -76,7 +76,13 @@ def _record(
     senders = fleet_senders(lab) if on_fleet else [Sender(lab.client()) for _ in range(CONNECTIONS)]
     # A fleet scenario uses the revisions only for its timeline.
     watch = RevisionWatch(lab, run.revisions, poll_s=1.0) if on_fleet else RevisionWatch(lab, run.revisions)
-    with watch.running(), background_traffic(senders, fleet_rate if on_fleet else RATE) as samples:
+    rate = fleet_rate if on_fleet else RATE
+
+    def keep(traffic: Traffic) -> None:
+        run.traffic = traffic
+
+    _crashes(lab)  # earlier ones are not this scenario's
+    with watch.running(), background_traffic(senders, rate, keep) as samples:
         outcome = run_scenario(scenario, run, lambda step, done: on_step(scenario, step, done))
     sent, ended = tuple(samples), time.time()
     time.sleep(_LOG_FLUSH_S)
@@ -91,8 +97,26 @@ def _record(
             if times:
                 run.measure(bound, max(times))
         served = judge_traffic(sent, run.kills, ended, run.outages if on_fleet else None)
+        served = with_evidence(served, sent, _faults(lab, started), _crashes(lab), rate * (ended - started))
         outcome = replace(outcome, verdicts=(served, judge_times(run.measured, ended)))
         for verdict in outcome.verdicts:
             on_step(scenario, Step(verdict.title), verdict)
     revisions, kills, measured = tuple(run.revisions), tuple(run.kills), tuple(run.measured)
     return ScenarioRecord(outcome, sent, revisions, started, ended, kills, measured, tuple(run.outages))
+
+
+def _faults(lab: GridLab, since: float) -> list[FaultSpan]:
+    with suppress(ForgeError):  # a lab that cannot be read has failed its steps
+        return [span for span in lab.api.fault.spans() if span.at >= since]
+    return []
+
+
+def _crashes(lab: GridLab) -> str:
+    """Describe the services that exited without a fault since the last call."""
+    try:
+        lab.api.assert_no_crashes()
+    except AssertionError as crashed:
+        return str(crashed).partition(". ")[0]
+    except ForgeError as error:
+        return f"cannot tell whether a service crashed: {error.what}"
+    return ""

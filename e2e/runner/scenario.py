@@ -18,10 +18,11 @@ from e2e.bounds import Bound, LabTimings, default_bound
 from e2e.lab.grid_lab import GridLab, LabUnavailable
 from e2e.lab.kube import KubeRequestFailed
 from e2e.runner.observations import Outage, ProviderKill, RevisionEvent
-from forge.api import MeasuredTime, TimelineEvent
+from forge.api import MeasuredTime, TimelineEvent, Traffic
 from grid.contract.status import StatusRejected
 
 _POLL_S = 0.1
+_REQUESTS_S = 2.0
 _OVERTIME_S = 10.0
 """How long to keep waiting past a bound, so that the report can say by how much it was missed."""
 
@@ -146,6 +147,12 @@ class ScenarioContext:
     measured: list[MeasuredTime] = field(default_factory=list)
     id: str = field(default_factory=lambda: secrets.token_hex(4))
     outages: list[Outage] = field(default_factory=list)
+    traffic: Traffic | None = None
+
+    def await_requests(self) -> None:
+        """Let background requests meet a fault before it is restored."""
+        if self.traffic is not None and self.traffic.is_running:
+            self.traffic.wait(2, at_most=_REQUESTS_S)
 
     def session_id(self, name: str) -> str:
         """Make a session name unique to this run: the edge remembers the bindings of earlier runs."""

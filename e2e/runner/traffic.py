@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, replace
 from typing import Any
@@ -29,7 +29,9 @@ class Sender:
 
 
 @contextmanager
-def background_traffic(senders: Sequence[Sender], rate: float) -> Iterator[list[TrafficSample]]:
+def background_traffic(
+    senders: Sequence[Sender], rate: float, on_start: Callable[[Traffic], None] = lambda _: None
+) -> Iterator[list[TrafficSample]]:
     """Yield a list that holds the requests once the block ends. Nothing is sent while all senders wait."""
     idle, sent = deque(senders), list[TrafficSample]()
 
@@ -44,6 +46,7 @@ def background_traffic(senders: Sequence[Sender], rate: float) -> Iterator[list[
         for sender in senders:
             stack.enter_context(closing(sender.client.connection))
         traffic = stack.enter_context(Traffic(send, rate=rate, timeout="2m", concurrency=len(senders)))
+        on_start(traffic)
         yield sent
     sent += (r.value or TrafficSample(r.at, r.took_s, 0, "", r.error) for r in traffic.requests if r.was_sent)
 

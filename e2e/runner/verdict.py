@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from e2e.runner.observations import Outage, ProviderKill, TrafficSample
 from e2e.runner.outages import explain
 from e2e.runner.scenario import Evidence, StepResult
-from forge.api import MeasuredTime
+from forge.api import FaultSpan, MeasuredTime
 
 TRAFFIC = "Background requests succeed, unless in flight at a killed process."
 FLEET_TRAFFIC = "Background requests succeed, unless a fault left no way to serve them."
 TIMES = "Measured times are within their bounds."
+_RATE_SHARE = 0.8
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +82,27 @@ def judge_traffic(
         summary = "; ".join(f"{count} x {cause}" for cause, count in causes.most_common())
         fault = f"{causes.total()} of {len(sent)} requests failed: {summary}"
     return StepResult(TRAFFIC if outages is None else FLEET_TRAFFIC, at, at, tuple(evidence), fault)
+
+
+def with_evidence(
+    served: StepResult, sent: Sequence[TrafficSample], faults: Sequence[FaultSpan], crashes: str, due: float
+) -> StepResult:
+    """Fail the traffic's verdict if a fault met no request or lost its effect, or if a service crashed.
+
+    due: the requests that the rate asked for. A shortfall is only reported, as each connection waits.
+    """
+    problems = [served.fault, crashes]
+    if served.ok and not any(request.ok for request in sent):
+        problems.append("no background request succeeded")
+    for span in faults:
+        if span.lapse:
+            problems.append(f"`{span.text}` did not last: {span.lapse}")
+        elif not any(r.ended_at >= span.in_effect_at and r.at < span.ending_at for r in sent):
+            problems.append(f"no background request met `{span.text}`")
+    evidence = served.evidence
+    if len(sent) < _RATE_SHARE * due:
+        evidence += (Evidence("the rate was not reached", f"{len(sent)} of {due:.0f} requests were sent"),)
+    return replace(served, evidence=evidence, fault="; ".join(filter(None, problems)))
 
 
 def judge_times(timings: Sequence[MeasuredTime], at: float) -> StepResult:

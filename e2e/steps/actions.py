@@ -99,6 +99,7 @@ def restore(*names: str) -> Action:
     """End the faults of these targets."""
 
     def action(run: ScenarioContext) -> None:
+        run.await_requests()
         run.mark("fault", f"restore {', '.join(map(_short, names))}")
         run.lab.api.fault.restore(*names)
         run.memory.get("faulty", set()).difference_update(names)

@@ -6,8 +6,8 @@ import pytest
 
 from e2e.bounds import Bound, LabTimings, default_bound
 from e2e.runner.observations import ProviderKill, TrafficSample
-from e2e.runner.verdict import failed_requests, judge_times, judge_traffic
-from forge.api import MeasuredTime, parse_bounds
+from e2e.runner.verdict import failed_requests, judge_times, judge_traffic, with_evidence
+from forge.api import FaultSpan, MeasuredTime, parse_bounds
 
 KILL = ProviderKill("east-a", at=10.0, gone_by=11.0)
 
@@ -72,3 +72,19 @@ def test_default_bounds_follow_the_lab():
 
 def test_the_last_value_of_a_bound_wins():
     assert parse_bounds(["drain=1", "request=0.5", "drain=2"]) == {"drain": 2, "request": 0.5}
+
+
+@pytest.mark.parametrize(
+    ("span", "crashes", "problem"),
+    [
+        pytest.param(FaultSpan("a", "kill a", 0, 1, 3, 4), "", "", id="a request met it"),
+        pytest.param(FaultSpan("a", "kill a", 0, 1, 1.5, 4), "", "no background request met `kill a`", id="none did"),
+        pytest.param(FaultSpan("a", "kill a", 0, 1, lapse="it runs"), "", "`kill a` did not last: it runs", id="it lapsed"),
+        pytest.param(FaultSpan("a", "kill a", 0, 1), "b exited", "b exited", id="another service crashed"),
+    ],
+)  # fmt: skip
+def test_the_traffic_passes_only_with_evidence(span, crashes, problem):
+    sent = [TrafficSample(2, 0.1, 200, "one")]
+    verdict = with_evidence(judge_traffic(sent, [], 5), sent, [span], crashes, due=10)
+    assert verdict.fault == problem
+    assert verdict.evidence[-1].seen == "1 of 10 requests were sent"
