@@ -101,22 +101,24 @@ class Timeline:
         """Keep the log's entries, because it is trimmed. The state decides where the log has lost one."""
         lab = self.runner.lab
         now = time.time()
-        before = active_faults(lab)
+        was_changing = current_holder(lab.state_dir) is not None
         self._activity.update(dict.fromkeys(ActivityLog(lab.state_dir).read()))
         active = {fault.name: fault for fault in active_faults(lab)}
-        if current_holder(lab.state_dir) is not None or list(before) != list(active.values()):
-            return
+        is_changing = was_changing or current_holder(lab.state_dir) is not None
         logged = {span.name: span for span in spans_from_log(self._activity) if span.ended_at == math.inf}
         lost = []
-        if any(span.ending_at < math.inf for span in logged.values()):
-            lost.append(Activity(now, "end"))
-        for name in logged.keys() - active.keys():
-            last_seen = max(self._read_at, logged[name].at)
+        for name in logged.keys() - active.keys():  # the state is written first
+            span = logged[name]
+            last_seen = now if span.ending_at < math.inf else max(self._read_at, span.at)
             lost.append(Activity(last_seen, "restore", name))
-        for name, fault in active.items():
-            if name not in logged:
-                lost.append(Activity(fault.at, "fault", name, text=describe(fault)))
-            if name not in logged or (fault.at < self.started and logged[name].in_effect_at == math.inf):
-                lost.append(Activity(self.started if fault.at < self.started else now, INJECTED, name))
+        if not is_changing:
+            if any(span.ending_at < math.inf for span in logged.values()):
+                lost.append(Activity(now, "end"))
+            for name, fault in active.items():
+                is_older = fault.at < self.started
+                if name not in logged and fault.at < now:
+                    lost.append(Activity(fault.at, "fault", name, text=describe(fault)))
+                if name not in logged or (is_older and logged[name].in_effect_at == math.inf):
+                    lost.append(Activity(self.started if is_older else now, INJECTED, name))
         self._activity.update(dict.fromkeys(lost))
         self._read_at = now
