@@ -71,10 +71,10 @@ class OverlayFile:
         with self._lock:
             return self.accepted.offer(content, now, modified_at)
 
-    def view(self, clusters: Container[str]) -> OverlayView:
+    def view(self, clusters: Container[str], sites: Mapping[str, str] | None = None) -> OverlayView:
         """Return a live view of the overlay for a configuration with *clusters*."""
         with self._lock:
-            return self.accepted.view(clusters)
+            return self.accepted.view(clusters, sites)
 
     def unconfigured(self) -> int:
         """The number of overlay candidates whose cluster is not configured."""

@@ -95,6 +95,10 @@ class GeneratedRouting:
     def provider_hops(self) -> set[str]:
         return {name for name, upstream in self.upstreams.items() if upstream.provider_hop}
 
+    def sites(self) -> dict[str, str]:
+        """Map each cluster that leads to a known site to that site."""
+        return {name: upstream.site for name, upstream in self.upstreams.items() if upstream.site}
+
     def credential_files(self) -> dict[str, Path]:
         """Map each cluster that has a credential to its file."""
         return {

@@ -7,7 +7,7 @@ overlay swaps the snapshot of every view. `edge.overlay_reload` does the file I/
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container
+from collections.abc import Container, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from hashlib import sha256
@@ -41,6 +41,7 @@ class OverlayView:
 
     clusters: Container[str]
     snapshot: Snapshot | None = None
+    sites: Mapping[str, str] | None = None
 
 
 @dataclass(slots=True)
@@ -67,9 +68,9 @@ class OverlayStore:
     _good: bytes = b""
     _views: WeakSet[OverlayView] = field(default_factory=WeakSet)
 
-    def view(self, clusters: Container[str]) -> OverlayView:
+    def view(self, clusters: Container[str], sites: Mapping[str, str] | None = None) -> OverlayView:
         """Create a view that is updated for as long as it is referenced."""
-        view = OverlayView(clusters, self._index(clusters))
+        view = OverlayView(clusters, self._index(clusters, sites), sites)
         self._views.add(view)
         return view
 
@@ -124,7 +125,7 @@ class OverlayStore:
         }
         self.overlay, self.accepted_at = overlay, now
         for view in self._views:
-            view.snapshot = self._index(view.clusters)
+            view.snapshot = self._index(view.clusters, view.sites)
         is_same = before is not None and before.digest == overlay.digest
         return ReloadOutcome.REFRESHED if is_same else ReloadOutcome.ACCEPTED
 
@@ -134,7 +135,7 @@ class OverlayStore:
         self.detail = rejected.detail
         return ReloadOutcome.REJECTED
 
-    def _index(self, clusters: Container[str]) -> Snapshot | None:
+    def _index(self, clusters: Container[str], sites: Mapping[str, str] | None) -> Snapshot | None:
         if self.overlay is None:
             return None
-        return replace(index(self.overlay, clusters, self.accepted_at), prior_age_s=self._prior_age_s)
+        return replace(index(self.overlay, clusters, self.accepted_at, sites), prior_age_s=self._prior_age_s)

@@ -4,7 +4,8 @@ A reload builds it off the request path and swaps one reference, which each requ
 independent of the request is precomputed.
 
 Candidates without a configured cluster are skipped and counted. They never reject an update, since one
-unknown site must not freeze the routes to all others.
+unknown site must not freeze the routes to all others. A cluster that leads to another site than the
+candidate's counts as not configured: the overlay and the topology are separate files, and either may lag.
 """
 
 from __future__ import annotations
@@ -59,12 +60,16 @@ class Snapshot:
     is_derived: bool = False
 
 
-def index(overlay: Overlay, clusters: Container[str], accepted_at: float) -> Snapshot:
-    """Index *overlay* for a gateway with the named *clusters*."""
+def index(
+    overlay: Overlay, clusters: Container[str], accepted_at: float, sites: Mapping[str, str] | None = None
+) -> Snapshot:
+    """Index *overlay* for a gateway with the named *clusters*. *sites* says where they lead, if known."""
     offered: defaultdict[Capability, list[Candidate]] = defaultdict(list)
     for candidate in overlay.candidates:
         offered[candidate.kind, candidate.name].append(candidate)
-    routes = {capability: _route(capability, found, clusters) for capability, found in offered.items()}
+    routes = {
+        capability: _route(capability, found, clusters, sites or {}) for capability, found in offered.items()
+    }
     return Snapshot(overlay, accepted_at, routes, sum(route.unconfigured for route in routes.values()))
 
 
@@ -81,8 +86,14 @@ def build_route(
     return Route(kind, name, candidates, tiered, choices(candidates, tiered=tiered), unconfigured, ramping)
 
 
-def _route(capability: Capability, offered: list[Candidate], clusters: Container[str]) -> Route:
-    configured = in_order(candidate for candidate in offered if candidate.cluster in clusters)
+def _route(
+    capability: Capability, offered: list[Candidate], clusters: Container[str], sites: Mapping[str, str]
+) -> Route:
+    configured = in_order(
+        each
+        for each in offered
+        if each.cluster in clusters and sites.get(each.cluster, each.site) == each.site
+    )
     tiered = all(candidate.tier is not None for candidate in offered)
     return build_route(*capability, configured, tiered=tiered, unconfigured=len(offered) - len(configured))
 

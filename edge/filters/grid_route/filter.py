@@ -90,7 +90,7 @@ class GridRoute(_FilterMetadata):
                 raise FilterConfigError(f"no cluster {name!r}", "provider_hop_clusters", at)
         file = overlay_file(options, context)
         view = (
-            file.view(context.clusters)
+            file.view(context.clusters, context.topology.sites() if context.topology else None)
             if file
             else OverlayView(context.clusters, static_snapshot(options, context))
         )
