@@ -2,21 +2,25 @@
 
 An unusable file is an error that names it; there is no fallback to plaintext, to no verification or to
 another certificate. A listener keeps one front context without a certificate, whose SNI callback selects the
-real one. A reload therefore touches no connection.
+real one. A reload therefore touches no connection; `is_trusted` tells which of them must end.
 """
 
 from __future__ import annotations
 
 import ssl
+import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 from hashlib import sha256
 from pathlib import Path
 from typing import Literal
+from weakref import WeakKeyDictionary
 
 from cryptography import x509
 from cryptography.x509.oid import NameOID
+
+from edge.tls_trust import VerifiedChain, read_anchors, verified_chain
 
 ClientCertMode = Literal["none", "request", "require"]
 
@@ -111,12 +115,19 @@ class ListenerTls:
         self.untrusted: Callable[[], None] = lambda: None
         methods = {"untrusted": lambda _: self.untrusted()}
         self.context.sslobject_class = type("Watched", (_ReportingSSLObject,), methods)
-        self._verified: set[bytes] = set()
+        self._anchors = _anchors(self.context, files.client_ca if files.client_cert_mode != "none" else None)
+        self._verified: dict[bytes, VerifiedChain] = {}
+        self._chains: WeakKeyDictionary[ssl.SSLObject, VerifiedChain] = WeakKeyDictionary()
 
     def reload(self) -> None:
         """Reload the files for new connections. On TlsConfigError the old ones stay in use."""
-        self._by_name, self._default = _load(self._files)
-        self._verified = set()
+        by_name, default = _load(self._files)
+        if self._anchors is not None:
+            loaded = default or next(iter(by_name.values()), self.context)
+            self._anchors = _anchors(loaded, self._files.client_ca)
+        self._by_name = by_name
+        self._default = default
+        self._verified = {}
 
     def verify_session(self, tls: ssl.SSLObject) -> bool:
         """Return whether a connection may proceed after its handshake.
@@ -128,11 +139,18 @@ class ListenerTls:
         if certificate is None:
             return True
         digest = sha256(certificate).digest()
-        if tls.session_reused:
-            return digest in self._verified
+        chain = self._verified.get(digest) if tls.session_reused else verified_chain(tls)
+        if chain is None or not chain.holds(self._anchors, time.time()):
+            return False
         if len(self._verified) < _MAX_VERIFIED:
-            self._verified.add(digest)
+            self._verified[digest] = chain
+        self._chains[tls] = chain
         return True
+
+    def is_trusted(self, tls: ssl.SSLObject, now: float) -> bool:
+        """Return whether an open connection's client certificate, if any, is still valid under the CAs."""
+        chain = self._chains.get(tls)
+        return chain is None or chain.holds(self._anchors, now)
 
     def _select_context(self, tls: ssl.SSLObject, name: str | None, _: ssl.SSLContext) -> int | None:
         context = self._context_for(name) or self._default
@@ -154,14 +172,26 @@ class UpstreamContext:
     def __init__(self, files: UpstreamFiles) -> None:
         """Load the files. Raises TlsConfigError."""
         self._files = files
-        self._context = _upstream(files)
+        self._chains: WeakKeyDictionary[ssl.SSLObject, VerifiedChain | None] = WeakKeyDictionary()
+        self.reload()
 
     def __call__(self) -> ssl.SSLContext:
         return self._context
 
     def reload(self) -> None:
         """Reload the files for new connections. On TlsConfigError the old ones stay in use."""
-        self._context = _upstream(self._files)
+        context = _upstream(self._files)
+        self._anchors = _anchors(context, self._files.ca if self._files.verify else None)
+        self._context = context
+
+    def is_trusted(self, tls: ssl.SSLObject, now: float) -> bool:
+        """Return whether the server of an open connection would still pass verification."""
+        if not self._files.verify:
+            return True
+        if tls not in self._chains:
+            self._chains[tls] = verified_chain(tls)
+        chain = self._chains[tls]
+        return chain is not None and chain.holds(self._anchors, now)
 
 
 @dataclass(frozen=True, slots=True)
@@ -264,6 +294,15 @@ def _load_ca(context: ssl.SSLContext, ca: Path) -> None:
     try:
         context.load_verify_locations(cafile=ca)
     except (OSError, ssl.SSLError) as error:
+        raise TlsConfigError(str(ca), _reason(error)) from error
+
+
+def _anchors(context: ssl.SSLContext, ca: Path | None) -> frozenset[bytes] | None:
+    if ca is None:
+        return None
+    try:
+        return read_anchors(context, ca)
+    except OSError as error:
         raise TlsConfigError(str(ca), _reason(error)) from error
 
 

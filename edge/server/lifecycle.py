@@ -22,6 +22,7 @@ from edge.config.model import Listener as ListenerModel
 from edge.config.networks import CidrSet
 from edge.config.values import split_address
 from edge.server import overload
+from edge.server.lapsed_trust import retire_clients, retire_upstreams
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
 from edge.server.service import ChainService, OverloadState
 from edge.shared_memory import SharedMemory, SharedTable
@@ -35,6 +36,7 @@ from edge.wire.pool import Cluster, Endpoint
 log = logging.getLogger("edge.server")
 
 _MEASURE_S = 0.25
+_TRUST_CHECK_S = 5.0
 _MAX_LISTENERS = 1000
 
 
@@ -65,6 +67,7 @@ class Server:
     _checks: dict[str, asyncio.Task[None]] = field(default_factory=dict)
     _group: asyncio.TaskGroup = field(default_factory=asyncio.TaskGroup)
     _watch: asyncio.Task[None] | None = None
+    _trust_checked_at: float = 0.0
 
     async def start(self, config: RuntimeConfig) -> None:
         """Open all listeners. If an address cannot be bound, close them and raise OSError."""
@@ -106,6 +109,18 @@ class Server:
         if self.config is not None and self.process.state.shared is None:
             warn_of_restart(self.config, config)
         self.config = config
+        self.retire_untrusted(self.process.wall())
+
+    def retire_untrusted(self, now: float) -> None:
+        """End the connections whose peer would fail a handshake at the Unix time *now*."""
+        self._trust_checked_at = self.process.now()
+        clusters = self.config.clusters if self.config else {}
+        count = retire_upstreams(self.engine.connector.upstreams, clusters, now)
+        for opened in self.open.values():
+            if opened.tls is not None:
+                count += retire_clients(opened.listener, opened.tls, now)
+        if count:
+            log.warning("closing connections that are no longer trusted", extra={"count": count})
 
     async def stop(self, within_s: float) -> None:
         """Fail readiness, stop accepting and let requests finish; abort the rest after *within_s*."""
@@ -253,7 +268,7 @@ class Server:
             descriptors -= opened.listener.close_idle(descriptors)
 
     async def _measure(self) -> None:
-        """Sample resource usage and update the overload state, until cancelled."""
+        """Update the overload state from resource usage and check connections' trust, until cancelled."""
         while True:
             if self.config is not None:
                 connections = self._count_all("all", sum(self.connections().values()))
@@ -267,6 +282,8 @@ class Server:
                 if overload_reason != self.gate.overload_reason:
                     log.warning("overload", extra={"state": overload_reason or "over"})
                 self.gate.overload_reason = overload_reason
+            if self.process.now() - self._trust_checked_at >= _TRUST_CHECK_S:
+                self.retire_untrusted(self.process.wall())
             await asyncio.sleep(_MEASURE_S)
 
 

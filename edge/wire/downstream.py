@@ -50,6 +50,7 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
         "_body_deadline",
         "_closing",
         "_half_closed",
+        "_is_retired",
         "_lingered",
         "_parser",
         "_reading_paused",
@@ -70,6 +71,7 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
         self._advancing = False
         self._closing = False
         self._half_closed = False
+        self._is_retired = False
         self._timing_head: bool | None = None
         self._reading_paused = False
         self._served = 0
@@ -189,6 +191,7 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
             request.keep_alive
             and request.complete
             and not listener.draining
+            and not self._is_retired
             and self._served + 1 < listener.limits.requests
             and (not self._is_ending or len(parser.requests) > 1)
         )
@@ -218,7 +221,7 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
         self._served += 1
         requests = self._parser.requests
         request = requests.popleft()
-        if not keep or (self._is_ending and not requests):
+        if not keep or self._is_retired or (self._is_ending and not requests):
             if reset and self._transport is not None:
                 reset_on_close(self._transport)
                 self.abort()
@@ -241,6 +244,20 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
         elif self.is_idle:
             left_s = self.deadline - self.listener.dispatcher.wheel.now
             self._arm(max(0.0, left_s - keepalive_s + self.listener.limits.keepalive_s))
+
+    def tls_session(self) -> ssl.SSLObject | None:
+        transport = self._transport
+        return (
+            None
+            if transport is None
+            else cast("ssl.SSLObject | None", transport.get_extra_info("ssl_object"))
+        )
+
+    def retire(self) -> None:
+        """Serve no further request. One in progress gets its whole response."""
+        self._is_retired = True
+        if self._active is None and not self._closing:
+            self._close(linger=False)
 
     def abort(self) -> None:
         """Abort the connection and its request."""

@@ -172,6 +172,20 @@ class UpstreamConnection(asyncio.Protocol, Timer):
         if self.transport is not None:
             self.transport.abort()
 
+    def tls_session(self) -> ssl.SSLObject | None:
+        transport = self.transport
+        return (
+            None
+            if transport is None
+            else cast("ssl.SSLObject | None", transport.get_extra_info("ssl_object"))
+        )
+
+    def retire(self) -> None:
+        """Carry no further request. One in progress gets its whole response."""
+        self._retire_at = self._dispatcher.wheel.now
+        if self.active_request is None and self.used:
+            self._evict()
+
     def abandon(self) -> None:
         """Clean up after a cancelled dial. If it had just succeeded, uvloop closes without a callback."""
         self._registry.discard(self)

@@ -1,0 +1,48 @@
+"""Remember what made a TLS peer trusted, so that its open connection can end when that no longer holds."""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import re
+import ssl
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+_PEM_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----", re.DOTALL)
+
+
+@dataclass(frozen=True, slots=True)
+class VerifiedChain:
+    """The CA at which a peer's chain ended, in DER, and when its first certificate expires (Unix seconds)."""
+
+    anchor: bytes
+    not_after: float
+
+    def holds(self, anchors: frozenset[bytes] | None, now: float) -> bool:
+        """Check that a handshake would still accept the chain. *anchors* is None for the system's CAs."""
+        return now <= self.not_after and (anchors is None or self.anchor in anchors)
+
+
+def verified_chain(tls: ssl.SSLObject) -> VerifiedChain | None:
+    """Return the chain that a full handshake verified, or None if it verified none."""
+    # `SSLObject.get_verified_chain` is public from Python 3.13, and wraps this method.
+    connection: Any = tls
+    chain = connection._sslobj.get_verified_chain()
+    if not chain:
+        return None
+    not_after = min(ssl.cert_time_to_seconds(each.get_info()["notAfter"]) for each in chain)
+    return VerifiedChain(ssl.PEM_cert_to_DER_cert(chain[-1].public_bytes()), not_after)
+
+
+def read_anchors(context: ssl.SSLContext, ca: Path) -> frozenset[bytes]:
+    """Return the DER certificates that *context* has loaded from the file *ca*. Raises OSError."""
+    anchors = set(context.get_ca_certs(binary_form=True))
+    # The context does not list a trusted certificate that is not marked as a CA.
+    for text in _PEM_CERTIFICATE.findall(ca.read_bytes()):
+        try:
+            anchors.add(base64.b64decode(text))
+        except binascii.Error:
+            continue
+    return frozenset(anchors)
