@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from grid.seal.grant import DESCRIPTION, NO_GRANT, Grant
 from grid.seal.trust import fingerprint
 
 Key = ec.EllipticCurvePrivateKey
@@ -64,14 +65,21 @@ def grid_ca(key: Key, now: datetime) -> x509.Certificate:
     return _as_ca(builder, path_length=1).sign(key, SHA256())
 
 
-def site_ca(key: ec.EllipticCurvePublicKey, dns_name: str, issuer: Issuer, now: datetime) -> x509.Certificate:
+def site_ca(
+    key: ec.EllipticCurvePublicKey, dns_name: str, issuer: Issuer, now: datetime, grant: Grant = NO_GRANT
+) -> x509.Certificate:
     # A type of name that the constraints leave out would be unconstrained.
     constraints = x509.NameConstraints(
         [x509.DNSName(dns_name), x509.UniformResourceIdentifier(dns_name), x509.RFC822Name(dns_name)],
         [x509.IPAddress(ip_network("0.0.0.0/0")), x509.IPAddress(ip_network("::/0"))],
     )
-    unit = x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, dns_name.partition(".")[0])
-    builder = _builder(x509.Name([unit, *common_name("Praxis Grid site CA")]), key, issuer, now)
+    subject = [x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, dns_name.partition(".")[0])]
+    # The site keeps its key when the grid's CA rotates. Under one name, its old leaves would stay valid too.
+    title = f"Praxis Grid site CA under {key_id(issuer[0])[:16]}"
+    subject.append(x509.NameAttribute(NameOID.COMMON_NAME, title))
+    if grant != NO_GRANT:
+        subject.append(x509.NameAttribute(DESCRIPTION, grant.uri()))
+    builder = _builder(x509.Name(subject), key, issuer, now)
     return _as_ca(builder, path_length=0).add_extension(constraints, critical=True).sign(issuer[1], SHA256())
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import datetime
 
 import yaml
@@ -11,7 +12,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from grid.admin import certificates, documents
+from grid.admin import certificates, documents, grants
 from grid.admin.certificates import Issuer, Key, key_id, new_key, pem
 from grid.admin.documents import SiteOptions
 from grid.admin.folder import AdminError, GridFolder
@@ -19,6 +20,7 @@ from grid.admin.invitation import Invitation, SharedKeys, read_invitation, write
 from grid.crd.network import NetworkTrust
 from grid.mesh.site_trust import is_revoked, revocation_warnings
 from grid.seal.chain import authorities
+from grid.seal.grant import NO_GRANT, Grant
 
 _GRID, _KEYS_ID = "grid.yaml", "_ca/shared-keys.id"
 _SHARED_KEYS = "_ca/secrets/gossip.key", "_ca/secrets/affinity.key"
@@ -27,6 +29,16 @@ _AT_THE_CA = "run this where the grid was created, or restore the file"
 _AT_THE_SITE = "run this where the site's request was made, or restore the file"
 _KEY_FORMAT = "it must be 32 raw bytes, as from `openssl rand -out FILE 32`"
 GOSSIP_STEPS = ("add", "switch", "finish")
+
+
+@dataclass(frozen=True, slots=True)
+class InviteOptions:
+    """The flags of `invite`. What is empty or None stays as in the site's last invitation."""
+
+    seeds: tuple[str, ...] = ()
+    region: str | None = None
+    zone: str | None = None
+    labels: tuple[tuple[str, str], ...] | None = None
 
 
 def init(folder: GridFolder, site: str, image: str, options: SiteOptions, now: datetime) -> None:
@@ -44,7 +56,8 @@ def init(folder: GridFolder, site: str, image: str, options: SiteOptions, now: d
             )
         folder.report(f"kept {folder.root / _GRID}")
     request(folder, site)
-    invite(folder, site, (), now, is_first=True)
+    region = None if folder.has(f"{site}/values.yaml") else options.region or None
+    invite(folder, site, InviteOptions(region=region), now, is_first=True)
     join(folder, site, options, now)
 
 
@@ -58,9 +71,9 @@ def request(folder: GridFolder, site: str) -> None:
 
 
 def invite(
-    folder: GridFolder, site: str, seeds: tuple[str, ...], now: datetime, *, is_first: bool = False
+    folder: GridFolder, site: str, options: InviteOptions, now: datetime, *, is_first: bool = False
 ) -> None:
-    """Certify a site's key for its name alone, and encrypt the shared keys to it."""
+    """Certify a site's key for its name and its grant, and encrypt the shared keys to it."""
     trust, ledger = _trust(folder), f"_ca/issued/{site}.pem"
     _refuse_revoked(folder, site, trust)
     asked, key = folder.read(
@@ -80,16 +93,20 @@ def invite(
     earlier = folder.read(latest, read_invitation, "delete it") if folder.has(latest) else None
     if earlier and not earlier.signer(authorities(trust.ca_bundle)):
         earlier = None
-    seeds = seeds or (earlier.seeds if earlier else ())
+    seeds = options.seeds or (earlier.seeds if earlier else ())
+    granted = grants.recorded_grant(folder, site) or (earlier.grant() if earlier else NO_GRANT)
+    grant = grants.changed_grant(granted, options.region, options.zone, options.labels)
     folder.create(ledger, pem(asked))
+    grants.record_grant(folder, site, grant)
     if not folder.has(_KEYS_ID) or _keys_id(folder) != keys.id:
         folder.write(_KEYS_ID, f"{keys.id}\n".encode())
-    if earlier and (latest, earlier.seeds, earlier.keys_id) == (name, seeds, keys.id):
+    if earlier and (latest, earlier.seeds, earlier.keys_id, earlier.grant()) == (name, seeds, keys.id, grant):
         folder.report(f"kept {folder.root / name}")
     else:
-        certificate = certificates.site_ca(key, f"{site}.{trust.domain}", issuer, now)
+        certificate = certificates.site_ca(key, f"{site}.{trust.domain}", issuer, now, grant)
         folder.write(name, write_invitation(site, key, certificate, seeds, keys, issuer))
     folder.report(f"invited key: {key_id(asked)}\nsigned by CA: {key_id(issuer[0])}")
+    _report_grant(folder, site, granted, grant)
     if not (seeds or is_first or folder.has(f"{site}/values.yaml")):
         folder.warn(f"{site} has no seed, so it will find no other site; run this again with --seed")
     if earlier and earlier.keys_id != keys.id:
@@ -97,11 +114,40 @@ def invite(
     _report_ca_rotation(folder, trust, number)
 
 
+def _report_grant(folder: GridFolder, site: str, before: Grant, grant: Grant) -> None:
+    folder.report(f"granted: {grants.describe(grant)}")
+    if not grant.region:
+        folder.report(f"{site} keeps the region that it first states; to decide it here, pass --region")
+    if grant != before and folder.has(f"{site}/values.yaml"):
+        folder.report(f"next: run `grid-admin renew {site}` there, so that other sites see this grant")
+    if grants.takes_back(before, grant):
+        folder.warn(
+            f"{site} can still present its earlier grant ({grants.describe(before)}); to end that, rotate "
+            "the grid's CA or revoke the site"
+        )
+
+
+def _warn_of_other_place(folder: GridFolder, site: str, grant: Grant) -> None:
+    """Warn if a site's values lack something that it was granted."""
+    name = f"{site}/values.yaml"
+    with suppress(AdminError):  # the site may keep its values elsewhere
+        if grants.takes_back(grant, folder.read(name, documents.stated_place, "")):
+            folder.warn(
+                f"{site} is granted {grants.describe(grant)}; set gridSite and siteLabels in "
+                f"{folder.root / name} to match"
+            )
+
+
 def join(folder: GridFolder, site: str, options: SiteOptions, now: datetime) -> None:
     """Write a site's Secrets and chart values from its invitation."""
     trust, private, name = _trust(folder), f"{site}/secrets", f"{site}/values.yaml"
     invitation, issuer = _accept(folder, site, trust)
     keys, cert_manager = _current_keys(folder, invitation, issuer[1]), options.cert_manager
+    grant = invitation.grant()
+    if grant.region and options.region not in {"", grant.region} and not folder.has(name):
+        raise AdminError(
+            f"{site} was invited into the region {grant.region}; omit --region, or get a new invitation"
+        )
     if folder.has(name):
         cert_manager = folder.read(name, documents.uses_cert_manager, "correct it or delete it")
         if options.cert_manager and not cert_manager:
@@ -132,23 +178,26 @@ def join(folder: GridFolder, site: str, options: SiteOptions, now: datetime) -> 
     public = folder.read(f"{site}/public.crt", bytes, "delete it")
     create_secret("public-tls", {"tls.crt": public, "tls.key": pem(key)})
 
-    values = documents.site_values(site, invitation.seeds, options)
+    values = documents.site_values(site, invitation.seeds, options, grant)
     folder.create(name, values)
     if folder.read(name, bytes, "delete it") != values:
         folder.report(
             f"{folder.root / name} differs from these options; edit it, or delete it and run this again"
         )
+    _warn_of_other_place(folder, site, grant)
 
 
 def renew(folder: GridFolder, site: str, now: datetime) -> None:
     """Replace the Secret with the site's certificate, using a new key and the latest invitation."""
     trust = _trust(folder)
-    identities = _identities(site, trust, _accept(folder, site, trust)[1], now)
+    invitation, issuer = _accept(folder, site, trust)
+    identities = _identities(site, trust, issuer, now)
     in_use = [name for name in identities if folder.has(f"{site}/secrets/{name}.yaml")]
     if not in_use:
         raise AdminError(f"{site} has no certificate yet; run `grid-admin join {site}`")
     for name in in_use:
         folder.write(f"{site}/secrets/{name}.yaml", documents.secret(name, identities[name]))
+    _warn_of_other_place(folder, site, invitation.grant())
 
 
 def rotate_gossip(folder: GridFolder, site: str, step: str) -> None:

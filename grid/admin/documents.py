@@ -12,6 +12,8 @@ from typing import Final
 
 import yaml
 
+from grid.seal.grant import Grant
+
 NAMESPACE: Final = "grid-system"
 DOMAIN: Final = "grid.internal"
 
@@ -38,7 +40,8 @@ trust:
 {textwrap.indent(ca.decode(), "    ")}""".encode()
 
 
-def site_values(site: str, seeds: tuple[str, ...], options: SiteOptions) -> bytes:
+def site_values(site: str, seeds: tuple[str, ...], options: SiteOptions, grant: Grant) -> bytes:
+    place = {"region": grant.region or options.region, "zone": grant.zone}
     providers = {
         name: {
             "providerKind": "self_hosted",
@@ -52,7 +55,8 @@ def site_values(site: str, seeds: tuple[str, ...], options: SiteOptions) -> byte
     }
     values = {
         **{chart: {"site": site} for chart in ("operator", "edge", "consumer")},
-        "gridSite": {"region": options.region} if options.region else {},
+        "gridSite": {name: value for name, value in place.items() if value},
+        **({"siteLabels": dict(grant.labels)} if grant.labels else {}),
         "gridNetwork": {"seeds": list(seeds)},
         "inferenceProviders": providers,
         "certManager": {"enabled": options.cert_manager},
@@ -84,6 +88,14 @@ def secret_data(document: bytes) -> dict[str, bytes]:
 
 def uses_cert_manager(values: bytes) -> bool:
     return bool(dict(dict(yaml.safe_load(values)).get("certManager") or {}).get("enabled"))
+
+
+def stated_place(values: bytes) -> Grant:
+    """Return the region, zone and labels in a site's values."""
+    document = dict(yaml.safe_load(values))
+    site = dict(document.get("gridSite") or {})
+    labels = dict(document.get("siteLabels") or {})
+    return Grant(site.get("region") or "", site.get("zone") or "", tuple(sorted(labels.items())))
 
 
 def api_keys(key: bytes) -> bytes:

@@ -3,6 +3,7 @@
 grid.yaml                    chart values of all sites
 _ca/ca-N.crt                 the grid's CAs, numbered from 1
 _ca/issued/SITE.pem          the request that owns each site name
+_ca/issued/SITE.grant        the region, zone and labels that its invitations grant
 _ca/shared-keys.id           identifies the gossip and affinity keys of the latest invitation
 _ca/secrets/                 the CAs' keys and those two
 SITE/request.pem             the site's public key

@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from grid.admin.certificates import Issuer, Key, new_key, pem
+from grid.seal.grant import Grant, read_grant
 from grid.seal.signature import SigningKey, verify_signature
 
 VERSION: Final = "invitation.grid.praxis.fast/v1alpha1"
@@ -50,6 +51,10 @@ class Invitation(msgspec.Struct, frozen=True):
     def signer(self, authorities: Iterable[x509.Certificate]) -> x509.Certificate | None:
         message = msgspec.json.encode(msgspec.structs.replace(self, signature=b""))
         return next((ca for ca in authorities if verify_signature(pem(ca), self.signature, message)), None)
+
+    def grant(self) -> Grant:
+        """Return the grant in the certificate. Verify the invitation first."""
+        return read_grant(x509.load_pem_x509_certificate(self.certificate.encode()))
 
     def shared_keys(self, key: Key) -> SharedKeys:
         ephemeral = ec.EllipticCurvePublicKey.from_encoded_point(key.curve, self.ephemeral_key)

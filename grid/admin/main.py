@@ -9,9 +9,10 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
-from grid.admin import commands
+from grid.admin import commands, grants
 from grid.admin.documents import SiteOptions
 from grid.admin.folder import AdminError, GridFolder
+from grid.contract.overlay import is_identifier
 from grid.mesh.addresses import split
 from grid.mesh.site_trust import SITE_NAME
 from grid.telemetry.version import version
@@ -54,7 +55,7 @@ def _run(args: argparse.Namespace, folder: GridFolder, now: datetime) -> None:
         case "request":
             commands.request(folder, args.site)
         case "invite":
-            commands.invite(folder, args.site, tuple(args.seed or ()), now)
+            commands.invite(folder, args.site, _invite_options(args), now)
         case "join":
             commands.join(folder, args.site, _options(args), now)
         case "renew":
@@ -83,10 +84,13 @@ def parser() -> argparse.ArgumentParser:
             add("--image", default="praxis-grid/praxis:dev", help="the image of all sites (%(default)s)")
         if name == "invite":
             add("--seed", action="append", type=_seed, help="gossip HOST:PORT of a running site; repeatable")
+            add("--region", type=_place, help="grant the site this region; kept for later invitations")
+            add("--zone", type=_place, help="grant it this zone within the region")
+            add("--label", action="append", type=_label, help="grant it NAME=VALUE; repeatable; '' for none")
         if name == "rotate-gossip":
             add("--step", required=True, choices=commands.GOSSIP_STEPS, help="do each at all sites, in order")
         if name in {"init", "join"}:
-            add("--region", help="the site's region, for locality and tenant regions")
+            add("--region", type=_place, help="the site's region, for locality and tenant regions")
             add("--model", action="append", type=_model, help="NAME=URL of a model server; repeatable")
             add("--hostname", type=_hostname, default="api.example.com", help="the edge's name (%(default)s)")
             add("--cert-manager", action="store_true", help="let cert-manager issue the site's certificate")
@@ -103,6 +107,24 @@ def _options(args: argparse.Namespace) -> SiteOptions:
             )
         providers[name] = model, url
     return SiteOptions(args.region or "", providers, args.hostname, args.cert_manager)
+
+
+def _invite_options(args: argparse.Namespace) -> commands.InviteOptions:
+    labels = None if args.label is None else tuple(label for label in args.label if label)
+    return commands.InviteOptions(tuple(args.seed or ()), args.region, args.zone, labels)
+
+
+def _place(text: str) -> str:
+    if text and not is_identifier(text):
+        raise argparse.ArgumentTypeError("must be at most 256 bytes without control characters")
+    return text
+
+
+def _label(text: str) -> tuple[str, str] | None:
+    label = grants.parse_label(text)
+    if text and label is None:
+        raise argparse.ArgumentTypeError("must be a Kubernetes label, NAME=VALUE, that Grid does not set")
+    return label
 
 
 def _site(text: str) -> str:

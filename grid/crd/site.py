@@ -111,7 +111,10 @@ class SiteStatus(ResourceModel):
         default=None, description="When the phase last changed, in RFC 3339."
     )
     public_cert_pem: str | None = Field(default=None, description="The certificate that the site gossips.")
-    conditions: tuple[Condition, ...] = Field(default=(), description="Ready, MemberAlive and StateSigned.")
+    conditions: tuple[Condition, ...] = Field(
+        default=(),
+        description="Ready, MemberAlive, StateSigned, and any problem with its region or certificate.",
+    )
     observed_generation: int = Field(default=0, description="The metadata.generation that it reflects.")
 
 

@@ -32,6 +32,7 @@ from grid.mesh.state_codec import (
     split_provider,
     whole_provider,
 )
+from grid.seal.grant import Grant
 from grid.seal.signature import SigningKey
 from grid.swim.messages import (
     Event,
@@ -165,9 +166,11 @@ class GossipReceiver:
         self.members[site] = SiteMember(state, now, *self._site_info(site))
         return True
 
-    def _site_info(self, site: str) -> tuple[str, SiteMetadata, SignatureResult | None]:
-        signature = self._verifiers[site].result if site in self._verifiers else None
-        return self.heard.gateways.get(site, ""), self.heard.sites.get(site, SiteMetadata()), signature
+    def _site_info(self, site: str) -> tuple[str, SiteMetadata, SignatureResult | None, Grant | None]:
+        verifier = self._verifiers.get(site)
+        signature = verifier.result if verifier else None
+        grant = verifier.grant() if verifier else None
+        return self.heard.gateways.get(site, ""), self.heard.sites.get(site, SiteMetadata()), signature, grant
 
     def _handle_fact(self, fact: FactReceived, age_s: float, now: float) -> bool:
         verifier = self._verifiers.setdefault(fact.origin, OriginVerifier(self.grid_id))

@@ -8,6 +8,7 @@ from enum import StrEnum
 from grid.contract.overlay import Credential
 from grid.scoring.health import ProviderPhase
 from grid.scoring.signals import BackendKind, Signals
+from grid.seal.grant import Grant
 
 # How long a report on a provider stays fresh by default.
 FRESH_FOR_S = 30.0
@@ -101,13 +102,17 @@ class SiteMetadata:
 
 @dataclass(frozen=True, slots=True)
 class SiteMember:
-    """A site's membership state, the local time it began, and its gossiped gateway address and metadata."""
+    """A site's membership state, the local time it began, and its gossiped gateway address and metadata.
+
+    grant: what the grid's CA granted it; None unless it has gossiped a certificate from that CA.
+    """
 
     state: Membership
     since: float
     address: str = ""
     facts: SiteMetadata = field(default_factory=SiteMetadata)
     signature: SignatureResult | None = None
+    grant: Grant | None = None
 
 
 @dataclass(frozen=True, slots=True)

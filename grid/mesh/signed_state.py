@@ -18,7 +18,8 @@ from grid.crd.network import GridNetwork, NetworkTrust
 from grid.crd.site import GridSite
 from grid.mesh.model import SignatureResult
 from grid.mesh.site_trust import ca_identity, named_identity, revoked_by
-from grid.seal.chain import CaIdentity, trusted_until
+from grid.seal.chain import CaIdentity, granted, trusted_until
+from grid.seal.grant import Grant
 from grid.seal.signature import SigningKey, verify_signature
 from grid.seal.trust import LeafCertificate, parse_leaf, verify
 from grid.swim.messages import FactReceived, Lane
@@ -136,6 +137,13 @@ class OriginVerifier:
             self.accepted[Lane.CERT] = self.received[Lane.CERT]
         if Lane.STATE in self.received:
             self.result = result
+
+    def grant(self) -> Grant | None:
+        """Return what the CA granted in the site's newest trusted certificate; None without one."""
+        identity = self._policy.identity
+        if identity is None or not self._certificates:
+            return None
+        return granted(self._certificates[0], identity)
 
     def _verify(self, facts: Mapping[Lane, FactReceived]) -> dict[Lane, FactReceived]:
         state = facts.get(Lane.STATE)

@@ -13,6 +13,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.verification import Criticality, ExtensionPolicy, PolicyBuilder, Store
 
+from grid.seal.grant import NO_GRANT, Grant, read_grant
 from grid.seal.trust import CertificateRejection, parse_leaf
 
 _MAX_CHAIN: Final = 4
@@ -54,23 +55,39 @@ def trusted_until(pem: bytes, identity: CaIdentity) -> float:
 
     The chain is checked as of its start, because a renewed certificate can arrive before our clock agrees.
     """
+    return _path_end(_longest_lasting_path(pem, identity))
+
+
+@functools.lru_cache(maxsize=4096)
+def granted(pem: bytes, identity: CaIdentity) -> Grant:
+    """Return the grant in the certificate that the CA itself signed, if a PEM chain proves *identity*."""
+    below_ca = _longest_lasting_path(pem, identity)[:-1]
+    return read_grant(below_ca[-1]) if below_ca else NO_GRANT
+
+
+def _longest_lasting_path(pem: bytes, identity: CaIdentity) -> list[x509.Certificate]:
     if isinstance(parse_leaf(pem), CertificateRejection):
-        return 0.0
+        return []
     chain = x509.load_pem_x509_certificates(pem)[:_MAX_CHAIN]
     if not has_name(chain[0], identity.dns_name):
-        return 0.0
-    return max((_path_end(chain, root) for root in authorities(identity.bundle)), default=0.0)
+        return []
+    paths = [_path(chain, root) for root in authorities(identity.bundle)]
+    return max(paths, key=_path_end, default=[])
 
 
-def _path_end(chain: list[x509.Certificate], root: x509.Certificate) -> float:
+def _path_end(path: list[x509.Certificate]) -> float:
+    return min((each.not_valid_after_utc.timestamp() for each in path), default=0.0)
+
+
+def _path(chain: list[x509.Certificate], root: x509.Certificate) -> list[x509.Certificate]:
+    """Return the verified path from the leaf to *root*, or an empty one."""
     try:
         start = max(each.not_valid_before_utc for each in (*chain, root))
         policy = PolicyBuilder().store(Store([root])).time(start)
         policy = policy.extension_policies(ca_policy=_ISSUERS, ee_policy=ExtensionPolicy.permit_all())
-        path = policy.build_client_verifier().verify(chain[0], chain[1:]).chain
+        return policy.build_client_verifier().verify(chain[0], chain[1:]).chain
     except Exception:  # noqa: BLE001 - any failure on untrusted bytes means an invalid chain
-        return 0.0
-    return min(each.not_valid_after_utc for each in path).timestamp()
+        return []
 
 
 def _signs_certificates(_policy: object, _issuer: x509.Certificate, usage: x509.KeyUsage | None) -> None:

@@ -220,7 +220,7 @@ spec:
                 type: string
                 nullable: true
               conditions:
-                description: Ready, MemberAlive and StateSigned.
+                description: Ready, MemberAlive, StateSigned, and any problem with its region or certificate.
                 type: array
                 default: []
                 items:

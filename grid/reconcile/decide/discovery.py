@@ -2,9 +2,10 @@
 
 Sites are auto-discovered only in networks with the opt-in label. In a network with `trust`, a member must
 have signed with a certificate from its CA. Elsewhere a new site stays Connecting until an administrator pins
-its certificate. A trusted site never chooses its sovereignty zone, and an unpinned one is deleted when it
-leaves. For a manually created GridSite, the operator only maintains the gateway endpoint. It never changes or
-deletes what someone else declared.
+its certificate. A trusted site never chooses its sovereignty zone or labels. Its region and zone are those
+that the CA granted, or else those that it stated when it was discovered. An unpinned site is deleted when it
+leaves, unless it could then return in another region. For a manually created GridSite, the operator only
+maintains the gateway endpoint. It never changes or deletes what someone else declared.
 """
 
 from __future__ import annotations
@@ -23,9 +24,12 @@ from grid.contract.names import (
 from grid.crd.ownership import FieldPath
 from grid.crd.site import GridSite
 from grid.mesh.model import Membership, SignatureResult, SiteMember
+from grid.mesh.site_trust import ca_identity
 from grid.reconcile.actions import RemoveSite, WriteSite
 from grid.reconcile.decide import site_fields as fields
 from grid.reconcile.observed_state import ObservedState
+from grid.seal.chain import granted
+from grid.seal.grant import NO_GRANT
 
 # A Kubernetes name (RFC 1123 subdomain), and `host:port`.
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?", re.ASCII)
@@ -66,8 +70,19 @@ def site_removals(observed: ObservedState, now: float) -> Iterator[RemoveSite]:
     networks = {network.metadata.name for network in observed.networks}
     for site in observed.sites:
         is_found = fields.is_discovered(site) and site.spec.trust is None and not site.metadata.declared
-        if is_found and site.metadata.name != observed.site and _is_gone(site, networks, observed, now):
+        if not is_found or site.metadata.name == observed.site:
+            continue
+        if _is_gone(site, networks, observed, now) and not _holds_only_record(site, observed):
             yield RemoveSite(site.metadata.name, site.metadata.resource_version)
+
+
+def _holds_only_record(site: GridSite, observed: ObservedState) -> bool:
+    """Check whether only its GridSite binds a site that may still return to the region that it joined in."""
+    identity = ca_identity(site, observed.networks)
+    if identity is None or not site.spec.region:
+        return False
+    certificate = site.status.public_cert_pem if site.status else None
+    return not granted((certificate or "").encode(), identity).region
 
 
 def _is_gone(site: GridSite, networks: set[str], observed: ObservedState, now: float) -> bool:
@@ -96,6 +111,8 @@ def _update_site(
         wanted = {path: value for path, value in _endpoint(member).items() if value}
     elif member.facts.role:
         wanted = _discovered(network, member, is_trusted=is_trusted)
+        if is_trusted:
+            wanted = _bound(site, member, wanted)
     else:
         return  # until a member's facts are accepted, a write would remove the stored ones
     if site.spec.egress is not None:
@@ -103,17 +120,29 @@ def _update_site(
     yield from fields.site_update(site, wanted)
 
 
+def _bound(site: GridSite, member: SiteMember, wanted: dict[FieldPath, str]) -> dict[FieldPath, str]:
+    """Let only a grant change a trusted site's place, and remove the labels that its grant no longer has."""
+    grant = member.grant or NO_GRANT
+    place = {
+        fields.REGION: grant.region or site.spec.region or "",
+        fields.ZONE: grant.zone or site.spec.zone or "",
+    }
+    return dict.fromkeys(fields.granted_labels(site), "") | wanted | place
+
+
 def _discovered(network: str, member: SiteMember, *, is_trusted: bool) -> dict[FieldPath, str]:
     """Return the fields of a discovered site. A trusted one does not choose its sovereignty zone."""
     facts, endpoint = member.facts, _endpoint(member)
+    grant = member.grant or NO_GRANT
     return {
+        **{fields.label(name): value for name, value in grant.labels},
         fields.label(LABEL_MANAGED_BY): FIELD_MANAGER,
         fields.label(LABEL_NETWORK): label_value(network),
         fields.label(LABEL_AUTO_DISCOVERED): "true",
         fields.NETWORK: network,
         fields.ROLE: facts.role if facts.role in _ROLES else "provider",
-        fields.REGION: facts.region,
-        fields.ZONE: facts.zone,
+        fields.REGION: grant.region or facts.region,
+        fields.ZONE: grant.zone or facts.zone,
         **({} if is_trusted else {fields.SOVEREIGNTY_ZONE: facts.sovereignty_zone}),
         **endpoint,
         fields.TLS_MODE: "Mutual" if endpoint[fields.ADDRESS] else "",

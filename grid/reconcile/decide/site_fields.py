@@ -43,6 +43,7 @@ def site_update(site: GridSite, wanted: Fields) -> Iterator[WriteSite]:
     repeats its remaining fields, or server-side apply would remove them.
     """
     metadata, current = site.metadata, _current(site)
+    current = dict.fromkeys(wanted, "") | current
     declared = metadata.declared
     free = {
         path: value
@@ -50,12 +51,27 @@ def site_update(site: GridSite, wanted: Fields) -> Iterator[WriteSite]:
         if path not in declared and (path in metadata.ours or not current[path] or is_discovered(site))
     }
     is_shared = any(path in current for path in metadata.ours & metadata.theirs)
-    differs = any(path[0] == "spec" and value and value != current[path] for path, value in free.items())
+    differs = any(_must_change(path, current[path], value) for path, value in free.items())
     if is_shared or differs:
         kept = {path: current[path] for path in metadata.ours - metadata.theirs if path in current}
         yield WriteSite(
             metadata.name, *_spec_and_labels(kept | free), metadata.uid, metadata.resource_version
         )
+
+
+def granted_labels(site: GridSite) -> list[FieldPath]:
+    """Return the labels that the operator has set from a grant."""
+    return [path for path in site.metadata.ours if _is_granted_label(path)]
+
+
+def _is_granted_label(path: FieldPath) -> bool:
+    return path[:-1] == ("metadata", "labels") and path[-1] not in _LABELS
+
+
+def _must_change(path: FieldPath, current: str, wanted: str) -> bool:
+    if _is_granted_label(path):
+        return wanted != current
+    return path[0] == "spec" and bool(wanted) and wanted != current
 
 
 def _current(site: GridSite) -> dict[FieldPath, str]:
@@ -70,7 +86,8 @@ def _current(site: GridSite) -> dict[FieldPath, str]:
         ADDRESS: endpoint.address if endpoint else "",
         TLS_MODE: endpoint.tls.mode if endpoint else "",
         SERVER_NAME: (endpoint.tls.server_name or "") if endpoint else "",
-        **{label(name): site.metadata.labels.get(name, "") for name in _LABELS},
+        **dict.fromkeys(map(label, _LABELS), ""),
+        **{label(name): value for name, value in site.metadata.labels.items()},
     }
 
 

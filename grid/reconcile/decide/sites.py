@@ -33,6 +33,9 @@ from grid.seal.chain import authorities
 
 ACTIVE = "Active"
 GATEWAY_UNREACHABLE = "GatewayUnreachable"
+# The condition of a discovered site that states another region than the one that it is bound to.
+REGION_CONDITION = "RegionAccepted"
+_UNDECIDED = frozenset({"AwaitingProbe", "AwaitingIdentityCheck", "OwnIdentityUnusable", *CONNECTION_ERRORS})
 # Allowed phase transitions. Active and Left are reachable from every phase.
 TRANSITIONS: dict[str, frozenset[str]] = {
     "Pending": frozenset({"Discovered", "Connecting", "Active", "Left"}),
@@ -56,9 +59,18 @@ class SiteState:
     def verified(self) -> bool:
         return self.phase == ACTIVE
 
+    @property
+    def is_distrusted(self) -> bool:
+        """Whether something is known against the site, as opposed to nothing being known yet."""
+        return self.phase == "Left" or (self.phase == "Connecting" and self.reason not in _UNDECIDED)
+
 
 def location_of(site: GridSite) -> SiteLocation:
+    """Return a site's location. One whose region is in dispute is in neither region."""
     spec = site.spec
+    for condition in site.status.conditions if site.status else ():
+        if condition.type == REGION_CONDITION and condition.status == "False":
+            return SiteLocation(site.metadata.name, sovereignty_zone=spec.sovereignty_zone or "")
     return SiteLocation(site.metadata.name, spec.region or "", spec.zone or "", spec.sovereignty_zone or "")
 
 

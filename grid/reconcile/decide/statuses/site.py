@@ -13,8 +13,8 @@ from grid.mesh.model import Membership, ProviderCapacity, SignatureResult, SiteM
 from grid.mesh.signed_state import SIGNED_CONDITION
 from grid.mesh.site_trust import ca_identity
 from grid.reconcile.actions import Emit, WriteStatus
-from grid.reconcile.decide import messages
-from grid.reconcile.decide.sites import SiteState
+from grid.reconcile.decide import messages, site_fields
+from grid.reconcile.decide.sites import REGION_CONDITION, SiteState
 from grid.reconcile.decide.statuses.reporting import carry_over, event, is_pending
 from grid.reconcile.observed_state import ObservedState
 
@@ -114,6 +114,7 @@ def site_status(
     updates += _membership(site_state, gossip, before)
     if site.spec.trust is not None or gossip.by_ca:
         updates += _signature(gossip.member, before)
+        updates += _region(site, gossip.member, before)
     shown = (
         before.capabilities.inference,
         before.capabilities.agent_tools,
@@ -155,6 +156,20 @@ def _membership(site_state: SiteState, gossip: SiteGossip, before: SiteStatus) -
         yield ConditionUpdate("MemberAlive", alive, gossip.member.state.capitalize(), why)
     elif not gossip.synced or site_state.phase == "Left":
         yield from (carry_over(each) for each in before.conditions if each.type == "MemberAlive")
+
+
+def _region(site: GridSite, member: SiteMember | None, before: SiteStatus) -> Iterator[ConditionUpdate]:
+    """Yield a condition while a discovered site states another region. An administrator's word settles it."""
+    if not site_fields.is_discovered(site) or site_fields.REGION in site.metadata.declared:
+        return
+    if member is None or not member.facts.role:
+        yield from (carry_over(each) for each in before.conditions if each.type == REGION_CONDITION)
+    elif member.facts.region not in {"", site.spec.region}:
+        why = (
+            f"the site states the region {member.facts.region[:64]!r}, which it was not granted, so it "
+            "counts as in no region; correct it there, invite it again with --region, or set spec.region here"
+        )
+        yield ConditionUpdate(REGION_CONDITION, holds=False, reason="RegionNotGranted", message=why)
 
 
 def _signature(member: SiteMember | None, before: SiteStatus) -> Iterator[ConditionUpdate]:

@@ -200,7 +200,7 @@ def test_an_isolated_operator_deletes_no_sites(changes: dict[str, Any]) -> None:
     [("kubectl", False, "eu"), ("grid-operator", True, "eu"), ("grid-operator", False, "us")],
 )
 def test_gossip_cannot_change_a_manual_or_pinned_sovereignty_zone(manager, pinned, zone):
-    spec = {**FOUND, "sovereigntyZone": "eu", "zone": "old"} | (
+    spec = {**FOUND, "sovereigntyZone": "eu", "role": "edge"} | (
         {"trust": {"canonicalFingerprints": ["a" * 64]}} if pinned else {}
     )
     found = resource("GridSite", "new", spec, labels={LABEL_AUTO_DISCOVERED: "true"})

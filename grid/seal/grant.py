@@ -1,0 +1,54 @@
+"""What the grid's CA grants a site: its region, zone and labels.
+
+A grant is a URI such as `urn:praxis-grid:grant:region=eu&label.team=research`. It is the `description` in the
+subject of the certificate that the grid's CA signed, because an alternative name would fall under that
+certificate's name constraints. The site can issue certificates below that one, but they do not count.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+from urllib.parse import parse_qsl, urlencode
+
+from cryptography import x509
+
+DESCRIPTION: Final = x509.ObjectIdentifier("2.5.4.13")
+MAX_GRANT_LENGTH: Final = 1024  # X.520's bound for a description
+_PREFIX: Final = "urn:praxis-grid:grant:"
+_LABEL: Final = "label."
+
+
+@dataclass(frozen=True, slots=True)
+class Grant:
+    """A site's region, zone and sorted labels. An empty field was not granted."""
+
+    region: str = ""
+    zone: str = ""
+    labels: tuple[tuple[str, str], ...] = ()
+
+    def uri(self) -> str:
+        pairs = [("region", self.region), ("zone", self.zone)]
+        for name, value in self.labels:
+            pairs.append((_LABEL + name, value))
+        return _PREFIX + urlencode([(name, value) for name, value in pairs if value])
+
+
+NO_GRANT: Final = Grant()
+
+
+def read_grant(certificate: x509.Certificate) -> Grant:
+    """Return the grant in a certificate, without verifying the certificate."""
+    for attribute in certificate.subject.get_attributes_for_oid(DESCRIPTION):
+        if str(attribute.value).startswith(_PREFIX):
+            return parse_grant(str(attribute.value))
+    return NO_GRANT
+
+
+def parse_grant(uri: str) -> Grant:
+    """Parse the result of `Grant.uri`. Raises ValueError."""
+    if not uri.startswith(_PREFIX):
+        raise ValueError("not a grant")
+    fields = dict(parse_qsl(uri.removeprefix(_PREFIX)))
+    labels = [(name.removeprefix(_LABEL), value) for name, value in fields.items() if name.startswith(_LABEL)]
+    return Grant(fields.get("region", ""), fields.get("zone", ""), tuple(sorted(labels)))
