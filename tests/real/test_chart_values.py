@@ -12,6 +12,7 @@ from grid.reconcile.settings import read_settings
 from tests.kit.charts import of_kind, pod_environment, rendered
 from tests.kit.guides import ROOT
 from tests.kit.release import unpack
+from tests.kit.sites import admin
 from tests.real.control_plane import started
 
 pytestmark = pytest.mark.apiserver
@@ -116,6 +117,36 @@ def test_a_release_upgrades_with_its_old_values_and_then_takes_the_usual_ones(
             assert answers == ["yes", "yes", "no"]
     finally:
         cluster.run("helm", "uninstall", chart)
+
+
+@pytest.mark.parametrize("helm", [3, 4])
+def test_a_gate_that_the_clusters_older_crds_would_drop_stops_the_install(cluster, tmp_path, helm):
+    cluster = replace(cluster, helm=helm)
+    sites = tmp_path / "sites"
+    admin(sites, "init east")
+    values = ("-f", str(sites / "grid.yaml"), "-f", str(sites / "east/values.yaml"))
+    install = (
+        "helm",
+        "install",
+        "grid",
+        str(ROOT / "helm/site"),
+        "-n",
+        "grid-system",
+        "--dry-run=server",
+        *values,
+    )
+
+    def apply_crds(source):
+        cluster.run(
+            "kubectl", "apply", "--server-side", "--force-conflicts", "-f", str(source / "grid/deploy/crds")
+        )
+        cluster.run("kubectl", "wait", "crd", "--all", "--for=condition=Established")
+
+    apply_crds(unpack(tmp_path / "old", "0.2.0"))
+    with pytest.raises(AssertionError, match="is missing from the cluster's older CRD of GridNetwork"):
+        cluster.run(*install)
+    apply_crds(ROOT)
+    cluster.run(*install)
 
 
 def gateway(objects, address):

@@ -196,6 +196,16 @@ def test_a_sites_values_add_to_the_charts_own(tmp_path):
     [
         ({"trust": {"revokedSite": ["west"]}}, "revokedSite"),
         ({"trust": {"caBundle": ""}}, "caBundle"),
+        ({"gridSite": {"sovereignityZone": "eu"}}, "gridSite.sovereignityZone is not a field of GridSite"),
+        (
+            {"gridNetwork": {"gatewayRefs": [{"name": "edge", "egress": "Deny"}]}},
+            r"gatewayRefs.0..egress is not",
+        ),
+        ({"gridNetwork": {"gatewayRefs": [{"name": "egde", "externalEgress": "Deny"}]}}, "correct its name"),
+        (
+            {"inferenceProviders": {"m": {"accessPolicy": {"siteSelector": {"matchExpressions": []}}}}},
+            "inferenceProviders.m.accessPolicy.siteSelector.matchExpressions is not",
+        ),
         ({"edge": {"site": "west"}}, "set edge.site"),
         ({"trust": {"revokedSites": ["West"]}}, "revokedSites"),
         ({"gridNetwork": BUDGET}, "needs edge.status.enabled"),

@@ -31,7 +31,12 @@
 {{- range $refs }}
 {{- if and (eq .name $given.name) (eq .namespace $ref.namespace) }}{{ $ref = . }}{{ end }}
 {{- end }}
-{{- if not $ref.name }}{{ $refs = append $refs $ref }}{{ end }}
+{{- if not $ref.name }}
+{{- if and $given.externalEgress (not $given.localSiteName) (eq $ref.namespace $namespace) }}
+{{- fail (printf "gridNetwork.gatewayRefs sets externalEgress for %s, which this chart does not install: correct its name, or set its localSiteName" $given.name) }}
+{{- end }}
+{{- $refs = append $refs $ref }}
+{{- end }}
 {{- $_ := mergeOverwrite $ref $given }}
 {{- end }}
 
@@ -44,12 +49,16 @@
 {{- $_ = set $spec "providerGateway" (dict "name" .Values.provider.name "namespace" $namespace) }}
 {{- $role = empty $refs | ternary "provider" "combined" }}
 {{- end }}
+{{- $spec = mergeOverwrite $spec (omit .Values.gridNetwork "gatewayRefs") }}
+{{- include "site.checkSpecs" (dict "root" $ "kind" "GridNetwork" "specs" (dict "gridNetwork" $spec)) }}
+{{- include "site.checkSpecs" (dict "root" $ "kind" "GridSite" "specs" (dict "gridSite" .Values.gridSite)) }}
+{{- include "site.checkSpecs" (dict "root" $ "kind" "InferenceProvider" "specs" .Values.inferenceProviders "prefix" "inferenceProviders.") }}
 apiVersion: grid.praxis-proxy.io/v1alpha1
 kind: GridNetwork
 metadata:
   name: {{ quote $network }}
   labels: {grid.praxis-proxy.io/auto-discover-sites: "true"}
-spec: {{- mergeOverwrite $spec (omit .Values.gridNetwork "gatewayRefs") | toYaml | nindent 2 }}
+spec: {{- $spec | toYaml | nindent 2 }}
 
 {{- $sites := dict $site (mergeOverwrite (dict "role" $role) .Values.gridSite) }}
 {{- range $kind, $specs := dict "GridSite" $sites "InferenceProvider" .Values.inferenceProviders }}
@@ -57,7 +66,11 @@ spec: {{- mergeOverwrite $spec (omit .Values.gridNetwork "gatewayRefs") | toYaml
 ---
 apiVersion: grid.praxis-proxy.io/v1alpha1
 kind: {{ $kind }}
-metadata: {name: {{ quote $name }}}
+metadata:
+  name: {{ quote $name }}
+  {{- if and (eq $kind "GridSite") $.Values.siteLabels }}
+  labels: {{ toJson $.Values.siteLabels }}
+  {{- end }}
 spec: {{- set (deepCopy $spec) "gridNetworkRef" $network | toYaml | nindent 2 }}
 {{- end }}
 {{- end }}
