@@ -32,6 +32,7 @@ REFUSALS = (
     "bad_target",
     "budget_exhausted",
     "candidate_not_served",
+    "site_not_allowed",
     "circuit_open",
     "concurrency_limit_exceeded",
     "credential_unavailable",

@@ -21,6 +21,7 @@ MESSAGES: Final = {
     "overloaded": "The gateway is overloaded. Try again later.",
     "rate_limit_exceeded": "Too many requests. Try again later.",
     "request_too_large": "The request body is larger than allowed.",
+    "site_not_allowed": "The provider's access policy does not select your site.",
     "unauthorized": "Missing or incorrect API key.",
     "upstream_busy": "No upstream is available. Try again later.",
     "upstream_connect_failed": "The upstream could not be reached.",

@@ -66,6 +66,7 @@ class Upstream(Struct, frozen=True, omit_defaults=True):
     transport: `tls` trusts the system's CAs; `mutual_tls` uses the grid's CA and the site certificate.
     provider_hop: it is a provider gateway, at `site` if that is known.
     base_path: goes in front of the request path.
+    allowed_sites: the only sites for which a provider gateway uses this backend; None allows every peer.
     """
 
     name: Name
@@ -76,6 +77,7 @@ class Upstream(Struct, frozen=True, omit_defaults=True):
     site: str = ""
     base_path: Annotated[str, Meta(max_length=1024, pattern=r"^(?:/[A-Za-z0-9._~%:@=+-]+)*\Z")] = ""
     credential: UpstreamCredential | None = None
+    allowed_sites: tuple[str, ...] | None = None
 
     def __post_init__(self) -> None:
         if int(self.address.rpartition(":")[2]) >= 2**16:
@@ -112,7 +114,10 @@ class Peer(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
 
 
 class Topology(Struct, frozen=True):
-    """A gateway's clusters. Only a provider gateway has peers and routes, which serve `grid_id` if set."""
+    """A gateway's clusters. Only a provider gateway has peers and routes, which serve `grid_id` if set.
+
+    callers: the certificates of the sites in the clusters' `allowed_sites`. Unlike `peers`, it admits nobody.
+    """
 
     api_version: Literal["topology.grid.praxis.fast/v1alpha1"]
     network: str
@@ -121,6 +126,7 @@ class Topology(Struct, frozen=True):
     routes: tuple[ProviderRoute, ...] = ()
     grid_id: str | msgspec.UnsetType = msgspec.UNSET
     peers: tuple[Peer, ...] | msgspec.UnsetType = msgspec.UNSET
+    callers: tuple[Peer, ...] | msgspec.UnsetType = msgspec.UNSET
 
     def __post_init__(self) -> None:
         names = {cluster.name for cluster in self.clusters}

@@ -1,7 +1,8 @@
 """Map the edge's network, candidate, model and path to a private backend by exact match.
 
-An unknown candidate gets 403, and an unknown model or path 404. Routing headers and the caller's credential
-are stripped. The backend sees the provider's attribution headers and the token from `credential_inject`.
+An unknown candidate gets 403, as does a site that the provider's access policy does not select. An unknown
+model or path gets 404. Routing headers and the caller's credential are stripped. The backend sees the
+provider's attribution headers and the token from `credential_inject`.
 A request may state a ceiling, and is refused if the backend already has that many from all edges together.
 """
 
@@ -15,6 +16,7 @@ from urllib.parse import quote
 
 from edge.chain import Exchange, Reply, Request, Response, Traits, refuse
 from edge.filters.context import FilterConfigError, FilterContext, GeneratedRouting
+from edge.filters.provider_route.access import AllowedCallers, restricted_backends
 from edge.filters.provider_route.options import CredentialRef, Options
 from edge.filters.provider_route.tool_list import ToolListFilter
 from edge.filters.shared_load import load_of
@@ -73,6 +75,7 @@ class ProviderRoute(_FilterMetadata):
     routes: Routes
     emits_attribution: bool
     load: Load
+    restricted: dict[str, AllowedCallers]
 
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> ProviderRoute:
@@ -89,7 +92,10 @@ class ProviderRoute(_FilterMetadata):
             by_grid.setdefault(None, {})
             for served in by_grid.values():
                 served[given.model] = route
-        return cls(options.provider_id.encode(), routes, options.emit_demo_attribution, load_of(context))
+        restricted = restricted_backends(context.topology) if context.topology else {}
+        return cls(
+            options.provider_id.encode(), routes, options.emit_demo_attribution, load_of(context), restricted
+        )
 
     def on_body(self, exchange: Exchange) -> Response | None:
         if exchange.next_upstream is not None:
@@ -119,6 +125,9 @@ class ProviderRoute(_FilterMetadata):
             route = served.get(wanted)
             if route is None or exchange.request.path not in route.paths:
                 return refuse(exchange, 404, "no_route")
+        callers = self.restricted.get(route.cluster)
+        if callers is not None and not callers.admits(exchange.identity, exchange.peer.certificate):
+            return refuse(exchange, 403, "site_not_allowed")
         exchange.candidate, exchange.cluster = candidate.decode("latin-1"), route.cluster
         backend = self.load.backend(route.cluster)
         if _IS_CEILING(ceiling) and self.load.in_flight(backend) >= int(ceiling):

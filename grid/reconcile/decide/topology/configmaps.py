@@ -60,6 +60,7 @@ class NetworkTopologies:
             tuple(draft.routes),
             draft.grid_id or UNSET,
             draft.peers or UNSET,
+            draft.callers or UNSET,
         )
         text, packed, dropped = fit_topology(topology)
         if dropped:

@@ -1,10 +1,12 @@
-"""List the sites whose gateways may call this site's provider gateway."""
+"""List the sites whose gateways may call this site's provider gateway, and each restricted backend."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from grid.contract.topology import Peer
+from grid.crd.provider import InferenceProvider
+from grid.crd.site import GridSite
 from grid.mesh.site_trust import ca_identity, revoked_by
 from grid.reconcile.decide.networks import NetworkContext
 from grid.seal.chain import authorities
@@ -12,14 +14,36 @@ from grid.seal.chain import authorities
 
 def trusted_peers(context: NetworkContext) -> Iterator[Peer]:
     """Yield the sites of a network with `trust`, in any phase: a caller proves itself in the handshake."""
-    networks = context.observed.networks
-    if context.network.spec.trust is None:
-        return
-    for name, site in sorted(context.sites.items()):
-        if site.metadata.deletion_timestamp or revoked_by(site, networks):
+    if context.network.spec.trust is not None:
+        yield from site_identities(context, context.sites)
+
+
+def allowed_sites(context: NetworkContext, provider: InferenceProvider) -> tuple[str, ...] | None:
+    """Return the sites that a provider's accessPolicy selects in this cluster, or None if it has none."""
+    selector = provider.spec.access_policy.site_selector
+    if not selector.match_labels:
+        return None
+    return tuple(
+        name
+        for name, site in sorted(context.sites.items())
+        if selector.matches(site.metadata.labels) and _is_member(site, context)
+    )
+
+
+def site_identities(context: NetworkContext, names: Iterable[str]) -> Iterator[Peer]:
+    """Yield the certificates by which the named sites prove who they are."""
+    for name in sorted(names):
+        site = context.sites[name]
+        if not _is_member(site, context):
             continue
-        if identity := ca_identity(site, networks):
+        identity = ca_identity(site, context.observed.networks)
+        trust = site.spec.trust
+        if identity:
             if authorities(identity.bundle):
                 yield Peer(name, dns_name=identity.dns_name)
-        elif (trust := site.spec.trust) and trust.cert_fingerprint is None:
+        elif trust and trust.cert_fingerprint is None:
             yield from (Peer(name, cert_digest=pin) for pin in trust.canonical_fingerprints or ())
+
+
+def _is_member(site: GridSite, context: NetworkContext) -> bool:
+    return not site.metadata.deletion_timestamp and not revoked_by(site, context.observed.networks)

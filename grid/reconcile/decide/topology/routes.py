@@ -15,6 +15,7 @@ from grid.reconcile.decide.networks import NetworkContext
 from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey, key_of
 from grid.reconcile.decide.sharing import SharedCandidates, serving_order
 from grid.reconcile.decide.topology.clusters import RENDER_FAILED, TopologyDraft
+from grid.reconcile.decide.topology.peers import allowed_sites, site_identities
 from grid.scoring.offer import Offer
 
 
@@ -28,10 +29,15 @@ def provider_routes(
     draft, observed = TopologyDraft(), context.observed
     providers = {provider.metadata.name: provider for provider in observed.providers}
     offers: list[Offer] = []
+    callers: set[str] = set()
     for capacity in context.local:
         if capacity.site == observed.site and (admission := admissions.get(key_of(capacity))):
-            _add_provider(draft, providers[capacity.provider], namespace)
+            provider = providers[capacity.provider]
+            allowed = allowed_sites(context, provider)
+            _add_provider(draft, provider, namespace, allowed)
+            callers.update(allowed or ())
             offers += admission.offers
+    draft.callers = tuple(site_identities(context, callers))
     unrestricted = {offer.stable_id for offer in offers if not offer.access}
     routes: dict[str, ProviderRoute] = {}
     for offer in sorted(offers, key=serving_order):
@@ -54,7 +60,9 @@ def _cluster(provider: str) -> str:
     return f"backend-{provider}"
 
 
-def _add_provider(draft: TopologyDraft, provider: InferenceProvider, namespace: str) -> None:
+def _add_provider(
+    draft: TopologyDraft, provider: InferenceProvider, namespace: str, allowed: tuple[str, ...] | None
+) -> None:
     name, url, auth = _cluster(provider.metadata.name), urlsplit(provider.spec.endpoint), provider.spec.auth
     if url.username is not None or url.query:
         draft.reject(name, RENDER_FAILED, "endpoint must not contain a user or a query; use auth.secretRef")
@@ -74,4 +82,5 @@ def _add_provider(draft: TopologyDraft, provider: InferenceProvider, namespace: 
         sni=host if is_https else None,
         # Request paths begin with /v1, and so do the base URLs that API providers publish.
         base_path=url.path.rstrip("/").removesuffix("/v1"),
+        allowed_sites=allowed,
     )

@@ -1,0 +1,51 @@
+"""The callers that a restricted backend serves, from its provider's `accessPolicy`."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from edge.filters.context import GeneratedRouting
+from edge.tls import peer_identity
+from grid.contract.topology import Topology
+
+
+@dataclass(frozen=True, slots=True)
+class AllowedCallers:
+    """The sites that may use one backend, with the DNS names and digests of their certificates."""
+
+    sites: frozenset[str]
+    dns_names: frozenset[str]
+    digests: frozenset[str]
+
+    def admits(self, name: str | None, certificate: bytes | None) -> bool:
+        """Check a caller by the name that `peer_identity_trust` gave it, or else by its certificate."""
+        if name in self.sites:
+            return True
+        if certificate is None:
+            return False
+        leaf = peer_identity(certificate)
+        return leaf.digest in self.digests or not leaf.names.isdisjoint(self.dns_names)
+
+
+def restricted_backends(generated: GeneratedRouting) -> dict[str, AllowedCallers]:
+    """Return the callers of each backend that has an access policy, by cluster name."""
+    restricted: dict[str, AllowedCallers] = {}
+    for topology in generated.topologies:
+        for backend in topology.clusters:
+            sites = backend.allowed_sites
+            if sites is not None and backend.name not in restricted:
+                restricted[backend.name] = _callers(frozenset(sites), topology)
+    return restricted
+
+
+def _callers(sites: frozenset[str], topology: Topology) -> AllowedCallers:
+    dns_names: set[str] = set()
+    digests: set[str] = set()
+    for caller in topology.callers or ():
+        if caller.site not in sites:
+            continue
+        if caller.cert_digest:
+            digests.add(caller.cert_digest)
+        elif caller.dns_name:
+            dns_names.add(caller.dns_name)
+    return AllowedCallers(sites, frozenset(dns_names), frozenset(digests))
