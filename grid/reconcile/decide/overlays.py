@@ -19,6 +19,7 @@ from grid.contract.write import write
 from grid.overlay.render import Offers, render
 from grid.overlay.target import RenderedOverlay
 from grid.reconcile.actions import RemoveOverlay, WriteOverlay
+from grid.reconcile.decide.cluster_names import contested_names, settle_names
 from grid.reconcile.decide.gateways import Gateway, OverlayState
 from grid.reconcile.decide.networks import NetworkContext
 from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey, by_capability
@@ -66,6 +67,7 @@ def render_overlays(
     """Render the overlay of every gateway in one network."""
     observed, on_site = context.observed, by_capability(admissions)
     off_site = _off_site_offers(on_site, context)
+    contested = contested_names(on_site)
     results = []
     for gateway in context.gateways:
         offers = on_site if gateway.target.site == observed.site else off_site
@@ -73,9 +75,13 @@ def render_overlays(
         if previous.retained.overdue and _any_eligible(offers, gateway.target.view):
             # Local providers need a valid overlay, so only the unconfirmed candidates expire.
             previous = replace(previous, retained=RetainedCandidates())
+        stored = _unconfirmed(previous, context)
+        if stored:
+            offers = _with_unconfirmed(offers, previous, gateway.target.view, context)
+        names = contested_names(offers) if stored else contested
         result = reconcile_overlay(
             gateway,
-            _with_unconfirmed(offers, previous, gateway.target.view, context),
+            settle_names(offers, names, gateway, stored, context),
             context.ranking,
             previous,
             context.stored.get(gateway.configmap),
@@ -106,6 +112,13 @@ def _off_site_offers(offers: Offers, context: NetworkContext) -> Offers:
     }
 
 
+def _unconfirmed(previous: OverlayState, context: NetworkContext) -> tuple[Candidate, ...]:
+    """Return the stored candidates that may stand in for sites that have not reported yet."""
+    if context.grace and previous.overlay is not None:
+        return (*previous.retained.candidates, *previous.overlay.candidates)
+    return previous.retained.candidates
+
+
 def _with_unconfirmed(
     offers: Offers, previous: OverlayState, view: GatewayView, context: NetworkContext
 ) -> Offers:
@@ -115,7 +128,9 @@ def _with_unconfirmed(
         routable = routable_sites(previous.retained, context.site_states) & sites.keys()
         offers = add_stored_offers(offers, previous.retained.candidates, sites, ranking, view, routable)
     if context.grace and previous.overlay is not None:
-        offers = add_stored_offers(offers, previous.overlay.candidates, sites, ranking, view)
+        # The grace period excuses silence, but not a revocation.
+        routable = {name for name in sites if not context.site_states[name].is_distrusted}
+        offers = add_stored_offers(offers, previous.overlay.candidates, sites, ranking, view, routable)
     return offers
 
 

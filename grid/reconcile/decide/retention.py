@@ -99,11 +99,11 @@ def add_stored_offers(
     sites: Mapping[str, GridSite],
     preference: RankingPolicy,
     view: GatewayView,
-    routable: Container[str] | None = None,
+    routable: Container[str],
 ) -> Offers:
     """Add offers for stored candidates whose providers have not reported since the operator started.
 
-    routable: the sites that pass the trust gate; None allows all.
+    routable: the sites that pass the trust gate.
     """
     known = {(offer.place.site, offer.cluster) for same in offers.values() for offer in same}
     found = {capability: list(same) for capability, same in offers.items()}
@@ -121,6 +121,7 @@ def add_stored_offers(
         # They omit sovereignty zones too, so an external provider has none until its site reports.
         region = "" if is_api and not candidate.external else candidate.region
         residence = place.narrowed(region, "" if external else place.sovereignty_zone)
+        is_nowhere = candidate.external is False and not candidate.region
         category = BackendKind.API_PROVIDER if is_api else BackendKind.REMOTE
         locality = preference.weights.locality * LOCALITY[category][tier]
         is_open = candidate.admission is Admission.NEW_AND_EXISTING
@@ -137,13 +138,13 @@ def add_stored_offers(
             admission=candidate.admission,
             # A workload gateway would reopen a closed candidate that only awaits a sample.
             reason=AdmissionReason.AWAITING_SAMPLE if is_open else closed_by,
-            trusted=routable is None or candidate.site in routable,
+            trusted=candidate.site in routable,
             base=(candidate.score or locality) - locality,
             credential=candidate.credential,
             weight=candidate.weight,
             ramp_percent=candidate.ramp_percent,
             external=external,
-            residence=None if external is False else residence,
+            residence=None if external is False and not is_nowhere else residence,
             load_percent=candidate.load_percent,
             max_concurrency=candidate.max_concurrency,
             learned_concurrency=candidate.learned_concurrency,

@@ -5,7 +5,6 @@ A provider's health and load play no part, so a failover never reloads a gateway
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -14,6 +13,7 @@ from grid.crd.network import ClusterEndpoint, ConsumerConfig
 from grid.crd.provider import InferenceProvider
 from grid.mesh.addresses import join, split
 from grid.mesh.site_trust import ca_identity
+from grid.reconcile.decide.cluster_names import cluster_claims, cluster_owner
 from grid.reconcile.decide.networks import NetworkContext
 from grid.reconcile.decide.overlays import OverlayResult
 from grid.reconcile.decide.providers import DEFAULT_CREDENTIAL_KEY
@@ -30,6 +30,7 @@ class TopologyDraft:
     problems: list[tuple[str, str]] = field(default_factory=list)
     grid_id: str = ""
     peers: tuple[Peer, ...] = ()
+    callers: tuple[Peer, ...] = ()
 
     def add(self, name: str, **fields: object) -> None:
         try:
@@ -66,11 +67,12 @@ def consumer_clusters(
     explicit = {endpoint.cluster: endpoint for endpoint in config.cluster_endpoints}
     for endpoint in explicit.values():
         _add_explicit(draft, endpoint, context, result.gateway.ref.namespace)
-    for name, claimants in sorted(_claims(context, result).items()):
+    claims = cluster_claims(context, result.gateway, result.rendered.overlay.candidates)
+    for name, claimants in sorted(claims.items()):
         if name in explicit:
             continue
         before = stored.get(name)
-        site = _owner(name, claimants, before, context)
+        site = cluster_owner(name, claimants, before, context)
         if others := ", ".join(sorted(claimants - {site})[:3]):
             why = f"the name is not unique to site {others}; change routingClusterRef there"
             draft.reject(name, "ClusterNameConflict", why)
@@ -82,35 +84,6 @@ def consumer_clusters(
             # The overlay retains a site that cannot be probed, so keep its last verified address.
             draft.clusters[name] = before
     return draft
-
-
-def _claims(context: NetworkContext, result: OverlayResult) -> dict[str, set[str]]:
-    """Map each cluster name to the sites that use it and may get this gateway's requests."""
-    view, claims = result.gateway.target.view, defaultdict(set)
-    zone = view.place.sovereignty_zone
-    allowed = {
-        name
-        for name, site in context.sites.items()
-        if context.site_states[name].verified
-        and not view.site_error
-        and zone in {"", site.spec.sovereignty_zone}
-    }
-    for capacity in (*context.local, *context.remote):
-        if capacity.site in allowed:
-            claims[capacity.cluster].add(capacity.site)
-    for candidate in result.rendered.overlay.candidates:
-        if candidate.site in context.sites:
-            claims[candidate.cluster].add(candidate.site)
-    return claims
-
-
-def _owner(name: str, claimants: set[str], before: Upstream | None, context: NetworkContext) -> str:
-    """Pick the site that a cluster leads to, or "". No site can take over another's traffic by its name."""
-    if name.startswith("gateway-") and (site := name.removeprefix("gateway-")) in context.sites:
-        return site
-    if before and before.site in claimants:
-        return before.site
-    return min(claimants) if len(claimants) == 1 else ""
 
 
 def _add_site(draft: TopologyDraft, name: str, site: str, context: NetworkContext) -> None:

@@ -605,12 +605,11 @@ def test_a_new_operator_keeps_new_candidates_closed_until_observed(stored: bool)
         assert (WEST in told(after)) is stored
 
 
-def test_retained_candidates_take_their_location_from_their_sites() -> None:
-    """Includes a candidate whose site was deleted, and one of a kind that this operator does not render."""
+def test_a_deleted_site_has_no_retained_candidates() -> None:
     world, _ = settle(lab())
     without = dataclasses.replace(world, sites=tuple(s for s in world.sites if s.metadata.name != EAST))
     after, _ = settle(restarted(without), None, NOW + 100)
-    assert sorted(told(after)) == [EAST, WEST]
+    assert sorted(told(after)) == [WEST]
 
 
 @pytest.mark.parametrize(

@@ -200,3 +200,32 @@ def test_a_workload_gateway_may_be_old_unless_it_asks_for_least_request(given, s
     ref = gateway(profile="workload", consumerConfig=ON | given)
     data = settle(with_gateways(lab(), ref))[0].topologies["grid-system", CONSUMER].data
     assert f'"spread": "{spread}"' in data["praxis.yaml"]
+
+
+def offered(world):
+    return {each.site: each.region for each in world.stored[0].overlay.candidates}
+
+
+@pytest.mark.parametrize("name", [f"gateway-{WEST}", "pool"])
+def test_the_overlay_lists_only_the_site_to_which_a_name_leads(name):
+    west = capacity(WEST, cluster=name)
+    world, first = settle(consumer(west))
+    world, _ = settle(replace(world, capacities=(capacity(cluster=name), west)), first.memory)
+    assert offered(world) == {WEST: "eu-west"}
+
+
+@pytest.mark.parametrize("is_explicit", [False, True], ids=["written by hand", "in clusterEndpoints"])
+def test_a_shared_name_with_an_unknown_destination_promises_no_region(is_explicit):
+    both = capacity(cluster="pool"), capacity(WEST, cluster="pool")
+    endpoint = {"cluster": "pool", "address": "a:1", "transport": {"mode": "mutual_tls", "sni": "a"}}
+    world, _ = settle(consumer(*both, clusterEndpoints=[endpoint]) if is_explicit else lab(*both))
+    assert offered(world) == {EAST: "", WEST: ""}
+
+
+def test_a_restricted_backend_names_its_callers_without_admitting_them():
+    policy = {"siteSelector": {"matchLabels": {"team": "x"}}}
+    world = provider_cluster(provider("a", "m", accessPolicy=policy), provider("b", "n"))
+    assert stored(settle(world)[0], ROUTES)["clusters"][0]["allowed_sites"] == []
+    found = stored(settle(with_sites(world, provider_site(WEST, "eu", labels={"team": "x"})))[0], ROUTES)
+    assert [each.get("allowed_sites") for each in found["clusters"]] == [[WEST], None]
+    assert (found["callers"], found.get("peers")) == ([{"site": WEST, "cert_digest": "ab" * 32}], None)

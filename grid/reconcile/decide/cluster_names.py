@@ -1,0 +1,145 @@
+"""Decide where a cluster name leads when several sites use it.
+
+A gateway has one address for each name. So a candidate must not promise one site's region or zone while its
+name leads to another site.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
+
+from grid.contract.overlay import Candidate
+from grid.contract.topology import Upstream
+from grid.overlay.render import Offers
+from grid.reconcile.decide.gateways import Gateway
+from grid.reconcile.decide.networks import NetworkContext
+from grid.scoring.offer import Offer
+
+
+def cluster_claims(
+    context: NetworkContext, gateway: Gateway, candidates: Iterable[Candidate]
+) -> dict[str, set[str]]:
+    """Map each cluster name to the sites that use it and may get this gateway's requests."""
+    view = gateway.target.view
+    zone = view.place.sovereignty_zone
+    allowed = {
+        name
+        for name, site in context.sites.items()
+        if context.site_states[name].verified
+        and not view.site_error
+        and zone in {"", site.spec.sovereignty_zone}
+    }
+    claims = defaultdict(set)
+    for capacity in (*context.local, *context.remote):
+        if capacity.site in allowed:
+            claims[capacity.cluster].add(capacity.site)
+    for candidate in candidates:
+        if candidate.site in context.sites:
+            claims[candidate.cluster].add(candidate.site)
+    return claims
+
+
+def cluster_owner(name: str, claimants: set[str], before: Upstream | None, context: NetworkContext) -> str:
+    """Pick the site that a cluster leads to, or "". No site can take over another's traffic by its name."""
+    site = _site_in_name(name, context.sites)
+    if site:
+        return site
+    if before and before.site in claimants:
+        return before.site
+    return min(claimants) if len(claimants) == 1 else ""
+
+
+def contested_names(offers: Offers) -> dict[str, list[Offer]]:
+    """Return the offers under each cluster name that more than one site uses."""
+    first_site: dict[str, str] = {}
+    contested: dict[str, list[Offer]] = {}
+    for group in offers.values():
+        for offer in group:
+            site = offer.place.site
+            if first_site.setdefault(offer.cluster, site) != site:
+                contested[offer.cluster] = []
+    if contested:
+        for group in offers.values():
+            for offer in group:
+                if offer.cluster in contested:
+                    contested[offer.cluster].append(offer)
+    return contested
+
+
+def settle_names(
+    offers: Offers,
+    contested: Mapping[str, Sequence[Offer]],
+    gateway: Gateway,
+    stored: Iterable[Candidate],
+    context: NetworkContext,
+) -> Offers:
+    """Return a gateway's offers without those whose contested cluster name leads to another site.
+
+    If the operator does not render a name's address, the name may lead to any of its users. Each of its
+    offers then gets the gates of them all. *stored* has the candidates that stand in for silent sites.
+    """
+    if not contested:
+        return offers
+    owners = _known_owners(contested, gateway, stored, context)
+    bounds = {name: _strictest(users) for name, users in contested.items() if name not in owners}
+    settled = dict(offers)
+    for capability, group in offers.items():
+        if not any(offer.cluster in contested for offer in group):
+            continue
+        kept = []
+        for offer in group:
+            if offer.cluster in bounds:
+                kept.append(_with_gates_of(offer, bounds[offer.cluster]))
+            elif owners.get(offer.cluster, offer.place.site) == offer.place.site:
+                kept.append(offer)
+        settled[capability] = kept
+    return settled
+
+
+def _known_owners(
+    contested: Mapping[str, Sequence[Offer]],
+    gateway: Gateway,
+    stored: Iterable[Candidate],
+    context: NetworkContext,
+) -> dict[str, str]:
+    """Return the site of each contested name that has a known destination; "" if it leads nowhere."""
+    owners = {}
+    for name, users in contested.items():
+        site = _site_in_name(name, {offer.place.site for offer in users})
+        if site:
+            owners[name] = site
+    config = gateway.ref.consumer_config
+    if config is None or not config.enabled:
+        return owners
+    claims = cluster_claims(context, gateway, stored)
+    topology = context.observed.topologies.get((gateway.ref.namespace, config.config_map_name))
+    explicit = {endpoint.cluster for endpoint in config.cluster_endpoints}
+    for name in contested.keys() - explicit:
+        before = topology.clusters.get(name) if topology else None
+        owners[name] = cluster_owner(name, claims.get(name, set()), before, context)
+    return owners
+
+
+def _site_in_name(name: str, sites: Collection[str]) -> str:
+    """Return the site for which *name* is reserved, or ""."""
+    site = name.removeprefix("gateway-")
+    return site if site != name and site in sites else ""
+
+
+def _strictest(users: Sequence[Offer]) -> Offer:
+    """Return an offer with the gates of all *users*."""
+    strictest = users[0]
+    for offer in users[1:]:
+        strictest = _with_gates_of(strictest, offer)
+    return strictest
+
+
+def _with_gates_of(offer: Offer, other: Offer) -> Offer:
+    residence = offer.runs_at.narrowed(other.runs_at.region, other.runs_at.sovereignty_zone)
+    access = tuple(sorted({*offer.access, *other.access}))
+    external = offer.external
+    if other.external or external is False:
+        external = other.external
+    return replace(offer, residence=residence, access=access, external=external)
