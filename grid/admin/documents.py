@@ -82,8 +82,18 @@ def secret(name: str, data: Mapping[str, bytes]) -> bytes:
 
 
 def secret_data(document: bytes) -> dict[str, bytes]:
-    data = dict(yaml.safe_load(document)["data"])
+    """Return the data of a plain Secret. Raises ValueError, TypeError or KeyError for anything else."""
+    parsed = dict(yaml.safe_load(document))
+    if parsed["kind"] != "Secret" or parsed.keys() & {"sops", "stringData"}:
+        raise ValueError
+    data = dict(parsed["data"])
     return {key: base64.b64decode(value, validate=True) for key, value in data.items()}
+
+
+def with_data(document: bytes, data: Mapping[str, bytes]) -> bytes:
+    """Replace the data of a Secret that `secret_data` accepts, keeping its labels and other fields."""
+    encoded = {key: base64.b64encode(value).decode() for key, value in data.items()}
+    return _dump({**yaml.safe_load(document), "data": encoded})
 
 
 def uses_cert_manager(values: bytes) -> bool:

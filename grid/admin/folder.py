@@ -5,6 +5,7 @@ _ca/ca-N.crt                 the grid's CAs, numbered from 1
 _ca/issued/SITE.pem          the request that owns each site name
 _ca/issued/SITE.grant        the region, zone and labels that its invitations grant
 _ca/shared-keys.id           identifies the gossip and affinity keys of the latest invitation
+_ca/retired-keys.ids         identifies the earlier ones
 _ca/secrets/                 the CAs' keys and those two
 SITE/request.pem             the site's public key
 SITE/invitation-N.json       the answer of CA N
@@ -24,6 +25,7 @@ import yaml
 from cryptography.exceptions import UnsupportedAlgorithm
 
 from grid import atomic
+from grid.admin import git
 
 T = TypeVar("T")
 _MAX_BYTES = 1 << 20
@@ -80,14 +82,32 @@ class GridFolder:
     def write(self, name: str, data: bytes) -> None:
         path = self.root / name
         is_secret = Path(name).parent.name == "secrets" and name.count("/") == 2
+        if is_secret and not self.check_secret(name):
+            self.warn(f"cannot ask git whether it would commit {path}; make sure that it does not")
         try:
-            path.parent.mkdir(0o700 if is_secret else 0o777, parents=True, exist_ok=True)
-            if is_secret and not (ignore := path.with_name(".gitignore")).exists():
-                atomic.write(ignore, b"*\n", 0o600)
+            path.parent.mkdir(parents=True, exist_ok=True)
             atomic.write(path, data, 0o600 if is_secret else 0o644)
         except OSError as error:
             raise AdminError(f"cannot write {path}: {error.strerror}") from None
         self.report(f"wrote {path}")
+
+    def check_secret(self, name: str) -> bool:
+        """Prepare a secret's folder, and refuse if git would commit it. Return False if git cannot say."""
+        path = self.root / name
+        ignore = path.with_name(".gitignore")
+        try:
+            path.parent.mkdir(0o700, parents=True, exist_ok=True)
+            if not ignore.exists():
+                atomic.write(ignore, b"*\n", 0o600)
+        except OSError as error:
+            raise AdminError(f"cannot write {path}: {error.strerror}") from None
+        is_committed = git.would_commit(path)
+        if is_committed:
+            raise AdminError(
+                f"git would commit the secret {path}; run `git rm --cached` on it, let {ignore} ignore it, "
+                "and keep encrypted copies in another folder"
+            )
+        return is_committed is not None
 
 
 def _plain_utf8(data: bytes) -> bytes:

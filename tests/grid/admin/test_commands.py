@@ -6,6 +6,7 @@ import json
 import shutil
 import ssl
 import subprocess
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
@@ -13,9 +14,11 @@ import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from grid.admin import certificates
+from grid.admin import certificates, commands
+from grid.admin.folder import AdminError, GridFolder
 from grid.admin.main import main
 from grid.seal.chain import CaIdentity, trusted_until
+from tests.kit.guides import blocks
 
 HOME, AWAY = Path("home"), Path("away")
 GOSSIP_KEY = HOME / "_ca/secrets/gossip.key"
@@ -140,6 +143,65 @@ def test_renewal_makes_a_new_key_and_follows_the_ca_only_once_it_is_trusted(caps
     after = secret(AWAY / "west", "site-tls")
     assert after["tls.key"] != before["tls.key"]
     assert [is_trusted(after["tls.crt"], "west", ca) for ca in (1, 2)] == [False, True]
+    old_leaf = x509.load_pem_x509_certificate(before["tls.crt"])
+    new_site_ca = x509.load_pem_x509_certificates(after["tls.crt"])[1]
+    assert not is_trusted(certificates.pem(old_leaf) + certificates.pem(new_site_ca), "west", 2)
+
+
+def test_renewal_changes_only_the_certificate_and_says_that_the_old_key_stays_valid(capsys):
+    git("init")
+    path = HOME / "east/secrets/site-tls.yaml"
+    document = yaml.safe_load(path.read_text())
+    document["metadata"]["namespace"] = "other"
+    document["data"]["note"] = "aGk="
+    path.write_text(yaml.safe_dump(document))
+    before = files()
+    capsys.readouterr()
+    assert admin(HOME, "renew east") == 0
+    assert [name for name, data in files().items() if before.get(name) != data] == [path]
+    renewed = yaml.safe_load(path.read_text())
+    assert (renewed["metadata"], renewed["data"]["note"]) == (document["metadata"], "aGk=")
+    output = capsys.readouterr()
+    assert f"kubectl apply --server-side -f {path}`" in output.out
+    assert "the replaced key stays valid until" in output.err
+
+
+def test_the_guides_renewal_applies_only_the_certificate():
+    (renewal,) = (
+        block for block in blocks("docs/guides/install-grid.md", "sh") if "grid-admin renew" in block
+    )
+    assert [word for word in renewal.split() if "secrets" in word] == ["sites/west/secrets/site-tls.yaml"]
+
+
+def test_join_notices_secrets_that_are_older_than_the_invitation(capsys):
+    (HOME / "_ca/secrets/affinity.key").write_bytes(NEW_KEY)
+    assert admin(HOME, "invite east --region eu") == admin(HOME, "join east") == 0
+    warnings = capsys.readouterr().err
+    assert "edge-keys.yaml has another affinity key" in warnings
+    assert "site-tls.yaml has expired or is older than the invitation" in warnings
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        lambda folder, now: commands.renew(folder, "east", now),
+        lambda folder, now: commands.invite(folder, "west", commands.InviteOptions(), now),
+    ],
+    ids=["renew", "invite"],
+)
+def test_a_ca_that_expires_is_announced_then_refused_and_can_be_replaced(command):
+    warnings = []
+    folder = GridFolder(HOME, lambda _: None, warnings.append)
+    end = x509.load_pem_x509_certificate((HOME / "_ca/ca-1.crt").read_bytes()).not_valid_after_utc
+    command(folder, end - timedelta(days=60))
+    assert f"the grid's CA expires on {end:%Y-%m-%d}" in warnings[0]
+    later = end + timedelta(days=1)
+    with pytest.raises(AdminError, match="the grid's CA expired on"):
+        command(folder, later)
+    commands.new_ca(folder, later)
+    edit_trust(caBundle=(HOME / "_ca/ca-2.crt").read_text())
+    commands.invite(folder, "east", commands.InviteOptions(), later)
+    command(folder, later)
 
 
 def replace_gossip_key():
@@ -204,6 +266,54 @@ def alter_seeds():
     path.write_text(json.dumps(json.loads(path.read_text()) | {"seeds": ["other.example:1"]}))
 
 
+def git(*argv):
+    subprocess.run(["git", *map(str, argv)], check=True, capture_output=True)
+
+
+def encrypt(name):
+    def prepare():
+        path = HOME / f"east/secrets/{name}.yaml"
+        document = yaml.safe_load(path.read_text())
+        document["data"] = dict.fromkeys(document["data"], "ENC[AES256_GCM,data:abc,type:str]")
+        path.write_text(yaml.safe_dump(document | {"sops": {"version": "3.9.0"}}))
+
+    return prepare
+
+
+def track(name, *, delete=False):
+    def prepare():
+        git("init")
+        git("add", "--force", HOME / "east/secrets" / name)
+        if delete:
+            (HOME / "east/secrets" / name).unlink()
+
+    return prepare
+
+
+def track_the_gossip_key():
+    replace_gossip_key()
+    track("grid-swim-key.yaml")()
+
+
+def stop_ignoring():
+    git("init")
+    (HOME / "east/secrets/.gitignore").write_text("*.key\n")
+
+
+def restore_old_gossip_key():
+    old = GOSSIP_KEY.read_bytes()
+    replace_gossip_key()
+    GOSSIP_KEY.write_bytes(old)
+
+
+def restore_old_grid_values():
+    old = (HOME / "grid.yaml").read_text()
+    admin(HOME, "new-ca")
+    edit_trust(caBundle=(HOME / "_ca/ca-1.crt").read_text() + (HOME / "_ca/ca-2.crt").read_text())
+    admin(HOME, "invite east")
+    (HOME / "grid.yaml").write_text(old)
+
+
 def copy(source, target):
     return lambda: shutil.copy(source, target)
 
@@ -238,6 +348,13 @@ def copy(source, target):
         (None, HOME, "rotate-gossip east --step add", "already has the key"),
         (append_unindented, HOME, "invite west", "grid.yaml:4 is not valid YAML"),
         (None, HOME, "join east --cert-manager", "certManager.enabled: true"),
+        (encrypt("site-tls"), HOME, "renew east", "decrypt it"),
+        (track("site-tls.yaml"), HOME, "renew east", "git would commit"),
+        (track("site-tls.yaml", delete=True), HOME, "join east", "git would commit"),
+        (track_the_gossip_key, HOME, "rotate-gossip east --step add", "git would commit"),
+        (stop_ignoring, HOME, "renew east", "git would commit"),
+        (restore_old_gossip_key, HOME, "invite west", "gossip.key is older than the grid"),
+        (restore_old_grid_values, HOME, "invite west", "grid.yaml is older than"),
         (None, HOME, "invite south", "grid-admin request south"),
         (None, HOME, "init south", "already has a grid"),
         (None, HOME, "join west", "where the site's request was made"),
@@ -262,6 +379,8 @@ def test_a_refusal_says_why_and_writes_nothing(prepare, folder, command, message
     [
         "request ../up",
         "request a.b",
+        "invite west --label team",
+        "invite west --label grid.praxis-proxy.io/auto-discovered=false",
         "invite west --seed :7946",
         "join west --model a=http://u:p@b",
         "init a --hostname é",

@@ -1,0 +1,64 @@
+"""Change and check the Secrets in a site's folder, which an administrator may have edited or encrypted."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import datetime
+
+from cryptography import x509
+
+from grid.admin import documents
+from grid.admin.folder import AdminError, GridFolder
+from grid.admin.invitation import SharedKeys
+
+
+def secret_file(site: str, secret: str) -> str:
+    return f"{site}/secrets/{secret}.yaml"
+
+
+def read_secret(folder: GridFolder, site: str, secret: str) -> dict[str, bytes]:
+    remedy = f"if it is encrypted, decrypt it; if it is lost, delete it and run `grid-admin join {site}`"
+    return folder.read(secret_file(site, secret), documents.secret_data, remedy)
+
+
+def replace_data(folder: GridFolder, site: str, secrets: Mapping[str, Mapping[str, bytes]]) -> None:
+    """Give Secrets new data and keep the rest of them. Every file is checked before the first is written."""
+    changed = {}
+    for secret, data in secrets.items():
+        name = secret_file(site, secret)
+        folder.check_secret(name)
+        changed[name] = documents.with_data(folder.read(name, bytes, "restore it"), data)
+    for name, document in changed.items():
+        folder.write(name, document)
+
+
+def apply_command(folder: GridFolder, site: str, secret: str) -> str:
+    """Name one file, because the folder also has the first API key and public certificate."""
+    return f"`kubectl apply --server-side -f {folder.root / secret_file(site, secret)}`"
+
+
+def warn_of_old_keys(folder: GridFolder, site: str, keys: SharedKeys) -> None:
+    """Warn of Secrets whose shared keys are not those of the site's invitation."""
+    with suppress(AdminError):  # the file may be encrypted
+        if read_secret(folder, site, "grid-swim-key") != {"key": keys.gossip}:
+            folder.warn(f"{site} still has an older gossip key; see `grid-admin rotate-gossip --help`")
+    with suppress(AdminError):
+        if read_secret(folder, site, "edge-keys").get("affinity-key") != keys.affinity.hex().encode():
+            folder.warn(
+                f"{folder.root / secret_file(site, 'edge-keys')} has another affinity key than the "
+                "invitation, so sessions move when a client changes edge"
+            )
+
+
+def warn_of_old_certificate(
+    folder: GridFolder, site: str, secret: str, site_ca: x509.Certificate, now: datetime
+) -> None:
+    """Warn if a Secret's certificate has expired, or is from an earlier CA or grant than *site_ca*."""
+    with suppress(AdminError, KeyError, ValueError):
+        chain = x509.load_pem_x509_certificates(read_secret(folder, site, secret)["tls.crt"])
+        if chain[-1].subject != site_ca.subject or chain[0].not_valid_after_utc < now:
+            folder.warn(
+                f"{folder.root / secret_file(site, secret)} has expired or is older than the invitation; "
+                f"run `grid-admin renew {site}`"
+            )
