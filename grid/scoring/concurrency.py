@@ -1,7 +1,8 @@
 """Estimate how many requests a provider runs at once, from its running and waiting counts.
 
-A server with requests waiting is full, so the most that it ran lately is its concurrency. The estimate
-expires, because gateways that follow it never send the traffic that would show a higher one.
+A server at which requests keep waiting is full, so the most that it ran lately is its concurrency. Gateways
+that follow the estimate never send the traffic that would show a higher one. So it rises when the server
+reaches it without a queue, and it expires.
 """
 
 from __future__ import annotations
@@ -13,6 +14,12 @@ from grid.contract.overlay import MAX_CONCURRENCY
 
 # An estimate lasts this long after the last queue. A peak counts for one to two such periods.
 MEMORY_S = 180.0
+# A server that starts, or a burst of prompts, shows a short queue. One counts once every scrape has shown
+# it for this long, or this many times.
+SUSTAINED_S = 10.0
+SUSTAINED_SCRAPES = 5
+# How long after the last queue a higher estimate may be tried.
+PROBE_AFTER_S = 30.0
 # Counts above 16 are rounded up by at most an eighth, so that a creeping peak causes few revisions.
 _SIGNIFICANT_BITS = 4
 
@@ -23,7 +30,9 @@ class LearnedConcurrency:
 
     value: the estimate, or 0 without recent evidence.
     peak, earlier_peak: the highest running count since `period_at`, and in the period before.
-    full_at: when requests last waited.
+    full_at: when requests last waited while there was an estimate.
+    queued_scrapes, queued_since: how many of the latest scrapes showed a queue, and when the first did.
+    probe: a count above the peaks that is being tried, or 0.
     """
 
     value: int = 0
@@ -31,17 +40,47 @@ class LearnedConcurrency:
     earlier_peak: int = 0
     period_at: float = -math.inf
     full_at: float = -math.inf
+    queued_scrapes: int = 0
+    queued_since: float = math.inf
+    probe: int = 0
+
+    @property
+    def most_seen(self) -> int:
+        return max(self.peak, self.earlier_peak)
 
 
 def learn(before: LearnedConcurrency, running: int, *, queued: bool, now: float) -> LearnedConcurrency:
     """Add one scrape. A queue with nothing running, as while a model loads, is no evidence."""
-    peak, earlier_peak, period_at = before.peak, before.earlier_peak, before.period_at
+    peak = before.peak
+    earlier_peak = before.earlier_peak
+    period_at = before.period_at
     if now - period_at >= MEMORY_S:
-        peak, earlier_peak, period_at = 0, peak if now - period_at < 2 * MEMORY_S else 0, now
+        earlier_peak = peak if now - period_at < 2 * MEMORY_S else 0
+        peak = 0
+        period_at = now
     peak = max(peak, running)
-    full_at = now if queued and running else before.full_at
-    value = _round_up(max(peak, earlier_peak)) if now - full_at < MEMORY_S else 0
-    return LearnedConcurrency(value, peak, earlier_peak, period_at, full_at)
+
+    is_full = queued and running > 0
+    queued_scrapes = before.queued_scrapes + 1 if is_full else 0
+    queued_since = min(before.queued_since, now) if is_full else math.inf
+    is_sustained = queued_scrapes >= SUSTAINED_SCRAPES or now - queued_since >= SUSTAINED_S
+    had_estimate = now - before.full_at < MEMORY_S
+    full_at = now if is_sustained or (is_full and had_estimate) else before.full_at
+    if now - full_at >= MEMORY_S:
+        return LearnedConcurrency(0, peak, earlier_peak, period_at, full_at, queued_scrapes, queued_since)
+
+    probe = 0 if is_sustained else before.probe
+    if running >= before.value and now - full_at >= PROBE_AFTER_S:
+        probe = with_headroom(running)
+    value = _round_up(max(peak, earlier_peak, probe))
+    return LearnedConcurrency(
+        value, peak, earlier_peak, period_at, full_at, queued_scrapes, queued_since, probe
+    )
+
+
+def with_headroom(count: int) -> int:
+    """Return the next count to try on a server that ran *count* requests without a queue."""
+    return _round_up(count + max(1, count // 4))
 
 
 def _round_up(count: int) -> int:

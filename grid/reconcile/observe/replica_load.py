@@ -14,7 +14,7 @@ from grid.contract.overlay import MAX_CONCURRENCY
 from grid.reconcile.observe.hit_ratio import HitRatioWindow
 from grid.reconcile.observe.latency import LatencyWindow, combined_p99
 from grid.reconcile.observe.metrics_parser import ScrapeResult
-from grid.scoring.concurrency import LearnedConcurrency, learn
+from grid.scoring.concurrency import LearnedConcurrency, learn, with_headroom
 from grid.scoring.signals import Signals
 
 
@@ -68,12 +68,20 @@ def with_counters(
 
 
 def concurrency(pages: Mapping[str, ScrapeResult], histories: Mapping[str, ReplicaHistory]) -> int:
-    """Return the learned concurrency, or 0. A replica that has never been full counts like the others."""
-    learned = {
-        name: histories[name].learned.value for name, page in pages.items() if page.running is not None
-    }
-    usual = round(_mean(value for value in learned.values() if value) or 0)
-    return _total(pages.values(), [value or usual for value in learned.values()]) or 0
+    """Return the learned concurrency, or 0 unless most replicas have been full.
+
+    One that has not counts like those that have, or as more than it was seen to run.
+    """
+    replicas = [histories[name].learned for name, page in pages.items() if page.running is not None]
+    full = [each.value for each in replicas if each.value]
+    is_pool = any(page.is_pool for page in pages.values())
+    if not full or (2 * len(full) <= len(replicas) and not is_pool):
+        return 0
+    usual = round(sum(full) / len(full))
+    ceilings: list[int | None] = [
+        each.value or max(usual, with_headroom(each.most_seen)) for each in replicas
+    ]
+    return _total(pages.values(), ceilings) or 0
 
 
 def _total(pages: Collection[ScrapeResult], counts: list[int | None]) -> int | None:

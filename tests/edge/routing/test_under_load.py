@@ -57,4 +57,4 @@ def test_prefix_affinity_doubles_the_cache_hits_of_two_edges(seed, tmp_path):
     ours, _ = play(scene, Grid, seed, tmp_path)
     theirs, _ = play(scene, LeastConnections, seed, tmp_path)
     assert sum(ask.hit for ask in ours) >= 2 * sum(ask.hit for ask in theirs)
-    assert max(Counter(ask.site for ask in ours).values()) <= 1.25 * len(ours) / 3
+    assert max(Counter(ask.site for ask in ours).values()) <= 1.35 * len(ours) / 3

@@ -19,6 +19,7 @@ from grid.crd.provider import MetricsConfig, read_provider
 from grid.reconcile.observe.metrics_parser import MAX_BYTES
 from grid.reconcile.observe.metrics_scraper import ProviderProbe, ProviderScraper, provider_probes, session
 from grid.reconcile.observe.probe_credentials import ProbeCredentials
+from grid.scoring.concurrency import SUSTAINED_SCRAPES
 from grid.scoring.health import HealthThresholds, ProbeResult, ProviderPhase
 from grid.scoring.signals import Signals
 from tests.kit.certs import Authority, server_context
@@ -391,8 +392,9 @@ async def test_results_last_only_as_long_as_their_target(change: str, signals: l
 
 
 @pytest.mark.parametrize(("waiting", "learned"), [(0, 0), (2, 4)])
-async def test_a_scrape_with_a_queue_shows_the_concurrency(waiting, learned):
+async def test_scrapes_with_a_queue_show_the_concurrency(waiting, learned):
     page = f"vllm:num_requests_running 4\nvllm:num_requests_waiting {waiting}\n".encode()
     async with serving(said("200 OK", page)) as url, asking(p=metrics(url)) as scraper:
+        await eventually(lambda: scraper.readings["p"].number >= SUSTAINED_SCRAPES, "a sustained queue")
         sample = scraper.readings["p"]
         assert (sample.waiting, sample.running, sample.learned_concurrency) == (waiting, 4, learned)

@@ -98,7 +98,7 @@ async def test_one_busy_pod_does_not_speak_for_the_service():
         8,
         7,
     )
-    assert (sample.learned_concurrency, sample.note, front) == (16, "", [])
+    assert (sample.learned_concurrency, sample.note, front) == (0, "", [])
 
 
 @pytest.mark.parametrize(
@@ -207,6 +207,20 @@ def load(*scrapes):
     return found, with_counters(found.signals, pages, histories), concurrency(pages, histories)
 
 
+@pytest.mark.parametrize(
+    ("replicas", "learned"),
+    [
+        pytest.param([(1, 1), (40, 0), (40, 0), (40, 0)], 0, id="a new pod with a queue caps nothing"),
+        pytest.param([(1, 1), (0, 0)], 0, id="nor does it beside an idle one"),
+        pytest.param([(8, 1), (8, 1), (1, 0)], 24, id="a new pod counts like the full ones"),
+        pytest.param([(1, 1), (1, 1), (40, 0)], 54, id="a pod counts as more than it runs without a queue"),
+    ],
+)
+def test_a_ceiling_needs_most_replicas_to_be_full(replicas, learned):
+    pages = {name: vllm(0, waiting, running) for name, (running, waiting) in enumerate(replicas)}
+    assert load(*[pages] * 5)[2] == learned
+
+
 def counters(fast, slow):
     """Fast requests hit the prefix cache, and slow ones miss it."""
     buckets = {"0.1": fast, "10": fast + slow, "+Inf": fast + slow}
@@ -225,7 +239,7 @@ def test_replicas_of_an_endpoint_picker_describe_one_pool():
     page = (
         "llm_d_epp_average_queue_size 1\nllm_d_epp_average_running_requests 2\nllm_d_epp_ready_endpoints {}\n"
     )
-    found, _, learned = load({"a": page.format(4), "b": page.format(4), "standby": page.format(0)})
+    found, _, learned = load(*[{"a": page.format(4), "b": page.format(4), "standby": page.format(0)}] * 5)
     assert (found.waiting, found.running, learned, found.healthy, found.reports_unhealthy) == (
         4,
         8,
