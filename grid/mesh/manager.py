@@ -307,4 +307,7 @@ def _current_status(
         taken_by=session.receiver.taken_by(now),
         omitted=session.publisher.omitted,
         without_tcp=without_tcp,
+        knows_nobody=not session.has_peers
+        and not session.receiver.members
+        and now - session.hosted_at >= ISOLATED_S,
     )

@@ -122,6 +122,7 @@ class MeshStatus:
     taken_by: the address of another live node with our site name, or "".
     omitted: the local providers that do not fit in the gossiped state.
     without_tcp: `site (address)` for each live member that cannot be reached over TCP.
+    knows_nobody: it has no seed, no stored peer and no member, so only another site's call can find it.
     """
 
     running: bool
@@ -130,3 +131,4 @@ class MeshStatus:
     taken_by: str = ""
     omitted: frozenset[str] = frozenset()
     without_tcp: tuple[str, ...] = ()
+    knows_nobody: bool = False

@@ -172,6 +172,7 @@ async def test_a_site_without_seeds_reports_no_missing_peers() -> None:
         until = clock() + 2 * ISOLATED_S
         await eventually(lambda: clock() > until, "time has passed")
         assert east.reason() == "Running"
+        assert east.mesh.statuses()["production"].knows_nobody
 
 
 async def test_a_deleted_network_is_left_and_an_unreadable_one_is_kept() -> None:

@@ -23,6 +23,9 @@ from grid.reconcile.decide.spend import NetworkSpend, budget_statuses
 from grid.reconcile.decide.statuses.reporting import carry_over, event, join_names
 
 _MESH_TYPES = frozenset({"MeshRunning", "SiteNameUnique", "StateFetchable"})
+_ALONE = (
+    "this site has no seed and no other site has called it; if the grid has others, list one in spec.seeds"
+)
 _NO_TCP = "gossip needs TCP as well as UDP on one port, or providers go stale. Only UDP reaches "
 
 
@@ -189,6 +192,8 @@ def mesh_conditions(
         yield ConditionUpdate(
             "StateFetchable", not blocked, "TcpUnreachable" if blocked else "NoFailures", blocked
         )
+        if mesh.knows_nobody:
+            yield ConditionUpdate("PeersKnown", holds=False, reason="NoSeeds", message=_ALONE)
 
 
 def _overlay_status(outcome: OverlayResult) -> dict[str, Any]:

@@ -108,3 +108,13 @@ def test_a_network_names_the_sites_that_only_udp_reaches(without_tcp, status):
     (found,) = (each for each in world.networks[0].status.conditions if each.type == "StateFetchable")
     assert found.status == status
     assert ("TCP" in found.message and "west (lb.test:7946)" in found.message) == bool(without_tcp)
+
+
+def test_a_site_that_knows_nobody_says_so_until_it_is_found() -> None:
+    world = lab(spec=KEYED)
+    for knows_nobody, reasons in ((True, ["NoSeeds"]), (False, [])):
+        mesh = dataclasses.replace(RUNNING, knows_nobody=knows_nobody)
+        world, _ = settle(dataclasses.replace(world, meshes={"production": mesh}))
+        assert [
+            each.reason for each in world.networks[0].status.conditions if each.type == "PeersKnown"
+        ] == reasons
