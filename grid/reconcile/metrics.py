@@ -9,6 +9,7 @@ from grid.reconcile.decide.messages import SCRAPE_ERRORS
 from grid.reconcile.decide.pipeline import Decision
 from grid.reconcile.observed_state import ObservedState
 from grid.scoring.admission import AdmissionReason
+from grid.seal.expiry import CA, SITE, Expiry
 from grid.telemetry.metrics import Label, Metrics
 
 _VERBS = {"WriteStatus", "WriteOverlay", "WriteTopology", "RemoveOverlay", "WriteSite", "RemoveSite", "Emit"}
@@ -47,10 +48,25 @@ class OperatorMetrics:
             "grid_overlays_restored_total", "Overlays rewritten after an external change."
         )
         self._candidates = registry.gauge("grid_candidates", "Candidates in all overlays.")
+        self._expiries: tuple[Expiry, ...] = ()
+        certificate = Label("certificate", {SITE, CA})
+        registry.gauge(
+            "grid_certificate_expiry_timestamp_seconds",
+            "When the site's certificate and its CA expire.",
+            certificate,
+            read=lambda: {(each.certificate,): each.at for each in self._expiries},
+        )
+        registry.gauge(
+            "grid_certificate_renewal_timestamp_seconds",
+            "When the site's certificate and its CA should have been replaced.",
+            certificate,
+            read=lambda: {(each.certificate,): each.warn_at for each in self._expiries},
+        )
 
     def record(self, observed: ObservedState, decision: Decision, seconds: float) -> None:
         """Update the metrics after a reconcile."""
         self.duration.observe(seconds)
+        self._expiries = observed.expiries
         phases: Counter[str] = Counter(
             site.status.phase if site.status else "Pending" for site in observed.sites
         )

@@ -20,6 +20,7 @@ from grid.mesh.model import Membership, MeshStatus, ProviderCapacity, SiteMember
 from grid.mesh.spend_codec import SpendGossip
 from grid.scoring.health import HealthState
 from grid.scoring.signals import Signals
+from grid.seal.expiry import Expiry
 
 # The Secret with the site's certificate, in the operator's namespace, and its CA key.
 SITE_SECRET, CA_KEY = "site-tls", "ca.crt"
@@ -142,6 +143,7 @@ class ObservedState:
     members, certificates: gossiped membership and PEM, by (network, site).
     site_probes: gateway probe results by site.
     identity: the local certificate check; None without a local GridSite.
+    expiries: those of the local certificate and its CA.
     gateways: the last /status by (namespace, gateway).
     stored: the overlay ConfigMaps in readable namespaces.
     topologies: the topology ConfigMaps by (namespace, name).
@@ -184,6 +186,7 @@ class ObservedState:
     clock_offset_s: float = 0.0
     reported: frozenset[tuple[str, str]] = frozenset()
     spend: Mapping[tuple[str, str], tuple[SpendGossip, float]] = field(default_factory=dict)
+    expiries: tuple[Expiry, ...] = ()
 
     def sites_of(self, network: str) -> tuple[GridSite, ...]:
         """Return a network's sites. The operator's own site belongs to every network."""

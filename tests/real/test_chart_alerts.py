@@ -23,6 +23,8 @@ OPERATOR_CASES = yaml.safe_load("""
     - {series: 'grid_actions_total{job="grid-operator", outcome="done"}', values: 0+1x20}
     - {series: 'grid_leader{job="grid-operator", edge="b"}', values: 0+0x20}
     - {series: 'grid_sites{job="grid-operator", edge="b", phase="Unreachable"}', values: 1x20}
+    - {series: 'grid_certificate_renewal_timestamp_seconds{job="grid-operator", certificate="ca"}', values: 9000x20}
+    - {series: 'grid_certificate_renewal_timestamp_seconds{job="grid-operator", edge="b", certificate="ca"}', values: 1x20}
   promql_expr_test: [{expr: ALERTS, eval_time: 20m, exp_samples: []}]
 - name: down
   input_series: [{series: 'up{job="grid-operator"}', values: 0+0x20}]
@@ -35,7 +37,9 @@ OPERATOR_CASES = yaml.safe_load("""
     - {series: 'grid_sites{job="grid-operator", phase="Unreachable"}', values: 1x20}
     - {series: 'grid_actions_total{job="grid-operator", outcome="failed"}', values: 0+1x20}
     - {series: 'grid_mesh_tcp_unreachable{job="grid-operator", network="a"}', values: 1x20}
+    - {series: 'grid_certificate_renewal_timestamp_seconds{job="grid-operator", certificate="ca"}', values: 60x20}
   alert_rule_test:
+    - {alertname: GridCertificateExpiring, eval_time: 15m, exp_alerts: [1]}
     - {alertname: GridNoLeader, eval_time: 15m}
     - {alertname: GridSiteUnreachable, eval_time: 15m, exp_alerts: [1]}
     - {alertname: GridGossipWithoutTcp, eval_time: 15m, exp_alerts: [1]}

@@ -28,3 +28,10 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations: {summary: "Only UDP reaches a site of {{ $labels.network }}; its condition StateFetchable says which."}
+      - alert: GridCertificateExpiring
+        expr: |
+          grid_certificate_renewal_timestamp_seconds{job="grid-operator"} < time()
+          and on (instance) grid_leader{job="grid-operator"} == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations: {summary: "The {{ $labels.certificate }} certificate expires soon; this site's GridSite says when."}

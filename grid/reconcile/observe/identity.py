@@ -22,6 +22,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 from grid.crd.site import GridSite
 from grid.reconcile.observed_state import IdentityCheck, TlsResult
 from grid.seal.chain import CaIdentity, bundle_der, trusted_until
+from grid.seal.expiry import Expiry, expiries
 from grid.seal.signature import SigningKey, load_signing_key
 from grid.seal.trust import CertificateRejection, LeafCertificate, parse_leaf, verify
 
@@ -59,6 +60,7 @@ class SiteIdentity:
     _stamp: Stamp = ()
     _read: LeafCertificate | IdentityCheck | None = None
     _key: SigningKey | None = None
+    _expiries: tuple[Expiry, ...] = ()
     _contexts: dict[tuple[bool, str], ssl.SSLContext] = field(default_factory=dict)
 
     def context(self, *, check_name: bool, bundle: str = "") -> ssl.SSLContext:
@@ -110,12 +112,27 @@ class SiteIdentity:
         self._refresh()
         return self._key
 
+    def expiries(self) -> tuple[Expiry, ...]:
+        """Return when the certificate and its CA expire; nothing while the files are unusable."""
+        self._refresh()
+        return self._expiries
+
     def _refresh(self) -> None:
         stamp = tuple(_stamp(self.folder / name) for name in (CA, CERTIFICATE, KEY))
         if stamp != self._stamp:
             self._stamp, self._read = stamp, read_identity(self.folder)
             self._contexts.clear()
             self._key = _read_signing_key(self.folder) or self._key
+            self._expiries = _read_expiries(self.folder) if isinstance(self._read, LeafCertificate) else ()
+
+
+def _read_expiries(folder: Path) -> tuple[Expiry, ...]:
+    try:
+        chain = x509.load_pem_x509_certificates((folder / CERTIFICATE).read_bytes())
+        roots = x509.load_pem_x509_certificates((folder / CA).read_bytes())
+        return expiries(chain[:_MAX_CHAIN], roots)
+    except (OSError, ValueError):
+        return ()
 
 
 def _read_signing_key(folder: Path) -> SigningKey | None:

@@ -206,6 +206,7 @@ class Observer:
             spend=self.mesh.spend(),
             site_probes=dict(self.gateway_prober.site_probes),
             identity=self._own_identity(self._own_site()),
+            expiries=self.identity.expiries(),
             gateways=dict(self.gateway_prober.gateways),
             stored=self._overlays.read(configmaps, tracked),
             topologies=self._topologies,

@@ -17,8 +17,14 @@ from grid.reconcile.decide import messages, site_fields
 from grid.reconcile.decide.sites import REGION_CONDITION, SiteState
 from grid.reconcile.decide.statuses.reporting import carry_over, event, is_pending
 from grid.reconcile.observed_state import ObservedState
+from grid.seal.expiry import CA, SITE, Expiry
 
 _PROBE_TIME_REFRESH_S = 600
+_CURRENT = "CertificatesCurrent"
+_EXPIRES = {
+    SITE: "the site's certificate is valid only until {}: renew it, or see why cert-manager has not",
+    CA: "its CA is valid only until {}: rotate the CA",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +36,7 @@ class SiteGossip:
     certificate: the gossiped PEM, or empty.
     offers, tools, agents: the site offers models, MCP tools, agents. `offers=None` keeps the stored values.
     by_ca: its network's CA vouches for the site.
+    expiring: for the local site, a warning that its certificate or CA soon expires; or "".
     """
 
     member: SiteMember | None = None
@@ -39,6 +46,7 @@ class SiteGossip:
     tools: bool = False
     agents: bool = False
     by_ca: bool = False
+    expiring: str = ""
 
 
 # The inputs for which each site's stored status is known to be current.
@@ -63,7 +71,10 @@ def site_statuses(
         offers = offering.get(name, (False if observed.settled else None, False, False))
         certificate = observed.certificates.get(key, b"")
         by_ca = ca_identity(site, observed.networks) is not None
-        gossip = SiteGossip(observed.members.get(key), observed.settled, certificate, *offers, by_ca)
+        expiring = _expiry_warning(observed.expiries, now) if name == observed.site else ""
+        gossip = SiteGossip(
+            observed.members.get(key), observed.settled, certificate, *offers, by_ca, expiring
+        )
         inputs, cached = (site, states[name], gossip), cache.get(name)
         unchanged = cached is not None and cached[0] is site and cached[1:] == inputs[1:]
         probe = observed.site_probes.get(name)
@@ -76,6 +87,11 @@ def site_statuses(
         else:
             current[name] = inputs
     return actions, current
+
+
+def _expiry_warning(expiries: Iterable[Expiry], now: float) -> str:
+    due = [each for each in expiries if now >= each.warn_at]
+    return "; ".join(_EXPIRES[each.certificate].format(write_instant(int(each.at))) for each in due)
 
 
 def _offered_kinds(capacities: Iterable[ProviderCapacity]) -> dict[str, tuple[bool, bool, bool]]:
@@ -115,6 +131,8 @@ def site_status(
     if site.spec.trust is not None or gossip.by_ca:
         updates += _signature(gossip.member, before)
         updates += _region(site, gossip.member, before)
+    if gossip.expiring:
+        updates.append(ConditionUpdate(_CURRENT, holds=False, reason="ExpiresSoon", message=gossip.expiring))
     shown = (
         before.capabilities.inference,
         before.capabilities.agent_tools,
@@ -146,6 +164,8 @@ def site_status(
         note = f"{before.phase} to {site_state.phase}" if moved else site_state.phase
         warning = not ready and not is_pending(site_state.reason)
         yield event(site, "GridSite", site_state.reason, site_state.message or note, warning=warning)
+    if gossip.expiring and all(each.type != _CURRENT for each in before.conditions):
+        yield event(site, "GridSite", "ExpiresSoon", gossip.expiring, warning=True)
 
 
 def _membership(site_state: SiteState, gossip: SiteGossip, before: SiteStatus) -> Iterator[ConditionUpdate]:
