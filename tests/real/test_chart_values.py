@@ -149,6 +149,25 @@ def test_a_gate_that_the_clusters_older_crds_would_drop_stops_the_install(cluste
     cluster.run(*install)
 
 
+@pytest.mark.parametrize("helm", [3, 4])
+def test_the_autoscaler_starts_from_the_running_replicas_and_upgrades_keep_its_count(cluster, helm):
+    cluster = replace(cluster, helm=helm)
+
+    def upgrade(values):
+        cluster.run(
+            "helm", "upgrade", "--install", "scaled", str(ROOT / "edge/deploy"), f"--set=site=a,{values}"
+        )
+        return get(cluster, "deployment", "scaled")["spec"]["replicas"]
+
+    upgrade("replicas=6")
+    try:
+        assert upgrade("replicas=2,autoscaling.enabled=true") == 6
+        cluster.run("kubectl", "scale", "deployment", "scaled", "--replicas=9")
+        assert upgrade("replicas=3,autoscaling.enabled=true") == 9
+    finally:
+        cluster.run("helm", "uninstall", "scaled")
+
+
 def gateway(objects, address):
     text = of_kind(objects, "ConfigMap")["data"]["praxis.yaml"]
     return parse("praxis.yaml", text, LoadContext(pod_environment(objects, address))).gateway

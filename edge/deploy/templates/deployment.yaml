@@ -13,6 +13,11 @@ metadata: {name: {{ quote $name }}}
 spec:
   {{- if not (.Values.autoscaling).enabled }}
   replicas: {{ .Values.replicas }}
+  {{- else }}
+  {{- /* Removing the field would set it to 1, so an upgrade repeats the autoscaler's count. */}}
+  {{- with lookup "apps/v1" "Deployment" .Release.Namespace $name }}
+  replicas: {{ max .spec.replicas $.Values.replicas }}
+  {{- end }}
   {{- end }}
   strategy: {rollingUpdate: {maxUnavailable: 0}}
   selector: {matchLabels: {grid.praxis-proxy.io/gateway: {{ quote $name }}}}
