@@ -44,7 +44,7 @@ def test_an_overlay(version, tmp_path):
     assert run(version, tmp_path, READ_OVERLAY, text) == "['provider-east', 'provider-west']"
 
 
-@pytest.mark.parametrize("version", release.COMMITS)
+@pytest.mark.parametrize("version", CODECS)
 def test_signed_gossip(version, tmp_path):
     key = load_signing_key(*self_signed(SITE))
     state = dict(GossipPublisher(SITE, "grid").due([BUSY], LocalSiteInfo(key=key), 1, NOW))[Lane.STATE]

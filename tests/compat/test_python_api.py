@@ -39,6 +39,7 @@ MODULES = {
         *("grid/kube/leader_election.py", "grid/reconcile/observe/metrics_scraper.py"),
         *("edge/overlay_reload.py", "edge/shared_memory.py", "edge/filters/circuit_breaker/*.py"),
     ),
+    "0.3.0": (*ALWAYS, "forge/api/__init__.py", "forge/api/lab.py", "forge/testing/plugin.py"),
 }
 PROGRAMS = (
     *("forge", "forge.embedded", "forge.embedded.process", "grid.reconcile.main", "grid.sync.main"),

@@ -15,7 +15,7 @@ SWIM = {"probeInterval": "300ms", "suspicionTimeout": "10s"}
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("version", release.COMMITS)
+@pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])
 async def test_no_site_is_dropped(tmp_path, version):
     old = {"PYTHONPATH": str(release.unpack(tmp_path / "release", version)), "PYTHONSAFEPATH": "1"}
     offered = []
