@@ -29,6 +29,8 @@ about thirty of those exist.
 """
 
 _ENGINE_RANGE = IPv4Network("10.64.0.0/10")
+_SERVICE_RANGE = IPv4Network("10.96.0.0/12")
+"""kubeadm's default for Services, of which kind takes the first /16. A node cannot reach a host in it."""
 _LOOPBACK_BLOCKS = range(16, 255)
 """Second octets of loopback ranges. Those below 16 are left to the system (127.0.0.1, 127.0.1.1)."""
 
@@ -43,7 +45,8 @@ class AllocationRequest:
 
     environment: seeds the subnet search. network: whether the lab has a network. subnet:
     spec.network.subnet, if set. services: each gets an address. clusters: each gets a pool of `pool_size`
-    addresses (0 for none). embedded: clusters that also get a loopback block.
+    addresses (0 for none). embedded: clusters that also get a loopback block. cluster_ranges: pod and Service
+    ranges, which a new automatic subnet avoids.
     """
 
     environment: str
@@ -54,6 +57,7 @@ class AllocationRequest:
     clusters: tuple[str, ...] = ()
     embedded: tuple[str, ...] = ()
     pool_size: int = 0
+    cluster_ranges: tuple[IPv4Network, ...] = ()
 
 
 def is_allocated(request: AllocationRequest, recorded: Allocation) -> bool:
@@ -128,8 +132,9 @@ def _subnet(request: AllocationRequest, recorded: Allocation, taken: Mapping[str
         return _configured_subnet(request, recorded, taken)
     if recorded.subnet is not None:
         return IPv4Network(recorded.subnet)
+    avoided = (_SERVICE_RANGE, *request.cluster_ranges)
     for candidate in _candidates(request):
-        if _overlap(candidate, taken) is None:
+        if not any(map(candidate.overlaps, avoided)) and _overlap(candidate, taken) is None:
             return candidate
     raise OperationFailed(
         "FG0601",
@@ -268,7 +273,10 @@ def _candidates(request: AllocationRequest) -> Iterator[IPv4Network]:
     else:
         blocks = _ENGINE_RANGE.subnets(new_prefix=ENGINE_PREFIX)
     every = list(blocks)
-    start = int.from_bytes(hashlib.sha256(request.environment.encode()).digest()[:4], "big") % len(every)
+    name_hash = int.from_bytes(hashlib.sha256(request.environment.encode()).digest()[:4], "big")
+    if every[name_hash % len(every)].overlaps(_SERVICE_RANGE):  # or all these names would share one subnet
+        every = [block for block in every if not block.overlaps(_SERVICE_RANGE)]
+    start = name_hash % len(every)
     yield from every[start:]
     yield from every[:start]
 

@@ -25,3 +25,13 @@ def given_ranges(cluster: Cluster) -> dict[str, IPv4Network]:
             with suppress(ValueError):
                 found[name] = IPv4Network(text, strict=False)
     return found
+
+
+def all_ranges(cluster: Cluster) -> list[IPv4Network]:
+    """Return the given IPv4 ranges, also from the comma-separated pairs of a dual-stack cluster."""
+    found = []
+    for name in RANGE_FIELDS:
+        for text in str(networking(cluster).get(name)).split(","):
+            with suppress(ValueError):
+                found.append(IPv4Network(text.strip(), strict=False))
+    return found

@@ -22,6 +22,7 @@ from forge.plan.interfaces.resource_kind import PlanContext
 from forge.plan.registries import with_registry_services
 from forge.plan.resources import ClusterResource, PortBinding
 from forge.plan.values import Allocation, Desired, Key
+from forge.spec.flat_network import all_ranges
 from forge.spec.load import Loaded
 from forge.spec.model import Environment
 from forge.state.model import State
@@ -174,4 +175,5 @@ def _allocation_request(spec: Environment, runtime: str) -> AllocationRequest:
         pool_size=(balancer.pool_size if balancer is not None else DEFAULT_POOL_SIZE)
         if pooled and own
         else 0,
+        cluster_ranges=tuple(cidr for cluster in spec.spec.clusters for cidr in all_ranges(cluster)),
     )

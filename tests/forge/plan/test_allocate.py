@@ -109,3 +109,13 @@ def test_two_hundred_services_fit() -> None:
 )
 def test_is_settled(want: AllocationRequest, settled: bool) -> None:
     assert is_allocated(want, Allocation("10.0.0.0/24", {"a": "10.0.0.64"})) is settled
+
+
+def test_a_new_subnet_avoids_the_ranges_of_clusters_and_a_recorded_one_stays():
+    given = IPv4Network("10.64.0.0/12")
+    requests = [
+        AllocationRequest(f"lab{n}", "docker", network=True, cluster_ranges=(given,)) for n in range(60)
+    ]
+    subnets = {IPv4Network(allocate(request, Allocation(), {}).subnet) for request in requests}
+    assert not any(one.overlaps(used) for one in subnets for used in (given, IPv4Network("10.96.0.0/12")))
+    assert allocate(requests[0], Allocation("10.96.4.0/22"), {}).subnet == "10.96.4.0/22"
