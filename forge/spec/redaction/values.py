@@ -12,8 +12,19 @@ from collections.abc import Mapping
 from forge.spec.parser.nodes import Path
 from forge.spec.redaction.excerpts import MASK, without_userinfo
 
-_WORD = r"(?:password|passwd|passphrase|token|secret|credential|api-?_?key|private-?_?key)s?"
+_WORD = (
+    r"(?:password|passwd|passphrase|token|secret|credential|requirepass|masterauth|(?<=[-_.])(?:pass|pwd|pw)"
+    r"|(?:api|private|secret|access|signing|encryption|master|license|auth)-?_?key(?:[-_]?base)?)s?"
+)
 _KEY = re.compile(rf"(?!existing).*{_WORD}", re.IGNORECASE)
+_NAME_PART = re.compile(r"[A-Z]?[a-z0-9]+|[A-Z0-9]+(?![a-z])")
+_SECRET_PARTS = frozenset(
+    {"password", "passwd", "passphrase", "secret", "token", "credential", "credentials"}
+)
+_SECRET_ENDINGS = frozenset({"pass", "pwd", "pw", "salt", "pin", "dsn"})
+_VALUE_ENDINGS = frozenset({"key", "keys", "value", "hash", "data", "json", "base64", "b64", "string", "pem"})
+_PUBLIC_KEYS = frozenset({"public", "pub", "topology", "label", "partition", "sort", "cache", "routing"})
+"""What comes before `key` in names that hold no secret."""
 _BARE_FLAG = re.compile(rf"--?[\w-]*{_WORD}", re.IGNORECASE)
 _ASSIGNED = re.compile(rf"({_WORD})=(?!\{{\{{|\$\{{env:)(\"[^\"]*\"|'[^']*'|[^\s&;|\"']+)", re.IGNORECASE)
 _AUTHORIZATION = re.compile(r"\b(Bearer|Basic)\s+[\w+/=.~-]+", re.IGNORECASE)
@@ -26,6 +37,8 @@ def without_secrets(value: object, path: Path = (), *, secret: bool = False) -> 
     if isinstance(value, Mapping):
         is_secret_step = value.get("type") == "secret"
         below = {key: secret or _is_secret(key, path, is_secret_step=is_secret_step) for key in value}
+        if "value" in value and is_secret_name(str(value.get("name"))):  # a variable, as in a pod
+            below["value"] = True
         return {key: without_secrets(inner, (*path, key), secret=below[key]) for key, inner in value.items()}
     if isinstance(value, list):
         return _list(value, path, secret=secret)
@@ -36,7 +49,15 @@ def without_secrets(value: object, path: Path = (), *, secret: bool = False) -> 
 
 def is_secret_name(name: str) -> bool:
     """Whether a name such as DB_PASSWORD suggests a secret value."""
-    return bool(_KEY.fullmatch(name))
+    if _KEY.fullmatch(name):
+        return True
+    *first, last = [part.lower() for part in _NAME_PART.findall(name)] or [""]
+    if first[:1] == ["existing"]:  # in charts, it names a Secret or one of its keys
+        return False
+    if last == "key" and first:
+        return first[-1] not in _PUBLIC_KEYS
+    is_variant = last in _VALUE_ENDINGS or last.isdigit()
+    return last in _SECRET_ENDINGS or (is_variant and not _SECRET_PARTS.isdisjoint(first))
 
 
 def _is_secret(key: str, path: Path, *, is_secret_step: bool) -> bool:
@@ -50,7 +71,7 @@ def _is_secret(key: str, path: Path, *, is_secret_step: bool) -> bool:
     if path[:2] == ("spec", "inputs"):
         return key == "default"
     names = path in ((), ("spec",)) or any(path[: len(p)] == p for p in _PUBLIC) or "secrets" in path[2:]
-    return not names and key != "secrets" and bool(_KEY.fullmatch(key))
+    return not names and key != "secrets" and is_secret_name(key)
 
 
 def _list(items: list[object], path: Path, *, secret: bool) -> list[object]:

@@ -50,3 +50,35 @@ def test_masking_does_not_mutate_its_input() -> None:
     value = {"env": {"A": ["x"]}}
     without_secrets(value)
     assert value == {"env": {"A": ["x"]}}
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "AWS_SECRET_ACCESS_KEY",
+        "secretKey",
+        "DB_PASS",
+        "SECRET_KEY_BASE",
+        "adminPwd",
+        "PASSWORD_HASH",
+        "ssh.key",
+    ],
+)
+def test_a_secrets_name_masks_its_value_wherever_it_stands(name):
+    values = {name: "walnut", "extraEnv": [{"name": name, "value": "walnut"}]}
+    assert "walnut" not in str(without_secrets({"values": values}))
+
+
+@pytest.mark.parametrize(
+    "name", ["key", "secretName", "existingSecretKey", "topologyKey", "publicKey", "bypass", "tokenizer"]
+)
+def test_a_name_that_only_resembles_one_does_not(name):
+    assert without_secrets({"values": {name: "walnut"}}) == {"values": {name: "walnut"}}
+
+
+@pytest.mark.parametrize(
+    "words",
+    [["--secret-key", "walnut"], ["--requirepass", "walnut"], ["DB_PASS=walnut"], ["--access-key=walnut"]],
+)
+def test_such_names_mask_arguments_too(words):
+    assert "walnut" not in str(without_secrets(words))
