@@ -132,19 +132,25 @@ class PortBinding:
 
 @dataclass(frozen=True, slots=True)
 class Mount:
-    """With `create`, a missing source is created as a directory. With `volume`, it is an engine volume."""
+    """A mount of a service.
+
+    create: a missing source is created as a directory. volume: the source is an engine volume.
+    is_foreign: the source is outside the lab, such as a socket, so the image's user is kept.
+    """
 
     source: str
     target: str
     read_only: bool = False
     create: bool = False
     volume: bool = False
+    is_foreign: bool = False
 
 
 class ProbeType(StrEnum):
     TCP = "tcp"
     HTTP = "http"
     EXEC = "exec"
+    IMAGE = "image"
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,6 +197,8 @@ class ServiceResource:
     inherit_host_group: bool = False
     entrypoint: tuple[str, ...] | None = field(default=None, metadata=HASHED_IF_SET)
     user: str | None = field(default=None, metadata=HASHED_IF_SET)
+    working_dir: str | None = field(default=None, metadata=HASHED_IF_SET)
+    shm_bytes: int | None = field(default=None, metadata=HASHED_IF_SET)
 
     @property
     def tcp_ports(self) -> tuple[PortBinding, ...]:

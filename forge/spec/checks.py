@@ -27,6 +27,7 @@ from forge.spec.rules import (
     step_order,
     step_types,
     templates,
+    variables,
     writes,
 )
 from forge.spec.rules.template_uses import TemplateAnalysis, find
@@ -66,6 +67,8 @@ RULES: tuple[Callable[[Environment, Source], Iterable[Problem]], ...] = (
     flat_network.zones_have_one_writer,
     links.ends_can_be_linked,
     templates.templates_are_in_rendered_fields,
+    variables.compose_variables_are_not_expanded,
+    variables.secret_inputs_stay_out_of_arguments,
 )
 FILE_RULES: tuple[Callable[[Environment, Source, Files], Iterable[Problem]], ...] = (
     paths.paths_stay_inside,

@@ -168,6 +168,10 @@ def _path(value: str) -> str:
     return value
 
 
+def _mount_source(value: str) -> str:
+    return value if value.startswith("/") else _path(value)
+
+
 def _absolute(value: str) -> str:
     if not value.startswith("/"):
         raise field_error("FG0112", "must be an absolute path inside the service")
@@ -267,6 +271,7 @@ _WithUnit = Annotated[Text, BeforeValidator(_not_a_number)]
 Duration = Annotated[_WithUnit, AfterValidator(_duration), _schema(pattern=_DURATION_PATTERN)]
 DurationOrZero = Annotated[_WithUnit, AfterValidator(_duration_or_zero), _schema(pattern=_DURATION_PATTERN)]
 RelativePath = Annotated[Text, AfterValidator(_path), _schema(pattern=r"^[^/]")]
+MountSource = Annotated[Text, AfterValidator(_mount_source)]
 AbsolutePath = Annotated[Text, AfterValidator(_absolute), _schema(pattern="^/")]
 Variable = Annotated[Text, AfterValidator(_variable)]
 Address = Annotated[Text, AfterValidator(_address)]

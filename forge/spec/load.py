@@ -19,6 +19,7 @@ from forge.spec.parser.compose import compose
 from forge.spec.parser.events import YamlProblem
 from forge.spec.parser.nodes import MapNode, Node, ScalarNode, at
 from forge.spec.parser.text import MAX_BYTES, decode, lines_of
+from forge.spec.port_ranges import expand_port_ranges
 from forge.spec.problems import ConfigErrors, Excerpt, Problem, Severity, by_place
 from forge.spec.redaction.excerpts import unparsed_excerpt
 from forge.spec.reuse import include
@@ -90,6 +91,7 @@ def load_bytes(
     root, documents, faults = read_tree(data, file, files or NoFiles())
     inputs, unfilled = substitute_inputs(root, environ or {})
     quote_env_values(root)
+    expand_port_ranges(root)
     if name is not None:
         _rename(root, name)
     main = documents[""]

@@ -21,6 +21,7 @@ from forge.spec.fields import (
     ImageName,
     Integer,
     Label,
+    MountSource,
     NonBlank,
     Port,
     RelativePath,
@@ -31,6 +32,7 @@ from forge.spec.fields import (
     field_error,
     seconds,
 )
+from forge.spec.port_ranges import MAX_RANGE_PORTS
 
 Condition = Literal["started", "healthy", "completed"]
 
@@ -51,6 +53,19 @@ _SINGLE_PATH = BeforeValidator(
     lambda v: [v] if isinstance(v, str) else v, json_schema_input_type=str | list[str]
 )
 _NUMERIC_ID = BeforeValidator(lambda v: str(v) if type(v) is int else v, json_schema_input_type=str | int)
+
+
+def _bytes(value: object) -> object:
+    """Read a size as Compose or Kubernetes writes it. Units are powers of 1,024, as in Docker."""
+    if not isinstance(value, str):
+        return value
+    match = re.fullmatch(r"([0-9]{1,15}(?:\.[0-9]{1,6})?) ?(?:([kmgt])i?)?b?", value.lower())
+    if match is None:
+        raise field_error("FG0104", "not a size", "write a number and a unit, such as 256m or 1g")
+    return int(float(match[1]) * 1024 ** " kmgt".index(match[2] or " "))
+
+
+_SIZE = Annotated[Integer, Field(ge=1, le=2**50), BeforeValidator(_bytes, json_schema_input_type=str | int)]
 
 
 def _or_string(schema: JsonSchemaValue, handler: GetJsonSchemaHandler, description: str) -> JsonSchemaValue:
@@ -102,6 +117,9 @@ class PortMapping(SpecModel):
     def _from_string(cls, value: Any) -> Any:
         if not isinstance(value, str):
             return value
+        if re.search("[0-9]-[0-9]", value):  # a valid range has been expanded by now
+            help_ = f'write two of one length, as in "9000-9002:8000-8002"; at most {MAX_RANGE_PORTS} ports'
+            raise field_error("FG0104", "invalid port range", help_)
         if (match := _SHORT_PORT.fullmatch(value)) is None:
             raise field_error("FG0104", "invalid port mapping", 'write "8080:80" or "127.0.0.1:8080:80"')
         bind, host, container, protocol = match.groups()
@@ -114,7 +132,7 @@ class PortMapping(SpecModel):
 
     @classmethod
     def __get_pydantic_json_schema__(cls, core: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
-        return _or_string(handler(core), handler, "[[ADDRESS:][HOST]:]CONTAINER[/udp]")
+        return _or_string(handler(core), handler, "[[ADDRESS:][HOST]:]CONTAINER[/udp]; ports may be ranges")
 
 
 class NamedVolume(SpecModel):
@@ -127,8 +145,9 @@ class NamedVolume(SpecModel):
 class Volume(SpecModel):
     """A host file, a host directory or a named volume mounted into the service."""
 
-    source: RelativePath | None = Field(
-        default=None, description="Path relative to this file; .forge/ refers to the state directory."
+    source: MountSource | None = Field(
+        default=None,
+        description="Path relative to this file, or an absolute one; .forge/ refers to the state directory.",
     )
     name: Label | None = Field(default=None, description="An entry of spec.volumes, instead of `source`.")
     target: AbsolutePath = Field(description="Absolute path inside the service.")
@@ -151,7 +170,7 @@ class Volume(SpecModel):
 
     @classmethod
     def __get_pydantic_json_schema__(cls, core: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
-        return _or_string(handler(core), handler, "NAME:TARGET[:ro] or ./PATH:TARGET[:ro]")
+        return _or_string(handler(core), handler, "NAME:TARGET[:ro], ./PATH:TARGET[:ro] or /PATH:TARGET[:ro]")
 
     @model_validator(mode="after")
     def _has_one_source(self) -> Self:
@@ -165,8 +184,11 @@ class Volume(SpecModel):
 class HealthCheck(SpecModel):
     """A service's health check. Times are durations such as 500ms or 2s."""
 
-    type: Literal["tcp", "http", "exec"] = Field(
-        description="tcp: a connection opens. http: GET returns 200 to 399. exec: a command exits with 0."
+    type: Literal["tcp", "http", "exec", "image"] = Field(
+        description=(
+            "tcp: a connection opens. http: GET returns 200 to 399. exec: a command exits with 0. "
+            "image: the image's HEALTHCHECK passes, in the time that the image allows."
+        )
     )
     port: Port | None = Field(default=None, description="Port inside the service; for tcp and http.")
     path: Text = Field(default="/", pattern="^/", description="Request path, starting with /; for http.")
@@ -184,7 +206,9 @@ class HealthCheck(SpecModel):
     def _complete(self) -> Self:
         if self.type == "exec" and not self.command:
             raise field_error("FG0105", "an exec health check needs a command")
-        if self.type != "exec" and self.port is None:
+        if self.type == "image" and (self.command or self.port):
+            raise field_error("FG0104", "an image's health check has its own command", "use type: exec")
+        if self.type in ("tcp", "http") and self.port is None:
             raise field_error("FG0105", f"a {self.type} health check needs a port")
         return self
 
@@ -229,6 +253,13 @@ class Service(SpecModel):
     user: Annotated[Text, Field(pattern=r"^\w[\w.-]*(:\w[\w.-]*)?$"), _NUMERIC_ID] | None = Field(
         default=None, description="USER[:GROUP] of the container, as names or ids."
     )
+    working_dir: AbsolutePath | None = Field(
+        default=None, description="Directory in which it starts. Defaults to the image's."
+    )
+    shm_size: _SIZE | None = Field(
+        default=None,
+        description="Size of /dev/shm in bytes, or as 256m or 1g. Embedded services share this machine's.",
+    )
     args: Annotated[tuple[Annotated[Text, Field(max_length=4096)], ...], Field(max_length=128)] = Field(
         default=(), repr=False, description="Arguments; may use templates."
     )
@@ -253,6 +284,11 @@ class Service(SpecModel):
     def bind_sources(self) -> dict[int, str]:
         """The host paths that it mounts, by position in `volumes`."""
         return {index: volume.source for index, volume in enumerate(self.volumes) if volume.source}
+
+    @property
+    def is_server(self) -> bool:
+        """Whether it is meant to keep running, so that an exit with 0 does not mean that its work is done."""
+        return self.restart in ("always", "unless-stopped") or bool(self.health_check or self.ports)
 
     def condition_for(self, dependency: Dependency, target: Service) -> Condition:
         """Return the dependency's condition, or the default one for *target*."""

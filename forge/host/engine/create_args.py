@@ -89,6 +89,8 @@ def container_args(
     args.add_args_iterable("--env", split_env(service)[1])
     args.add_args_iterable("--mount", map(_mount, service.mounts))
     args.add_simple_arg("--user", service.user or _user(service, host_user))
+    args.add_simple_arg("--workdir", service.working_dir)
+    args.add_simple_arg("--shm-size", service.shm_bytes and str(service.shm_bytes))
     args.add_flag("--userns=keep-id", host_user.keep_id)
     if service.inherit_host_group and host_user.container_group is not None:
         args.add_simple_arg("--group-add", str(host_user.container_group))

@@ -15,13 +15,13 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_typ
 from pydantic import BaseModel
 from pydantic.alias_generators import to_camel
 
-from forge.spec.fields import RelativePath
+from forge.spec.fields import MountSource, RelativePath
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, child
 from forge.spec.services import Volume
 
-_PATH_MARK = get_args(RelativePath)[-2]
-"""The validator that tells a RelativePath from other text."""
+_PATH_MARKS = (get_args(RelativePath)[-2], get_args(MountSource)[-1])
+"""The validators that tell a path from other text."""
 
 
 def rebase(node: Node, types: tuple[Any, ...] = (Environment,), path: Path = ()) -> None:
@@ -32,6 +32,8 @@ def rebase(node: Node, types: tuple[Any, ...] = (Environment,), path: Path = ())
     if isinstance(node, MapNode):
         if len(options) > 1 and isinstance(tag := child(node, "type"), ScalarNode):
             options = [one for one in options if _fits(one, tag.value)]
+        if any(getattr(one, "RUNS_COMMAND", False) for one in options):
+            _rebase_arguments(node)
         for key, value in node.entries.items():
             rebase(value, tuple(inner for one in options for inner in _under(one, key)), (*path, key))
     elif isinstance(node, ListNode):
@@ -44,6 +46,27 @@ def rebase(node: Node, types: tuple[Any, ...] = (Environment,), path: Path = ())
             moved = posixpath.normpath(posixpath.join(folder, file))
             prefix = "./" if RelativePath not in options and not moved.startswith(".") else ""
             node.value = node.text = prefix + moved + colon + rest
+
+
+def _rebase_arguments(step: MapNode) -> None:
+    """Rebase each argument or variable of a command that names a file in its `reads` or `writes`."""
+    declared = {_rebased(file, str(file.value)) for file in _scalars_in(step, ("reads", "writes"))}
+    for word in _scalars_in(step, ("command", "unless", "undo", "env")):
+        flag, sign, path = str(word.value).rpartition("=")
+        if posixpath.dirname(word.span.file) and not _is_fixed(path) and _rebased(word, path) in declared:
+            word.value = word.text = f"{flag}{sign}{_rebased(word, path)}"
+
+
+def _rebased(node: ScalarNode, path: str) -> str:
+    return posixpath.normpath(posixpath.join(posixpath.dirname(node.span.file), path))
+
+
+def _scalars_in(step: MapNode, fields: tuple[str, ...]) -> Iterator[ScalarNode]:
+    for field in fields:
+        found = child(step, field)
+        if isinstance(found, ListNode | MapNode):
+            items = found.items if isinstance(found, ListNode) else found.entries.values()
+            yield from (item for item in items if isinstance(item, ScalarNode))
 
 
 def _is_path(text: str, options: list[Any], path: Path) -> bool:
@@ -66,7 +89,8 @@ def _options(annotation: Any) -> Iterator[Any]:
     """Yield the alternatives of a type, without their constraints."""
     origin, arguments = get_origin(annotation), get_args(annotation)
     if origin is Annotated:
-        yield from (RelativePath,) if _PATH_MARK in arguments else _options(arguments[0])
+        is_path = any(mark in arguments for mark in _PATH_MARKS)
+        yield from (RelativePath,) if is_path else _options(arguments[0])
     elif origin in (Union, UnionType):
         for one in arguments:
             yield from _options(one)

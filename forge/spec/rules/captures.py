@@ -93,10 +93,16 @@ def secrets_stay_out_of_arguments(
     """Warn if a secret capture becomes an argument of a command, which every user of the machine can see."""
     secret = {leaf.path for leaf in found.leaves if leaf.step.captures_secret()}
     commands = {leaf.path for leaf in found.leaves if leaf.step.RUNS_COMMAND}
+
+    def is_argument(path: Path) -> bool:
+        if path[:2] == ("spec", "services"):
+            return path[3:4] == ("args",)
+        return path[:-2] in commands and path[-2] in ("command", "unless", "undo")
+
     exposed = {
         need.use.path: need.name
         for need in capture_uses(found)
-        if need.use.path[:-2] in commands and need.use.path[-2] in ("command", "unless", "undo")
+        if is_argument(need.use.path)
         if any(producer.path in secret for producer in need.producers)
     }
     for path, name in exposed.items():

@@ -66,7 +66,7 @@ def _writable(environment: Environment) -> dict[str, list[str]]:
 
 
 def _folders_of(path: str) -> Iterator[str]:
-    while folder := posixpath.dirname(path):
+    while (folder := posixpath.dirname(path)) not in ("", path):
         yield folder
         path = folder
 

@@ -101,7 +101,8 @@ def used_paths(environment: Environment) -> Iterator[PathReference]:
 
 def _service_paths(service: Service, path: Path) -> Iterator[PathReference]:
     for index, file in service.bind_sources.items():
-        yield PathReference((*path, "volumes", index, "source"), file)
+        if not file.startswith("/"):
+            yield PathReference((*path, "volumes", index, "source"), file)
     for index, file in enumerate(service.env_file):
         yield PathReference((*path, "envFile", index), file, text=True)
 

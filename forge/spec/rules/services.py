@@ -54,7 +54,8 @@ def conditions_are_satisfiable(environment: Environment, source: Source) -> Iter
         at: Path = (*path, "condition")
         if dependency.condition == "healthy" and target.health_check is None and not unsure:
             message = f'"{target.name}" has no health check, so it never becomes healthy'
-            yield source.problem("FG0124", message, at, help="give it a healthCheck, or wait for started")
+            help_ = "give it a healthCheck, such as {type: image} for the image's own, or wait for started"
+            yield source.problem("FG0124", message, at, help=help_)
         if dependency.condition == "completed" and target.restart in ("always", "unless-stopped"):
             message = f'"{target.name}" restarts whenever it exits, so it never completes'
             yield source.problem("FG0124", message, at, help=f"set restart: on-failure on {target.name}")
@@ -77,7 +78,7 @@ def checked_ports_can_be_reached(environment: Environment, source: Source) -> It
     """On the engine's default network, health checks can reach only published ports."""
     for index, service in enumerate(environment.spec.services):
         check = service.health_check
-        if check is None or check.type == "exec" or service.network != "none":
+        if check is None or check.port is None or check.type == "exec" or service.network != "none":
             continue
         path: Path = ("spec", "services", index)
         published = {p.container for p in service.ports if p.protocol == "tcp"}

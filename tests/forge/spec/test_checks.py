@@ -23,6 +23,7 @@ from forge.spec.rules import (
     step_order,
     step_types,
     templates,
+    variables,
     writes,
 )
 from tests.forge.spec.reading import problems
@@ -43,6 +44,7 @@ MODULES = (
     step_order,
     step_types,
     templates,
+    variables,
     writes,
 )
 

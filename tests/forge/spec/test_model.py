@@ -75,6 +75,8 @@ spec:
       inheritHostGroup: true
       entrypoint: [sh]
       user: "1:1"
+      workingDir: /srv
+      shmSize: 64m
       envFile: [a.env]
       secrets: {}
       healthCheck: {type: http, port: 80, path: /healthz, interval: 500ms, timeout: 2s, retries: 5, startPeriod: 1m}

@@ -43,7 +43,7 @@ def test_the_short_form_equals_the_full_one(short, full):
         ("volumes: ['rows:data']", "absolute"),
         ("volumes: ['../up:/data']", "outside"),
         ("ports: ['80:']", "invalid port mapping"),
-        ("ports: ['1-3:1-3']", "invalid port mapping"),
+        ("ports: ['http']", "invalid port mapping"),
         ("ports: ['70000:80']", "at most 65535"),
         ("ports: ['1:2/sctp']", "tcp, udp"),
         ("ports: ['host:1:2']", "not an IP address"),

@@ -228,3 +228,15 @@ def test_a_malformed_file_is_reported_before_its_effects_elsewhere(lab, entry, h
     files = [posixpath.basename(problem.place.file) for problem in raised.value.problems]
     assert (files[0], files[-1]) == ("z.yaml", "forge.yaml")
     assert any(help_ in problem.help for problem in raised.value.problems)
+
+
+def test_an_included_command_gets_the_files_that_it_declares(tmp_path):
+    (tmp_path / "db").mkdir()
+    (tmp_path / "db/db.yaml").write_text(
+        "spec: {stacks: {db: {steps: [{type: exec, reads: [seed.sql], writes: [dump], env: {OUT: ./dump},\n"
+        "  command: [psql, seed.sql, --file=seed.sql, other.sql], unless: [test, -s, dump]}]}}}\n"
+    )
+    (tmp_path / "forge.yaml").write_text("include: [db/db.yaml]\n" + HEAD)
+    (step,) = load(tmp_path / "forge.yaml").environment.spec.stacks["db"].steps
+    assert step.command == ("psql", "db/seed.sql", "--file=db/seed.sql", "other.sql")
+    assert (step.unless[-1], step.env["OUT"], step.writes) == ("db/dump", "db/dump", ("db/dump",))

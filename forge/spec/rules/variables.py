@@ -1,0 +1,69 @@
+"""Warn about variables that end up where their author does not expect: unexpanded, or in argv."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from forge.spec.model import Environment
+from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, at, child
+from forge.spec.problems import Problem, Severity
+from forge.spec.source import Source
+
+_INPUT = re.compile(r"(?<!\$)\$\{env:(\w+)\}")
+_COMPOSE_VARIABLE = re.compile(r"\$\{(?!env:)([A-Za-z_]\w*)(?:\}|:?[-?+])")
+_ARGUMENT_FIELDS = frozenset({"args", "entrypoint", "command", "unless", "undo", "process"})
+_FREE_FORM_FIELDS = frozenset({"env", "values", "data", "properties", "build"})
+
+
+def compose_variables_are_not_expanded(_: Environment, source: Source) -> Iterator[Problem]:
+    """Compose replaces `${VAR}` in a service. Forge passes it on, which suits only a shell that has VAR."""
+    services = at(source.root, ("spec", "services"))
+    for index, service in enumerate(services.items if isinstance(services, ListNode) else ()):
+        for path, node in _scalars(service, ("spec", "services", index)):
+            names = _COMPOSE_VARIABLE.findall(node.written or str(node.value))
+            if _is_argument(path):
+                names = [name for name in names if not _has_variable(service, name)]
+            if names:
+                message = f"${{{names[0]}}} is passed on as it is"
+                help_ = f"write ${{env:{names[0]}}} and declare it in spec.inputs"
+                if _is_argument(path):
+                    help_ += f"; for the service's own shell, write ${names[0]}"
+                yield source.raw_problem("FG0172", message, path, help=help_, severity=Severity.WARNING)
+
+
+def secret_inputs_stay_out_of_arguments(environment: Environment, source: Source) -> Iterator[Problem]:
+    secret = {entry.name for entry in environment.spec.inputs if entry.secret}
+    if not secret:
+        return
+    for section in ("services", "images", "stacks"):
+        for path, node in _scalars(at(source.root, ("spec", section)), ("spec", section)):
+            names = [name for name in _INPUT.findall(node.written or "") if name in secret]
+            if names and _is_argument(path):
+                message = f"the input {names[0]} is secret, and arguments are visible to other processes"
+                help_ = "pass it in env"
+                yield source.raw_problem("FG0171", message, path, help=help_, severity=Severity.WARNING)
+
+
+def _is_argument(path: Path) -> bool:
+    fields = path[3:]  # below the entry's own position or name
+    return not _ARGUMENT_FIELDS.isdisjoint(fields) and _FREE_FORM_FIELDS.isdisjoint(fields)
+
+
+def _has_variable(service: Node, name: str) -> bool:
+    """Whether the service's environment may have the variable."""
+    if name == "POD_IP" or child(service, "envFile") is not None:
+        return True
+    return any(at(service, (field, name)) is not None for field in ("env", "secrets"))
+
+
+def _scalars(node: Node | None, path: Path) -> Iterator[tuple[Path, ScalarNode]]:
+    if isinstance(node, MapNode):
+        for key, value in node.entries.items():
+            if not key.startswith("x-"):
+                yield from _scalars(value, (*path, key))
+    elif isinstance(node, ListNode):
+        for index, item in enumerate(node.items):
+            yield from _scalars(item, (*path, index))
+    elif node is not None:
+        yield path, node
