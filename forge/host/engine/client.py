@@ -1,7 +1,7 @@
-"""A python-on-whales client with timeouts, retries across engine restarts, and batched inspection.
+"""Run the engine's command-line client with timeouts, retries across engine restarts, and batched inspection.
 
-python-on-whales cannot cancel a command or stream to its stdin. Commands that need either (logs, exec,
-build, pull, save) take their argv from it and run under forge.host.command.
+python-on-whales supplies the argv and the models. It cannot cancel a command, so the commands run here, and
+those that stream (logs, exec, build, pull, save) under forge.host.command.
 """
 
 from __future__ import annotations
@@ -13,16 +13,14 @@ import signal
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from concurrent.futures import Future
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property
 from ipaddress import ip_address
-from typing import IO, Any, Literal, TypeVar
+from typing import IO, Any, Literal
 from urllib.parse import urlsplit
 
-from python_on_whales import DockerClient, utils
-from python_on_whales.exceptions import DockerException
+from python_on_whales import DockerClient
 
 from forge.errors import ForgeError, Interrupted, OperationFailed, ToolMissing
 from forge.host import command
@@ -31,8 +29,6 @@ from forge.host.engine import errors
 from forge.host.engine.errors import EngineError
 from forge.host.engine.models import ContainerInfo, NetworkInfo, normalize_image_id
 from forge.plan.interfaces.progress import Cancel
-
-T = TypeVar("T")
 
 _RESTART_S = 10.0
 """How long to wait for an engine that has responded before; a restart takes a few seconds."""
@@ -74,10 +70,14 @@ class Engine:
         if address := self._host or os.environ.get("DOCKER_HOST"):
             return address if "://" in address else f"tcp://{address}"
         try:
-            return str(utils.run(self.argv("context", "inspect", "--format={{.Endpoints.docker.Host}}")))
-        except DockerException as error:
-            why = EngineError(error.stderr or "").reason
-            raise errors.unreachable(self.runtime, "the current docker context", why) from None
+            output = self._run_once(("context", "inspect", "--format={{.Endpoints.docker.Host}}"), _PING_S)
+        except subprocess.TimeoutExpired:
+            output = CommandOutput(None, "", f"no response within {_PING_S:g} s")
+        if output.code != 0:
+            raise errors.unreachable(
+                self.runtime, "the current docker context", EngineError(output.err).reason
+            )
+        return output.out
 
     @cached_property
     def remote_host(self) -> str | None:
@@ -100,27 +100,50 @@ class Engine:
         """The variables that point another program, such as kind, at this engine."""
         return {"DOCKER_HOST": self._host} if self._host else {}
 
-    def call(self, action: Callable[[DockerClient], T], timeout_s: float = _TIMEOUT_S) -> T:
-        """Run a python-on-whales call. Raises EngineError, ToolMissing FG0301, OperationFailed FG0302."""
+    def run(
+        self,
+        *args: str,
+        stdin: bytes = b"",
+        env: Mapping[str, str] | None = None,
+        timeout_s: float = _TIMEOUT_S,
+        skip_missing: bool = False,
+    ) -> str:
+        """Run a subcommand and return its stdout. *skip_missing* accepts that some objects are not found.
+
+        Raises EngineError, ToolMissing FG0301 or OperationFailed FG0302.
+        """
         self._require_supported_endpoint()
         deadline = time.monotonic() + (_RESTART_S if self._has_responded else 0.0)
         while True:
             try:
-                result = _with_timeout(lambda: action(self.client), timeout_s)
-            except TimeoutError:
+                output = self._run_once(args, timeout_s, stdin, env)
+            except subprocess.TimeoutExpired:
                 raise errors.connection_lost(self.endpoint, f"no response within {timeout_s:g} s") from None
-            except DockerException as failure:
-                error = EngineError(failure.stderr or f"{self.runtime} exited with {failure.return_code}")
-                if failure.return_code in _INTERRUPTED or error.message.endswith("context canceled"):
-                    # Ctrl-C reaches the whole foreground process group, the client included.
-                    raise Interrupted("FG0308", f"{self.runtime} was interrupted", signal_number=2) from None
-                if not error.unreachable or time.monotonic() >= deadline:
-                    # Not chained: the library's exception quotes stdout, which may hold secrets.
-                    raise self.classify(error) from None
-                time.sleep(_POLL_S)
-            else:
+            error = EngineError(output.err or f"{self.runtime} exited with {output.code}")
+            if output.code == 0 or (skip_missing and error.not_found):
                 self._has_responded = True
-                return result
+                return output.out
+            if output.code in _INTERRUPTED or error.message.endswith("context canceled"):
+                # Ctrl-C reaches the whole foreground process group, the client included.
+                raise Interrupted("FG0308", f"{self.runtime} was interrupted", signal_number=2)
+            if not error.unreachable or time.monotonic() >= deadline:
+                raise self.classify(error)
+            time.sleep(_POLL_S)
+
+    def _run_once(
+        self, args: Sequence[str], timeout_s: float, stdin: bytes = b"", env: Mapping[str, str] | None = None
+    ) -> CommandOutput:
+        """Raises TimeoutExpired once the client has been killed, with any plugin that it started."""
+        pipe = subprocess.PIPE
+        environ = {**os.environ, **(env or {})}
+        with subprocess.Popen(self.argv(*args), stdin=pipe, stdout=pipe, stderr=pipe, env=environ) as client:
+            try:
+                out, err = client.communicate(stdin, timeout_s)
+            except BaseException:
+                _kill_with_children(client.pid)
+                raise
+        text = out.decode(errors="replace").removesuffix("\n")
+        return CommandOutput(client.returncode, text, err.decode(errors="replace"))
 
     def classify(self, error: EngineError) -> Exception:
         """Convert a connection failure to a Forge error; return any other error unchanged."""
@@ -134,16 +157,12 @@ class Engine:
             hint = "unset DOCKER_HOST, choose another docker context, or run Forge on that machine"
             raise errors.needs_local_engine("Forge", self.endpoint, why, hint)
 
-    def run(self, *args: str, stdin: bytes = b"", env: Mapping[str, str] | None = None) -> str:
-        """Run a subcommand with options that python-on-whales has no parameters for; return its stdout."""
-        return self.call(lambda _: str(utils.run(self.argv(*args), input=stdin, env=dict(env or {}))))
-
-    def query(self, what: str, action: Callable[[DockerClient], T]) -> T:
-        """Run a read-only call, retrying once if the connection drops. Raises only Forge errors."""
+    def query(self, what: str, *args: str, skip_missing: bool = False) -> str:
+        """Run a repeatable subcommand, again if the connection drops. Raises only Forge errors."""
         try:
             with suppress(OperationFailed):
-                return self.call(action, _TIMEOUT_S / 2)
-            return self.call(action, _TIMEOUT_S / 2)
+                return self.run(*args, timeout_s=_TIMEOUT_S / 2, skip_missing=skip_missing)
+            return self.run(*args, timeout_s=_TIMEOUT_S / 2, skip_missing=skip_missing)
         except EngineError as error:
             raise errors.operation_failed(f"cannot {what}", error) from None
 
@@ -173,13 +192,13 @@ class Engine:
 
     def info(self, template: str) -> str:
         """Render a Go template over the engine's `info`."""
-        argv = self.argv("info", "--format", template)
-        return self.query("read the engine's settings", lambda _: str(utils.run(argv)))
+        return self.query("read the engine's settings", "info", "--format", template)
 
     def containers(self, *filters: Any, names: Collection[str] = ()) -> list[ContainerInfo]:
         """Inspect the containers that match all (key, value) *filters*, plus those called *names*."""
-        listed = self.query("list containers", lambda c: c.container.list(all=True, filters=filters))
-        return self.inspect_containers([*(container.id for container in listed), *names])
+        flags = [f"--filter={key}={value}" for key, value in filters]
+        listed = self.query("list containers", "container", "list", "--all", "--quiet", "--no-trunc", *flags)
+        return self.inspect_containers([*listed.split(), *names])
 
     def inspect_containers(self, references: Sequence[str]) -> list[ContainerInfo]:
         unique = {raw["Id"]: raw for raw in self._inspect("container", references)}
@@ -190,13 +209,12 @@ class Engine:
         return next((c for c in self.inspect_containers([reference]) if reference in (c.id, c.name)), None)
 
     def networks(self) -> list[NetworkInfo]:
-        listed = self.query("list networks", lambda client: client.network.list())
-        return [NetworkInfo.parse(raw) for raw in self._inspect("network", [n.id for n in listed])]
+        listed = self.query("list networks", "network", "ls", "--quiet", "--no-trunc")
+        return [NetworkInfo.parse(raw) for raw in self._inspect("network", listed.split())]
 
     def volumes(self, label: str, names: Collection[str] = ()) -> dict[str, Mapping[str, str]]:
         """Return the labels of the volumes that have *label* or one of the *names*, by name."""
-        argv = self.argv("volume", "ls", "--quiet", f"--filter=label={label}")
-        listed = self.query("list volumes", lambda _: str(utils.run(argv))).split()
+        listed = self.query("list volumes", "volume", "ls", "--quiet", f"--filter=label={label}").split()
         # One by one: Podman prints nothing if any of several is missing.
         found = {name: self.volume(name) for name in {*listed, *names}}
         return {name: labels for name, labels in found.items() if labels is not None}
@@ -221,20 +239,10 @@ class Engine:
         return None
 
     def _inspect(self, kind: str, references: Sequence[str]) -> list[dict[str, Any]]:
-        """Take one snapshot of many objects, skipping missing ones.
-
-        The library's own objects start a process each, and another for any attribute read 10 ms later.
-        """
-
-        def inspect(_: DockerClient) -> str:
-            try:
-                return str(utils.run(self.argv(kind, "inspect", "--", *references)))
-            except DockerException as failure:
-                if not EngineError(failure.stderr or "").not_found:
-                    raise
-                return failure.stdout or ""
-
-        text = self.query(f"inspect {kind}s", inspect) if references else ""
+        """Take one snapshot of many objects, skipping missing ones."""
+        if not references:
+            return []
+        text = self.query(f"inspect {kind}s", kind, "inspect", "--", *references, skip_missing=True)
         return json.loads(text.strip() or "[]") or []
 
     def exits(self, container_id: str) -> list[tuple[int, int]]:
@@ -244,8 +252,8 @@ class Engine:
         """
         bounds = ["--stream=false"] if self.is_podman else ["--since=0", f"--until={time.time():.6f}"]
         filters = [f"--filter=container={container_id}", "--filter=event=die"]
-        argv = self.argv("events", "--format={{json .}}", *bounds, *filters)
-        events = map(json.loads, self.query("read events", lambda _: str(utils.run(argv))).splitlines())
+        listed = self.query("read events", "events", "--format={{json .}}", *bounds, *filters)
+        events = map(json.loads, listed.splitlines())
         if self.is_podman:
             return sorted((e.get("timeNano", 0), e.get("ContainerExitCode", 0)) for e in events)
         return sorted((e["timeNano"], int(e["Actor"]["Attributes"]["exitCode"])) for e in events)
@@ -272,18 +280,14 @@ class Engine:
         return output
 
 
-def _with_timeout(action: Callable[[], T], timeout_s: float) -> T:
-    """Wait for *action* in a daemon thread, because python-on-whales has no timeouts."""
-    future: Future[T] = Future()
+def _kill_with_children(pid: int) -> None:
+    import psutil
 
-    def work() -> None:
-        try:
-            future.set_result(action())
-        except Exception as error:  # noqa: BLE001 - re-raised by result()
-            future.set_exception(error)
-
-    threading.Thread(target=work, daemon=True).start()
-    return future.result(timeout_s)
+    with suppress(psutil.NoSuchProcess):
+        parent = psutil.Process(pid)
+        for process in (*parent.children(recursive=True), parent):
+            with suppress(psutil.Error):
+                process.kill()
 
 
 @contextmanager

@@ -54,7 +54,7 @@ def create(engine: Engine, key: Key, network: NetworkResource, owner: Owner, fin
     named = _find_by_name(engine, network.name)
     if other := next((n for n in named if created not in (n.id, n.name)), None):
         with suppress(EngineError):
-            engine.call(lambda client: client.network.remove(created))
+            engine.run("network", "rm", created)
         raise _name_conflict(engine, other)
     return named[0].id if named else created
 
@@ -136,7 +136,7 @@ def _remove(engine: Engine, network: NetworkInfo, name: str, owner: Owner | None
     reference = network.name if engine.is_podman else network.id
     while True:
         try:
-            engine.call(lambda client: client.network.remove(reference))
+            engine.run("network", "rm", reference)
             return
         except EngineError as error:
             if error.not_found:
@@ -153,7 +153,7 @@ def _remove(engine: Engine, network: NetworkInfo, name: str, owner: Owner | None
 
 def _disconnect(engine: Engine, network: str, container_id: str) -> None:
     with suppress(EngineError):
-        engine.call(lambda client: client.network.disconnect(network, container_id, force=True))
+        engine.run("network", "disconnect", "--force", network, container_id)
 
 
 def _in_use(engine: Engine, name: str, foreign: Iterable[str], error: EngineError) -> OperationFailed:

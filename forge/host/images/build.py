@@ -79,7 +79,7 @@ def containerfile(reference: str, recipe: BuildRecipe) -> Path:
 def has_buildx(engine: Engine) -> bool:
     """Whether BuildKit's plug-in is installed. Without it the legacy builder is used."""
     try:
-        engine.call(lambda client: client.buildx.version())
+        engine.run("buildx", "version")
     except EngineError:
         return False
     return True

@@ -132,13 +132,13 @@ def start(engine: Engine, nodes: Collection[Node]) -> None:
 
 def _start(engine: Engine, node: Node) -> None:
     if node.state == "paused":
-        engine.call(lambda client: client.container.unpause(node.id))
+        engine.run("container", "unpause", node.id)
     else:
-        engine.call(lambda client: client.container.start(node.id))
+        engine.run("container", "start", node.id)
 
 
 def restart(engine: Engine, nodes: Collection[Node]) -> None:
-    _in_parallel(nodes, lambda n: engine.call(lambda client: client.container.restart(n.id, time=_STOP_S)))
+    _in_parallel(nodes, lambda n: engine.run("container", "restart", "-t", str(_STOP_S), n.id))
 
 
 def stop(engine: Engine, nodes: Collection[Node]) -> None:
@@ -162,8 +162,9 @@ def remove(engine: Engine, nodes: Collection[Node]) -> None:
 def _remove(engine: Engine, node: Node) -> None:
     containers.force_remove(engine, node.id)
     if engine.is_podman:  # kind gives each node a separate volume, labelled with the node's name
-        volumes = engine.call(lambda client: client.volume.list(filters=[("label", f"{node.name}=true")]))
-        engine.call(lambda client: client.volume.remove(list(volumes)))
+        volumes = engine.run("volume", "ls", "--quiet", f"--filter=label={node.name}=true").split()
+        if volumes:
+            engine.run("volume", "rm", *volumes)
 
 
 def remove_all(engine: Engine, cluster: str, within_s: float = 10.0) -> None:

@@ -1,13 +1,14 @@
 """Finding the engine, and the errors for one that is missing, silent or broken."""
 
 import socket
-import threading
 
 import pytest
 
 from forge.errors import Interrupted, OperationFailed, ToolMissing
 from forge.host.engine import Engine, logs
 from forge.plan.values import Key, Observed, Phase
+from tests.kit.praxis_forge import processes_with
+from tests.kit.processes import eventually
 
 
 @pytest.fixture(autouse=True)
@@ -90,11 +91,11 @@ def test_a_broken_log_stream_is_an_error(scripted):
         list(logs.read(scripted("echo unexpected EOF >&2; exit 1"), observed))
 
 
-def test_a_call_that_hangs_times_out(scripted):
-    release = threading.Event()
+def test_a_call_that_hangs_times_out_and_leaves_no_process(scripted, tmp_path):
+    """The client starts a child, as a plugin does."""
     with pytest.raises(OperationFailed, match="no response within") as failed:
-        scripted("").call(lambda _: release.wait(), timeout_s=0.05)
-    release.set()
+        scripted(f"/bin/sh -c '/bin/sleep 600; : {tmp_path}/child'").run("info", timeout_s=0.3)
+    eventually(lambda: processes_with(f"{tmp_path}/child"), lambda left: not left)
     assert (failed.value.code, failed.value.may_pass) == ("FG0302", True)
 
 
