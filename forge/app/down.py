@@ -7,14 +7,13 @@ failure and reports what is left.
 from __future__ import annotations
 
 import re
-import shutil
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from pathlib import PurePath
+from pathlib import Path
 
-from forge import atomic
+from forge.app import state_cleanup
 from forge.app.clusters import unmerge
 from forge.app.fault import restore_foreign_workloads
 from forge.app.fault_injections import FaultContext
@@ -22,44 +21,25 @@ from forge.app.lab import DIRECTORY, NAMED_LABS, Lab, now
 from forge.app.reconcile.desired import RuntimeFactories
 from forge.app.reconcile.executor import Executor, ExecutorContext
 from forge.app.reconcile.journal import Journal
+from forge.app.reconcile.losses import LossFinder
 from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.app.up import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, UsageError
-from forge.plan.data import is_named_volume, with_data_loss
+from forge.plan.data import is_named_volume
 from forge.plan.diff import removal
+from forge.plan.gate import CLUSTER_DELETE, DOWN, DeletionGate
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.order import removal_order
 from forge.plan.reports.run import RunOutcome
 from forge.plan.teardown import with_teardown_order
-from forge.plan.values import Key, Observed, Plan, Verb
+from forge.plan.values import Change, Key, Observed, Plan, Verb
 from forge.scheduler import SchedulerCallbacks, apply
-from forge.stack import undo
-from forge.state import activity, registry
+from forge.state import location, registry
 from forge.state.lock import sweep as sweep_directory
 from forge.state.model import State
-from forge.state.overrides import OVERRIDES_FILE
-from forge.state.store import CAPTURES, StateStore
 
-_GENERATED_FILES = (
-    "cache/wish.*",
-    "cache/merged.*",
-    "cache/.*.tmp",
-    "cache/node-images.*",
-    "evidence/*.tmp",
-    "evidence/*.json",
-    "logs/*.failed.log",
-    # Left by a kill during a resource's first write, before it can be observed.
-    "clusters/*/.about.json.tmp",
-    "secrets/_forge/*/.*.tmp",
-    "secrets/._captures.json.tmp",
-    f"{undo.FOLDER}/*",
-    activity.FILE,
-    CAPTURES,
-    OVERRIDES_FILE,
-)
-"""Forge's files outside `runtime`, including an earlier release's cache. The state directory may hold the
-user's files too, and those stay.
-"""
+_OPENS_DATA = ("secret", "authority")
+"""The kinds that stay with a kept volume: its database may need the generated password."""
 
 
 def down(
@@ -75,23 +55,37 @@ def down(
 
     Raises ForgeError before any change if the state is damaged or the engine is unreachable.
     """
+    lab = replace(lab, is_going_down=True)
     state = lab.store.read()
     if state is None:
         return None
     factories = request.factories(lab, state.owner)
     if dry_run:
-        plan, _ = _plan(lab, state, factories)
-        listener.plan(plan)
-        _note_kept(plan, listener)
+        plan, _ = _plan(lab, _with_moved_volumes(lab, state), factories)
+        _announce(lab, state, plan, listener)
         return plan, RunOutcome((), {}, {}, {})
     with lab.locked(state.owner.environment, "praxis-forge down", listener.note, cancel.is_set):
         state = lab.store.read()
         if state is None:
             return None
+        if state.root and location.former_home(state, lab.state_dir):
+            from forge.host.key_material import follow_move
+
+            follow_move(lab.state_dir, Path(state.root), lab.root)
+        state = _with_moved_volumes(lab, state)
         plan, observed = _plan(lab, state, factories)
-        listener.plan(plan)
-        _note_kept(plan, listener)
+        _announce(lab, state, plan, listener)
         return plan, _run(lab, state, plan, observed, listener, cancel, parallel, factories)
+
+
+def _with_moved_volumes(lab: Lab, state: State) -> State:
+    """Follow the volumes that are directories in the state directory, if that has moved."""
+    if location.former_home(state, lab.state_dir) is None:
+        return state
+    for key, record in state.resources.items():
+        if is_named_volume(key) and Path(record.name).is_absolute():
+            state = state.with_record(replace(record, name=str(lab.state_dir / "volumes" / key.name)))
+    return state
 
 
 def plan_cluster_deletion(
@@ -118,7 +112,8 @@ def delete_cluster(
         journal = Journal(lab.store, lab.state(), now)
         factories = request.factories(lab, journal.state.owner)
         journal.activity.begin(f"cluster delete {name}", len(plan.actions))
-        outcome = _remove(journal, plan, observed, listener, cancel, request.parallel, factories)
+        gate = DeletionGate(CLUSTER_DELETE)
+        outcome = _remove(journal, plan, observed, gate, listener, cancel, request.parallel, factories)
         if plan.is_empty:  # already deleted outside Forge
             journal.remove_record(Key("cluster", name))
         return plan, outcome
@@ -130,19 +125,30 @@ def _plan(
     name = state.owner.environment
     if not state.runtime:
         return Plan(name, "", ()), {}
-    observed = observe_lab(_observed_state(state, factories), {}, {})
+    live = _observed_state(state, factories)
+    observed = observe_lab(live, {}, {})
     if cluster is not None:
         observed = {k: o for k, o in observed.items() if k.cluster == cluster or k == Key("cluster", cluster)}
     kept, note = _newly_kept(lab, [k for k in filter(is_named_volume, observed) if not observed[k].kept])
     observed |= {key: replace(observed[key], kept=True) for key in kept}
-    removals = (
+    removals = [
         replace(c, cause=c.cause + note) if c.key in kept else c for c in removal(state.owner, observed)
-    )
-    changes = tuple(with_data_loss(removals, observed, state.resources))
+    ]
+    changes = LossFinder(live, {}, observed).mark(_with_keys_kept(removals, observed))
     made_at = {key: record.at for key, record in state.resources.items()}
     actions = removal_order((change for change in changes if change.verb is Verb.REMOVE), made_at)
     actions = with_teardown_order(actions, observed, state.resources)
     return Plan(name, state.runtime, actions, tuple(c for c in changes if c.verb is Verb.KEEP)), observed
+
+
+def _with_keys_kept(changes: Sequence[Change], observed: Mapping[Key, Observed]) -> Iterator[Change]:
+    """Keep the generated secrets and CA keys as long as a volume stays."""
+    volumes = [change.key for change in changes if change.verb is Verb.KEEP and is_named_volume(change.key)]
+    for change in changes:
+        if volumes and change.key.kind in _OPENS_DATA and not observed[change.key].kept:
+            yield Change(Verb.KEEP, change.key, f"the data in {volumes[0]} may need it")
+        else:
+            yield change
 
 
 def _newly_kept(lab: Lab, volumes: Collection[Key]) -> tuple[set[Key], str]:
@@ -158,9 +164,14 @@ def _newly_kept(lab: Lab, volumes: Collection[Key]) -> tuple[set[Key], str]:
     return set(volumes) & {Key("volume", v.name) for v in declared if v.keep}, ""
 
 
-def _note_kept(plan: Plan, listener: RunListener) -> None:
+def _announce(lab: Lab, state: State, plan: Plan, listener: RunListener) -> None:
+    listener.plan(plan)
     for change in plan.kept:
         listener.note(f"keeping {change.key}: {change.cause}")
+    owned = {change.key.name for change in (action.change for action in plan.actions)}
+    for path in state_cleanup.runtime_entries(lab.store, state.kept):
+        if not path.name.startswith(".") and path.name not in (*owned, "certs"):
+            listener.note(f"{path} is deleted with the state")
 
 
 def _observed_state(state: State, factories: RuntimeFactories) -> ObservedState:
@@ -180,11 +191,12 @@ def _run(
 ) -> RunOutcome:
     journal = Journal(lab.store, state, now, required=False)
     journal.begin_operation("down", state.runtime, state.allocation)
+    gate = DeletionGate(DOWN)
     if not state.runtime:
-        _delete_state(lab.store, state.kept)
+        state_cleanup.delete_state(lab.store, state.kept, gate, has_kept_data=False)
         return RunOutcome((), {}, {}, {})
     journal.activity.begin("down", len(plan.actions))
-    outcome = _remove(journal, plan, observed, listener, cancel, parallel, factories)
+    outcome = _remove(journal, plan, observed, gate, listener, cancel, parallel, factories)
     if not outcome.is_complete:
         journal.end_operation("interrupted" if outcome.cancelled else "failed")
         return outcome
@@ -200,7 +212,7 @@ def _run(
         journal.end_operation("failed")
         return replace(outcome, skipped=dict.fromkeys(left, "it reappeared while `down` ran"))
     unmerge(lab, state.owner, listener.note)
-    _delete_state(lab.store, state.kept)
+    state_cleanup.delete_state(lab.store, state.kept, gate, has_kept_data=bool(plan.kept))
     registry.unregister(state.owner.environment_id)
     return outcome
 
@@ -209,6 +221,7 @@ def _remove(
     journal: Journal,
     plan: Plan,
     observed: dict[Key, Observed],
+    gate: DeletionGate,
     listener: RunListener,
     cancel: Cancel,
     parallel: int,
@@ -217,40 +230,13 @@ def _remove(
     host = factories.host(plan.runtime)
     adapters = factories.adapters(plan.runtime)
     restore_foreign_workloads(FaultContext(journal, host, adapters, listener.note, cancel), observed)
-    tools = ExecutorContext(host, adapters)
+    tools = ExecutorContext(host, adapters, gate.admit(plan))
     executor = Executor(tools, journal, {}, observed, cancel, timeout_s=120.0)
     on_event = journal.activity.recording(listener.event, is_masked=False)
     work = SchedulerCallbacks(executor.act, lambda *_: None, on_event, time.monotonic)
     outcome = apply(plan.actions, {}, work, parallel=parallel, cancel=cancel)
     journal.activity.end(outcome)
     return outcome
-
-
-def _delete_state(store: StateStore, kept: Collection[str]) -> None:
-    """Delete the state and Forge's other files, except the lock and the *kept* entries of `runtime`."""
-    runtime = store.directory / "runtime"
-    for path in runtime.iterdir() if runtime.is_dir() else ():
-        if path.name in kept:
-            continue
-        if path.is_dir() and not path.is_symlink():
-            shutil.rmtree(path, ignore_errors=True)
-        else:
-            path.unlink(missing_ok=True)
-    with suppress(OSError):  # missing, or holds the user's files
-        runtime.rmdir()
-    for pattern in _GENERATED_FILES:
-        for file in store.directory.glob(pattern):
-            atomic.remove(file)
-        for parent in PurePath(pattern).parents[:-1]:
-            for folder in list(store.directory.glob(str(parent))):
-                with suppress(OSError):  # holds the user's files
-                    folder.rmdir()
-    for file in (store.path, store.backup, store.log, store.key_path):
-        atomic.remove(file)
-    with suppress(OSError):  # missing, or holds kept volumes
-        (store.directory / "volumes").rmdir()
-    if not (store.directory / "volumes").exists():
-        store.remove_gitignore()
 
 
 def sweep(lab: Lab) -> None:

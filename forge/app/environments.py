@@ -5,14 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
+from forge import delete
 from forge.errors import ForgeError
 from forge.host import leftovers
 from forge.host.engine import Engine
+from forge.plan.gate import GC, DeletionGate
 from forge.plan.reports.environments import EnvironmentStatus, EnvironmentSummary, unregistered_environments
 from forge.plan.values import Owner
-from forge.state import registry
+from forge.state import location, registry
 from forge.state.registry import RegistryEntry
 from forge.state.store import StateStore
 
@@ -50,12 +53,7 @@ def _summary(entry: RegistryEntry, engine: Mapping[Owner, int]) -> EnvironmentSu
         state = StateStore(Path(entry.state_dir)).read()
     on_engine = engine.get(owner, 0)
     if state is None or state.owner != owner:
-        standing = (
-            EnvironmentStatus.ORPHAN
-            if _is_orphan(entry, has_state=state is not None)
-            else EnvironmentStatus.UP
-        )
-        return EnvironmentSummary(owner, standing, entry.runtime, entry.state_dir, None, on_engine)
+        return _without_state(entry, on_engine, is_reused=state is not None)
     last = state.last_operation
     reported = f"{last.command} {last.outcome}" if last is not None else ""
     standing = EnvironmentStatus.STOPPED if state.is_stopped else EnvironmentStatus.UP
@@ -64,26 +62,38 @@ def _summary(entry: RegistryEntry, engine: Mapping[Owner, int]) -> EnvironmentSu
     )
 
 
-def _is_orphan(entry: RegistryEntry, *, has_state: bool) -> bool:
-    """Whether the state directory is deleted or reused. `down` still handles a lost state file."""
-    return has_state or not Path(entry.state_dir).is_dir()
+def _without_state(entry: RegistryEntry, on_engine: int, *, is_reused: bool) -> EnvironmentSummary:
+    """Describe a lab whose state is not where it was. `down` still handles a lost state file."""
+    standing = EnvironmentStatus.UP
+    state_dir = entry.state_dir
+    if location.has_moved(entry):
+        standing = EnvironmentStatus.MOVED
+        state_dir = str(location.new_home(entry) or entry.state_dir)
+    elif is_reused or not Path(entry.state_dir).is_dir():
+        standing = EnvironmentStatus.ORPHAN
+    owner = Owner(entry.environment, entry.environment_id)
+    return EnvironmentSummary(owner, standing, entry.runtime, state_dir, None, on_engine)
 
 
 def remove_orphans(
     note: Note, *, dry_run: bool = False
 ) -> tuple[tuple[EnvironmentSummary, tuple[str, ...]], ...]:
-    """Remove orphaned labs; return each with the names of its removed resources.
+    """Remove orphaned labs; return each with the names of its resources.
 
     Unregistered labs are skipped, because their directory is unknown. Embedded labs leave nothing behind: the
     supervisor exits when its directory is deleted.
     """
-    orphans = [line for line in environments(note) if line.state is EnvironmentStatus.ORPHAN]
-    return tuple((line, () if dry_run else _remove_orphan(line)) for line in orphans)
-
-
-def _remove_orphan(line: EnvironmentSummary) -> tuple[str, ...]:
-    gone: tuple[str, ...] = ()
-    if line.on_engine:
-        gone = leftovers.remove(Engine(line.runtime), line.owner)
-    registry.unregister(line.owner.environment_id)
-    return gone
+    results = []
+    for line in environments(note):
+        if line.state is EnvironmentStatus.MOVED:
+            note(f"keeping {line.owner.environment}: its folder was moved, not deleted; run `down` there")
+        if line.state is not EnvironmentStatus.ORPHAN:
+            continue
+        engine = Engine(line.runtime)
+        names = leftovers.names(engine, line.owner) if line.on_engine else ()
+        if not dry_run:
+            if names:
+                delete.outside_a_plan(names, DeletionGate(GC), partial(leftovers.remove, engine, line.owner))
+            registry.unregister(line.owner.environment_id)
+        results.append((line, names))
+    return tuple(results)

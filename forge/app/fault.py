@@ -1,4 +1,4 @@
-"""The `fault` commands. A fault is journaled before it is injected, and restored by a partial `up`."""
+"""The `fault` commands. A fault is journaled before it is injected."""
 
 from __future__ import annotations
 
@@ -8,11 +8,12 @@ from dataclasses import replace
 
 from forge.app import fault_timer
 from forge.app.fault_injections import FaultContext, network_injections, parse_target, prepare_injection
+from forge.app.fault_restore import end_faults
 from forge.app.lab import Lab, now, require_running
 from forge.app.network_fault import ALL_TRAFFIC, TrafficOptions, check_duration, impairment_of
 from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.links import LinkSync, tool_images
-from forge.app.up import DEFAULTS, RunListener, RunOptions, up
+from forge.app.up import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, UsageError
 from forge.kinds import fault as faults
 from forge.plan.faults import (
@@ -112,8 +113,7 @@ def restore(
     if not wanted:
         return None
     require_running(lab.state())
-    keys = tuple(dict.fromkeys(fault.key for fault in wanted))
-    return up(lab, listener, cancel, replace(request, only=keys))
+    return end_faults(lab, wanted, listener, cancel, request)
 
 
 def restore_foreign_workloads(context: FaultContext, observed: Mapping[Key, Observed]) -> None:

@@ -19,11 +19,11 @@ from pathlib import Path
 from typing import Final
 
 import forge
+from forge.app.fault_restore import end_faults
 from forge.app.lab import Lab, LabOptions, now
-from forge.app.up import DEFAULTS, RunListener, RunOptions, up
+from forge.app.up import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, OperationFailed
 from forge.plan.faults import Fault
-from forge.plan.values import Plan, Verb
 
 LOG: Final = "runtime/.fault-timer.log"
 _POLL_S: Final = 0.5
@@ -57,25 +57,18 @@ def started(lab: Lab, names: Collection[str]) -> Iterator[None]:
 
 
 def end_expired(lab: Lab, names: Collection[str], request: RunOptions = DEFAULTS) -> None:
-    """Restore those of the faults whose time is over. Raises ForgeError.
-
-    Nobody watches this run, so it refuses to apply an edit of forge.yaml that replaces or removes something.
-    """
+    """Restore those of the faults whose time is over. Raises ForgeError."""
     due = [fault for fault in _timed(lab, names) if fault.until is not None and fault.until <= now()]
     if not due:
         return
 
-    def check(plan: Plan) -> None:
+    def require_unchanged() -> None:
         if not set(due) <= set(_timed(lab, names)):
             raise _not_ended(due, "another command has changed it meanwhile")
-        for change in (action.change for action in plan.actions):
-            if change.verb in (Verb.REPLACE, Verb.REMOVE) or change.data_loss:
-                raise _not_ended(due, f"that would {change.verb} {change.key}: {change.cause}")
 
-    listener = RunListener(lambda _: None, check, lambda _: None)
-    keys = tuple(dict.fromkeys(fault.key for fault in due))
-    same = replace(lab.options, runtime=lab.state().runtime)
-    _, outcome = up(replace(lab, options=same), listener, threading.Event(), replace(request, only=keys))
+    listener = RunListener(lambda _: None, lambda _: None, lambda _: None)
+    same = replace(lab, options=replace(lab.options, runtime=lab.state().runtime))
+    _, outcome = end_faults(same, due, listener, threading.Event(), request, require_unchanged)
     for error in outcome.failed.values():
         raise _not_ended(due, str(error))
 

@@ -22,10 +22,10 @@ from forge.spec.files import FolderFiles
 from forge.spec.load import Loaded, load
 from forge.spec.model import EnvironmentSpec
 from forge.spec.suggestions import did_you_mean
+from forge.state import location
 from forge.state.lock import locked
 from forge.state.model import State
 from forge.state.overrides import OVERRIDES_FILE, Overrides, read_overrides
-from forge.state.registry import recover_state
 from forge.state.store import FILE as STATE_FILE
 from forge.state.store import StateStore
 
@@ -51,12 +51,14 @@ class Lab:
     """The absolute paths of a lab's forge.yaml, which need not exist, and state directory.
 
     on_read: called with each other file before `load` reads it.
+    is_going_down: lets the state be read after the lab's folder has moved.
     """
 
     config: Path
     state_dir: Path
     options: LabOptions
     on_read: Callable[[Path], None] = field(default=lambda _: None, compare=False, repr=False)
+    is_going_down: bool = False
 
     @property
     def root(self) -> Path:
@@ -98,7 +100,12 @@ class Lab:
 
     @property
     def store(self) -> StateStore:
-        return StateStore(self.state_dir, recover_state)
+        return StateStore(self.state_dir, location.recover_state, self._accept)
+
+    def _accept(self, state: State) -> State:
+        """Every command reads the state through here, and so refuses a moved or copied folder."""
+        location.require_home(state, self.state_dir, for_down=self.is_going_down)
+        return location.seen_from(state, self.root)
 
     def state(self) -> State:
         """Read the state. Raises UsageError FG0401 if the lab is not up."""

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
 
 from forge import catalog
 from forge.app.lab import Lab, now
 from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.app.up import DEFAULTS, RunListener, RunOptions, up
-from forge.errors import ForgeError, Interrupted, UsageError
+from forge.errors import ForgeError, Interrupted
 from forge.plan.facts import RuntimeFacts
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext, StoppableKind
@@ -87,18 +86,5 @@ def start(
     lab: Lab, listener: RunListener, cancel: Cancel, request: RunOptions = DEFAULTS
 ) -> tuple[Plan, RunOutcome]:
     """Run `up` on an existing lab. Raises UsageError FG0401, or FG0874 if that may delete data."""
-
-    def check(plan: Plan) -> None:
-        listener.plan(plan)
-        changes = (action.change for action in plan.actions)
-        if losses := [f"{change.key}: {change.data_loss}" for change in changes if change.data_loss]:
-            raise UsageError(
-                "FG0874",
-                "forge.yaml has changed in a way that may delete data",
-                why="\n".join(losses),
-                hint="undo the edit, or accept it with `praxis-forge up`",
-                changed=False,
-            )
-
     lab.state()
-    return up(lab, replace(listener, plan=check), cancel, request)
+    return up(lab, listener, cancel, request, "start")

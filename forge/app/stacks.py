@@ -65,7 +65,7 @@ def apply(
 ) -> tuple[Plan, RunOutcome]:
     """Apply the selected stacks' steps and their dependencies."""
     part = _only_stacks(lab, cluster, stack, request)
-    return use_case.up(lab, listener, cancel, part)
+    return use_case.up(lab, listener, cancel, part, "stack apply")
 
 
 def _only_stacks(lab: Lab, cluster: str | None, stack: str | None, request: RunOptions) -> RunOptions:

@@ -16,6 +16,7 @@ from forge.app.reconcile.links import unsupported_link
 from forge.app.reconcile.preflight import preflight
 from forge.app.reconcile.prepare import PreparedPlan, prepare
 from forge.errors import ForgeError
+from forge.plan.gate import UP, DeletionGate
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
@@ -119,23 +120,26 @@ def _missing_tool(prepared: PreparedPlan) -> ForgeError | None:
 
 
 def up(
-    lab: Lab, listener: RunListener, cancel: Cancel, request: RunOptions = DEFAULTS
+    lab: Lab, listener: RunListener, cancel: Cancel, request: RunOptions = DEFAULTS, command: str = UP
 ) -> tuple[Plan, RunOutcome]:
-    """Create or update the lab, journaling every action.
+    """Create or update the lab, journaling every action. *command* is what the user asked for.
 
-    Raises ForgeError only before the first change; failed actions are in the outcome. A cancelled run saves
-    its state.
+    Raises ForgeError only before the first change, such as FG0874 if that command may not delete the data
+    that the plan names. Failed actions are in the outcome. A cancelled run saves its state.
     """
+    if request.only and command == UP:
+        command = "a partial up"
     name = _lock_name(lab)
-    with lab.locked(name, "praxis-forge up", listener.note, cancel.is_set):
+    with lab.locked(name, f"praxis-forge {command}", listener.note, cancel.is_set):
         state = lab.store.read_or_new(name)
         prepared = _prepare(lab, state, listener.note, request, pull=cancel)
         listener.plan(prepared.plan)
+        gate = DeletionGate(command).admit(prepared.plan)
         if missing := _unsupported(prepared) or _missing_tool(prepared):
             raise missing
         _preflight(prepared, listener.note)
         return apply_plan(
-            prepared, listener.event, cancel, parallel=request.parallel, timeout_s=request.timeout_s
+            prepared, gate, listener.event, cancel, parallel=request.parallel, timeout_s=request.timeout_s
         )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
 from pathlib import Path
 
 from forge.host.keystore import disk
@@ -19,6 +20,21 @@ from forge.plan.values import Key, Observed, Owner
 def open_material(state_dir: Path) -> KeyMaterial:
     """Open an environment's key material without touching the disk. state_dir: absolute."""
     return DiskMaterial(state_dir)
+
+
+def follow_move(state_dir: Path, old_root: Path, new_root: Path) -> None:
+    """Point the records of certificates at their files in a lab's new folder."""
+
+    def moved(path: str) -> str:
+        if not Path(path).is_relative_to(old_root):
+            return path
+        return str(new_root / Path(path).relative_to(old_root))
+
+    leaves = KeyStoreLayout(state_dir, time.time).leaves
+    for name, record in leaves.all().items():
+        if not Path(record.directory).is_relative_to(new_root) or old_root.is_relative_to(new_root):
+            folders = tuple(map(moved, record.folders))
+            leaves.write(name, replace(record, directory=moved(record.directory), folders=folders))
 
 
 class DiskMaterial:
@@ -53,6 +69,11 @@ class DiskMaterial:
 
     def make_secret(self, wanted: SecretResource, fingerprint: str) -> str:
         return self._secrets.ensure(wanted, fingerprint)
+
+    def would_replace(self, wanted: AuthorityResource | SecretResource) -> bool:
+        if isinstance(wanted, AuthorityResource):
+            return self._authorities.would_replace(wanted)
+        return self._secrets.would_replace(wanted)
 
     def remove(self, key: Key) -> None:
         try:

@@ -13,6 +13,7 @@ from forge.host.engine import Engine, EngineError, volumes
 from forge.host.engine.containers import force_remove
 from forge.host.engine.errors import operation_failed
 from forge.host.engine.labels import MANAGED, key_of, owner_of
+from forge.host.engine.models import ContainerInfo, NetworkInfo
 from forge.plan.data import is_named_volume
 from forge.plan.values import Owner
 
@@ -27,35 +28,53 @@ def count_by_owner(engine: Engine) -> Mapping[Owner, int]:
     return Counter(filter(None, owners))
 
 
+def names(engine: Engine, owner: Owner) -> tuple[str, ...]:
+    """Name everything that `remove` would remove."""
+    found = [f"container {container.name}" for container in _containers(engine, owner)]
+    found += [f"volume {name}" for name, one in _image_volumes(engine).items() if one == owner]
+    found += [f"cluster {cluster[0].cluster}" for cluster, one in _clusters(engine) if one == owner]
+    found += [f"network {network.name}" for network in _networks(engine, owner)]
+    return tuple(found)
+
+
 def remove(engine: Engine, owner: Owner) -> tuple[str, ...]:
     """Remove everything that an environment owns and return the names. Raises OperationFailed."""
-    removed = []
+    removed = names(engine, owner)
     try:
-        for container in engine.containers(_MANAGED):
-            if owner_of(container.labels) == owner:
-                force_remove(engine, container.id)
-                removed.append(f"container {container.name}")
+        for container in _containers(engine, owner):
+            volumes.keep_data(engine, container)
+            force_remove(engine, container.id, with_volumes=False)
         for name, volume_owner in _image_volumes(engine).items():
             if volume_owner == owner:
                 volumes.remove(engine, name)
-                removed.append(f"volume {name}")
         for cluster, cluster_owner in _clusters(engine):
             if cluster_owner == owner:
                 nodes.remove(engine, cluster)
-                removed.append(f"cluster {cluster[0].cluster}")
-        networks = [network for network in engine.networks() if owner_of(network.labels) == owner]
-        engine.call(lambda client: client.network.remove([network.id for network in networks]))
+        for network in _networks(engine, owner):
+            engine.run("network", "rm", network.id)
     except EngineError as error:
         what = f"cannot remove the leftovers of environment {owner.environment}"
         raise operation_failed(what, error) from error
-    return (*removed, *(f"network {network.name}" for network in networks))
+    return removed
+
+
+def _containers(engine: Engine, owner: Owner) -> list[ContainerInfo]:
+    return [container for container in engine.containers(_MANAGED) if owner_of(container.labels) == owner]
+
+
+def _networks(engine: Engine, owner: Owner) -> list[NetworkInfo]:
+    return [network for network in engine.networks() if owner_of(network.labels) == owner]
 
 
 def _image_volumes(engine: Engine) -> dict[str, Owner | None]:
-    found = engine.volumes(MANAGED).items()
-    return {
-        name: owner_of(labels) for name, labels in found if (k := key_of(labels)) and not is_named_volume(k)
-    }
+    found = engine.volumes(MANAGED)
+    inside_named = volumes.inside_named(found, engine.containers(_MANAGED))
+    owners = {}
+    for name, labels in found.items():
+        key = key_of(labels)
+        if key is not None and not is_named_volume(key) and name not in inside_named:
+            owners[name] = owner_of(labels)
+    return owners
 
 
 def _clusters(engine: Engine) -> list[tuple[tuple[nodes.Node, ...], Owner | None]]:

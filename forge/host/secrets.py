@@ -5,12 +5,14 @@ from __future__ import annotations
 import base64
 import hashlib
 import os
+from dataclasses import replace
 from pathlib import Path
 
 from forge import atomic
 from forge.host.keystore import disk
 from forge.host.keystore.layout import KeyStoreLayout, observation
 from forge.host.keystore.records import SecretRecord
+from forge.plan.fingerprint import fingerprint as fingerprint_of
 from forge.plan.resources import SecretResource
 from forge.plan.values import Key, Observed, Owner
 
@@ -23,7 +25,7 @@ class SecretStore:
         record = self._layout.secret_records.read(key.name)
         if record is None:
             return None
-        found = disk.sha256(Path(record.path))
+        found = disk.sha256(self._path(key.name))
         problem = (
             ""
             if found == record.sha256
@@ -31,7 +33,16 @@ class SecretStore:
             if found is None
             else "its value was changed"
         )
-        return observation(owner, key, record.fingerprint, record.sha256, problem)
+        is_generated = record.made and found == record.sha256
+        live = observation(owner, key, record.fingerprint, record.sha256, problem)
+        return replace(live, kept=not is_generated)
+
+    def would_replace(self, wanted: SecretResource) -> bool:
+        """Whether `ensure` would give up a generated value, which it does when the settings change."""
+        record = self._layout.secret_records.read(wanted.name)
+        if record is None or not record.made or disk.sha256(Path(wanted.path)) != record.sha256:
+            return False
+        return not _has_settings(record, wanted)
 
     def ensure(self, wanted: SecretResource, fingerprint: str) -> str:
         """Generate the secret if needed; return its SHA-256. Raises OperationFailed FG0770."""
@@ -60,23 +71,37 @@ class SecretStore:
         if not existing:
             return _generate(wanted), True
         made = record is not None and record.made and hashlib.sha256(existing).hexdigest() == record.sha256
-        if made and record is not None and record.fingerprint != fingerprint:
+        if (
+            made
+            and record is not None
+            and record.fingerprint != fingerprint
+            and not _has_settings(record, wanted)
+        ):
             return _generate(wanted), True
         return existing, made
 
+    def _path(self, name: str) -> Path:
+        """The value's file. The one in its record is stale once the state directory has moved."""
+        return self._layout.secrets / name / "value"
+
     def read(self, name: str) -> bytes | None:
         record = self._layout.secret_records.read(name)
-        return None if record is None else disk.read(Path(record.path))
+        return None if record is None else disk.read(self._path(name))
 
     def remove(self, name: str) -> None:
         """Raises OSError."""
         record = self._layout.secret_records.read(name)
         if record is not None:
-            path = Path(record.path)
+            path = self._path(name)
             if record.made and disk.sha256(path) in (record.sha256, None):
                 atomic.remove(path)
                 disk.remove_empty([path.parent])
         self._layout.secret_records.remove(name)
+
+
+def _has_settings(record: SecretRecord, wanted: SecretResource) -> bool:
+    """Whether the value was made with these settings, wherever the state directory was then."""
+    return record.fingerprint == fingerprint_of(replace(wanted, path=record.path))
 
 
 def _generate(wanted: SecretResource) -> bytes:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from forge import delete
 from forge.errors import UsageError
 from forge.plan.certificates import invalid_names, path_lengths
 from forge.plan.fingerprint import fingerprint
@@ -65,8 +66,9 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     resource = desired.resource
     if not isinstance(resource, AuthorityResource):
         raise TypeError(f"{desired.key} is not an authority")
+    delete.before_new_key(desired.key, resource, context)
     return context.material.make_authority(resource, desired.fingerprint)
 
 
 def remove(observed: Observed, context: ApplyContext) -> None:
-    context.material.remove(observed.key)
+    delete.key_material(observed, context)

@@ -7,6 +7,7 @@ from dataclasses import replace
 from ipaddress import ip_address
 from typing import Final
 
+from forge import delete
 from forge.errors import ForgeError, OperationFailed, UsageError
 from forge.plan.certificates import destination_conflicts, invalid_names, is_plain_name
 from forge.plan.fingerprint import fingerprint
@@ -156,4 +157,4 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
 
 
 def remove(observed: Observed, context: ApplyContext) -> None:
-    context.material.remove(observed.key)
+    delete.key_material(observed, context)

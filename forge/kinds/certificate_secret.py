@@ -11,6 +11,7 @@ from base64 import b64encode
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from forge import delete
 from forge.errors import NotOurs, OperationFailed, UsageError
 from forge.plan.certificates import destination_conflicts
 from forge.plan.facts import RuntimeFacts
@@ -119,7 +120,7 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     _refuse_foreign(resource, found, context)
     identity, secret = kube.identity(), _secret(resource, context)
     if found is not None and found.get("type", secret["type"]) != secret["type"]:  # it is immutable
-        kube.delete((ObjectRef.of(found),), owner=context.owner, cancel=context.cancel)
+        delete.own_objects((ObjectRef.of(found),), resource.cluster, context)
     objects = [*_namespace(resource, kube), secret]
     refs = kube.apply(
         objects,
@@ -186,7 +187,7 @@ def remove(observed: Observed, context: ApplyContext) -> None:
     cluster, _, namespace, name = observed.key.name.split("/")
     kube = context.kube(cluster)
     made = context.previous or (ObjectRef("v1", "Secret", namespace, name),)
-    kube.delete(made, owner=context.owner, cancel=context.cancel)
+    delete.own_objects(made, cluster, context)
     found = read_namespace(kube, namespace)
     if found is None or not _created_for_certificate(found, context):
         return
@@ -202,7 +203,7 @@ def remove(observed: Observed, context: ApplyContext) -> None:
         context.progress(f"keeping namespace {namespace}: it contains {left[0].kind} {left[0].name}{more}")
         return
     it = ObjectRef("v1", "Namespace", "", namespace, str(found["metadata"]["uid"]))
-    kube.delete((it,), owner=context.owner, cancel=context.cancel)
+    delete.empty_namespace(it, cluster, context)
 
 
 def _created_for_certificate(namespace: Object, context: ApplyContext) -> bool:

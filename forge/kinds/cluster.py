@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
+from forge import delete
 from forge.errors import OperationFailed, Unhealthy, UsageError
 from forge.plan.fingerprint import fingerprint
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
@@ -109,7 +110,7 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
         clusters.start(observed, resource, context.progress, context.cancel)
         return observed.id
     if change.verb is Verb.REPLACE and observed is not None and not observed.kept:
-        clusters.remove(observed, resource.full_name, context.cancel)
+        delete.cluster(observed, resource.full_name, context)
     return clusters.create(
         desired.key, resource, context.owner, desired.fingerprint, context.progress, context.cancel
     )
@@ -143,4 +144,4 @@ def stop(observed: Observed, context: ApplyContext) -> None:
 
 def remove(observed: Observed, context: ApplyContext) -> None:
     """Delete the cluster. The adapter reads its full name from the cluster's state directory."""
-    context.clusters.remove(observed, "", context.cancel)
+    delete.cluster(observed, "", context)

@@ -16,6 +16,7 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
+from forge import delete
 from forge.errors import Interrupted, OperationFailed, Unhealthy
 from forge.plan.faults import API_VERSION, Fault, FaultMode
 from forge.plan.interfaces.kube import Kube
@@ -147,7 +148,7 @@ def _kill(kube: Kube, fault: Fault, selector: str, context: ApplyContext) -> Non
             _scale_to_zero(kube, fault)
             # With a grace period of 0 the API would drop the pod before its processes have exited.
             remaining = _await_scale_down(kube, fault, selector, pods, context)
-            kube.delete([_ref(pod) for pod in remaining], grace_s=1, cancel=context.cancel)
+            delete.pods([_ref(pod) for pod in remaining], kube, context, grace_s=1)
 
 
 def _kill_on_nodes(
@@ -161,7 +162,7 @@ def _kill_on_nodes(
         _scale_to_zero(kube, fault)
         remaining = _await_scale_down(kube, fault, selector, pods, context)
         placement |= _placement(remaining)
-        kube.delete([_ref(pod) for pod in remaining], grace_s=0, cancel=context.cancel)
+        delete.pods([_ref(pod) for pod in remaining], kube, context, grace_s=0)
         _await_kubelets(kube, fault, pods, context)
     finally:
         context.clusters.kill_pods(fault.target.cluster, placement)
@@ -201,7 +202,7 @@ def _replace_marked(kube: Kube, fault: Fault, workload: Object, context: ApplyCo
     """Delete pods that an interrupted kill may have left frozen. Returns whether there were any."""
     pods = _pods(kube, fault, pod_selector(workload))
     marked = [_ref(pod) for pod in pods if KILL_ANNOTATION in (pod["metadata"].get("annotations") or {})]
-    return bool(marked and kube.delete(marked, grace_s=1, cancel=context.cancel))
+    return bool(marked) and delete.pods(marked, kube, context, grace_s=1)
 
 
 def _mark(kube: Kube, pod: ObjectRef) -> None:

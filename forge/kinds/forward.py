@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from forge import delete
 from forge.plan.fingerprint import fingerprint
 from forge.plan.host_ports import forward_binding
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
@@ -61,4 +62,4 @@ def stop(observed: Observed, context: ApplyContext) -> None:
 
 
 def remove(observed: Observed, context: ApplyContext) -> None:
-    context.lab.forwards.remove(observed.key.name)
+    delete.forward(observed, context)

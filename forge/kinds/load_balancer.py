@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from forge import delete
 from forge.plan.fingerprint import fingerprint
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, PlanContext
 from forge.plan.resources import BalancerResource, PinnedFile
@@ -73,4 +74,4 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
 
 def remove(observed: Observed, context: ApplyContext) -> None:
     """Delete the pool and advertisement. MetalLB stays, since Services may still hold addresses."""
-    context.kube(observed.key.name).delete(context.previous, owner=context.owner, cancel=context.cancel)
+    delete.own_objects(context.previous, observed.key.name, context)

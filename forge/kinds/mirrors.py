@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from forge import delete
 from forge.plan.fingerprint import fingerprint
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, PlanContext
 from forge.plan.objects import ObjectRef
@@ -50,7 +51,7 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     kube = context.kube(resource.cluster)
     objects: tuple[ObjectRef, ...] = ()
     if resource.discovery is None:
-        kube.delete(context.previous, owner=context.owner, cancel=context.cancel)
+        delete.own_objects(context.previous, resource.cluster, context)
     else:
         config_map = {
             "apiVersion": "v1",
@@ -69,4 +70,4 @@ def remove(observed: Observed, context: ApplyContext) -> None:
     name = observed.key.name
     cluster = ClusterResource(name, context.records()[Key("cluster", name)].name, Driver.KIND)
     context.images.set_mirrors(cluster, {}, context.progress)
-    context.kube(name).delete(context.previous, owner=context.owner, cancel=context.cancel)
+    delete.own_objects(context.previous, name, context)

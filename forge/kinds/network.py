@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
+from forge import delete
 from forge.plan.allocate import dynamic_range
 from forge.plan.fingerprint import fingerprint
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
@@ -36,9 +37,9 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     if not isinstance(resource, NetworkResource):
         raise TypeError(f"{desired.key} is not a network")
     if change.verb is Verb.REPLACE and observed is not None:
-        context.host.remove_network(observed)
+        delete.network(observed, context)
     return context.host.create_network(desired.key, resource, context.owner, desired.fingerprint)
 
 
 def remove(observed: Observed, context: ApplyContext) -> None:
-    context.host.remove_network(observed)
+    delete.network(observed, context)

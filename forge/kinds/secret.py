@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from forge import delete
 from forge.plan.fingerprint import fingerprint
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.resources import SecretResource
@@ -32,8 +33,9 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     resource = desired.resource
     if not isinstance(resource, SecretResource):
         raise TypeError(f"{desired.key} is not a secret")
+    delete.before_new_key(desired.key, resource, context)
     return context.material.make_secret(resource, desired.fingerprint)
 
 
 def remove(observed: Observed, context: ApplyContext) -> None:
-    context.material.remove(observed.key)
+    delete.key_material(observed, context)

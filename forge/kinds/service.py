@@ -6,6 +6,7 @@ from dataclasses import replace
 from pathlib import PurePosixPath
 from typing import Final
 
+from forge import delete
 from forge.errors import UsageError
 from forge.plan.data import volume_location
 from forge.plan.fingerprint import fingerprint
@@ -39,6 +40,7 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     desired = tuple(_desired_or_pending(service, spec, context) for service in spec.spec.services)
     if context.runtime == "embedded":
         _refuse_unmapped(spec)
+        _refuse_image_checks(spec)
     return desired
 
 
@@ -85,9 +87,18 @@ def _desired(service: Service, spec: Environment, context: PlanContext) -> Desir
         needs=_needs(service, spec, context, bases),
         start=service.auto_start,
         gated=service.health_check is not None and service.health_gate,
+        is_server=service.is_server and not _is_awaited_as_job(service, spec),
         replaces_with=bases,
         watched=tuple(_mount(v, spec, context).source for v in service.volumes if v.restart_on_change),
     )
+
+
+def _is_awaited_as_job(service: Service, spec: Environment) -> bool:
+    for other in spec.spec.services:
+        for dependency in other.depends_on:
+            if dependency.name == service.name and dependency.condition == "completed":
+                return True
+    return False
 
 
 def _needs(
@@ -125,6 +136,8 @@ def _resource(service: Service, spec: Environment, context: PlanContext) -> Serv
         inherit_host_group=service.inherit_host_group,
         entrypoint=service.entrypoint,
         user=service.user,
+        working_dir=service.working_dir,
+        shm_bytes=service.shm_size,
     )
 
 
@@ -140,7 +153,7 @@ def _mount(volume: Volume, spec: Environment, context: PlanContext) -> Mount:
     source = (
         PurePosixPath(context.state_dir, *path.parts[1:]) if inside else PurePosixPath(context.root) / path
     )
-    return Mount(str(source), volume.target, read_only=volume.read_only, create=inside)
+    return Mount(str(source), volume.target, volume.read_only, create=inside, is_foreign=path.is_absolute())
 
 
 def _health(check: HealthCheckSpec) -> HealthCheck:
@@ -181,6 +194,19 @@ def _refuse_unmapped(spec: Environment) -> None:
     )
 
 
+def _refuse_image_checks(spec: Environment) -> None:
+    """Raise UsageError FG0501 for a health check that only an image knows."""
+    for service in spec.spec.services:
+        if service.health_check is not None and service.health_check.type == "image":
+            raise UsageError(
+                "FG0501",
+                f"the health check of service {service.name!r} cannot run on the embedded runtime",
+                why="`type: image` needs the image, and this runtime reads none",
+                hint="write the check as type exec, http or tcp, or use --runtime docker",
+                changed=False,
+            )
+
+
 def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> str:
     resource = desired.resource
     if not isinstance(resource, ServiceResource):
@@ -189,7 +215,7 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
         context.host.start_service(observed, resource)
         return observed.id
     if change.verb is Verb.REPLACE and observed is not None:
-        context.host.remove_service(observed)
+        delete.service(observed, context)
     return context.host.create_service(
         desired.key, resource, context.owner, desired.fingerprint, context.cancel
     )
@@ -200,4 +226,4 @@ def stop(observed: Observed, context: ApplyContext) -> None:
 
 
 def remove(observed: Observed, context: ApplyContext) -> None:
-    context.host.remove_service(observed)
+    delete.service(observed, context)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from forge import delete
 from forge.plan.data import DISPOSABLE, KEEP, volume_location
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.values import Change, Desired, Key, Observed
@@ -31,4 +32,4 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
 
 
 def remove(observed: Observed, context: ApplyContext) -> None:
-    context.host.remove_volume(observed)
+    delete.volume(observed, context)

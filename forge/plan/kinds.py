@@ -41,9 +41,9 @@ TRAITS: Mapping[str, KindTraits] = {
     "network": KindTraits("host", used_by=("service", "cluster")),
     "image": KindTraits("host", keyed_field="fingerprint"),
     "volume": KindTraits("host", used_by=("service",), is_storage=True, data_loss="deletes its data"),
-    "authority": KindTraits("disk"),
+    "authority": KindTraits("disk", data_loss="deletes its key"),
     "certificate": KindTraits("disk"),
-    "secret": KindTraits("disk", keyed_field="id"),
+    "secret": KindTraits("disk", data_loss="deletes its generated value", keyed_field="id"),
     "cluster": KindTraits(
         is_cluster=True,
         used_by=("service", "forward", "link"),

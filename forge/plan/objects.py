@@ -89,6 +89,9 @@ class Chart(NamedTuple):
 
 
 UNDO = "undo"
+FILE = "file"
+FOUND_FILE = "found-file"
+"""A file that a step names as its output, but that was there before it. It is never deleted."""
 
 
 class StepOutput(NamedTuple):
@@ -96,3 +99,7 @@ class StepOutput(NamedTuple):
 
     kind: str
     name: str
+
+    @property
+    def is_undo(self) -> bool:
+        return self.kind == UNDO

@@ -107,6 +107,7 @@ class Desired:
     timeout_s: the time that applying it may take, if that exceeds the run's limit.
     captures_secrets: its captures are stored apart from the state.
     settings: text to record, for commands that must know the resource without reading forge.yaml.
+    is_server: it must keep running, so it has not completed if it exits with 0.
     """
 
     key: Key
@@ -125,6 +126,7 @@ class Desired:
     timeout_s: float = 0.0
     captures_secrets: bool = False
     settings: str = ""
+    is_server: bool = False
 
 
 PAUSED = "paused"
@@ -190,6 +192,7 @@ class Recorded:
     was about to create (objects without a UID), as `outputs` does for a step's files and DNS zones.
     pending: the step must run again even if nothing changes. secret: its captures are stored apart from
     the state. resume: it ran until the lab's `stop`. settings: as in `Desired`.
+    refused: what its last run did not delete, because the plan had not named it.
     """
 
     key: Key
@@ -209,6 +212,7 @@ class Recorded:
     secret: bool = False
     resume: bool = False
     settings: str = ""
+    refused: tuple[str, ...] = ()
 
     @property
     def secret_captures(self) -> Mapping[str, str]:
@@ -220,7 +224,7 @@ class Recorded:
 
     @property
     def all_outputs(self) -> tuple[StepOutput, ...]:
-        """The outputs, including the file that an older Forge recorded only as `name`."""
+        """The outputs, including the file that an older Forge recorded only as `name`. For reading those."""
         named = (StepOutput("file", self.name),) if self.name and self.key.traits.in_sequence else ()
         return self.outputs or named
 
@@ -242,13 +246,16 @@ class Change:
     """An action on a resource, with its cause.
 
     UPDATE reconciles in place and may find nothing to do. WAIT only awaits the health gate; KEEP does
-    nothing. data_loss: the stored data that it deletes, as a phrase.
+    nothing. data_loss: the stored data that it deletes, as a phrase. lost: the names of the things that hold
+    that data. is_loss_conditional: they go only if a value that the run computes turns out to differ.
     """
 
     verb: Verb
     key: Key
     cause: str
     data_loss: str = ""
+    lost: tuple[str, ...] = field(default=(), compare=False)
+    is_loss_conditional: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

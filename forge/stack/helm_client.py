@@ -6,6 +6,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
+from forge import delete
 from forge.errors import ToolMissing
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.progress import Cancel
@@ -63,7 +64,8 @@ def uninstall(release: HelmRelease, cluster: str, context: ApplyContext) -> None
         objects = ReleaseObjects(release, kube)
         objects.detach_moved(context.owner)
         current = [] if status["info"]["status"] == "uninstalled" else list(release_objects(status))
-        kube.delete(objects.strays(current), cancel=context.cancel)
+        delete.before_helm(objects.strays(()), cluster, context)
+        delete.known_objects(objects.strays(current), cluster, context, context.cancel)
         client.run("uninstall", "--wait")
 
 

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from forge.errors import ForgeError
-from forge.plan.objects import Object, ObjectRef
+from forge.plan.objects import FILE, FOUND_FILE, Object, ObjectRef
 from forge.plan.resources import StepResource
 from forge.plan.values import Key, Recorded
 from forge.stack.cluster_view import ClusterView
@@ -63,7 +63,7 @@ class StepOverlaps:
             return set()
         return {
             *(ref.identity for ref in record.objects),
-            *record.all_outputs,
+            *(one._replace(kind=FILE) if one.kind == FOUND_FILE else one for one in record.outputs),
             *record.releases,
             *record.captures,
         }

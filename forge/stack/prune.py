@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
-from forge.plan.interfaces.files import ANY_ROOT
+from forge import delete
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
 from forge.plan.objects import ObjectRef, StepOutput
@@ -36,8 +36,8 @@ def prune(
         return dropped
     charted = view.charted(later)
     unclaimed = [ref for ref in unclaimed if ref.identity not in charted]
-    _delete(unclaimed, view.kube, context)
-    _remove_outputs([one for one in outputs if one not in declared.outputs], view.kube, context)
+    _delete(unclaimed, step.cluster, context)
+    _remove_outputs(key, [one for one in outputs if one not in declared.outputs], view.kube, context)
     releases = []
     for recorded in dropped.releases:
         if (release := view.namespaces.recorded(recorded)) in declared.releases:
@@ -62,8 +62,8 @@ def remove_all(key: Key, dropped: ApplyIntent, context: ApplyContext) -> None:
         uninstall(release, str(key.cluster), context)
     if dropped.objects or dropped.outputs:
         kube = context.kube(str(key.cluster))
-        _delete(_applied_by(key, dropped.objects, kube, context), kube, context)
-        _remove_outputs(_unshared(key, dropped.outputs, context), kube, context)
+        _delete(_applied_by(key, dropped.objects, kube, context), str(key.cluster), context)
+        _remove_outputs(key, _unshared(key, dropped.outputs, context), kube, context)
 
 
 def _applied_by(key: Key, refs: Iterable[ObjectRef], kube: Kube, context: ApplyContext) -> list[ObjectRef]:
@@ -79,7 +79,8 @@ def _applied_by(key: Key, refs: Iterable[ObjectRef], kube: Kube, context: ApplyC
     return owned
 
 
-def _delete(refs: Collection[ObjectRef], kube: Kube, context: ApplyContext) -> None:
+def _delete(refs: Collection[ObjectRef], cluster: str, context: ApplyContext) -> None:
+    kube = context.kube(cluster)
     for ref in tuple(refs):
         if ref.identity[:2] == ("", "Namespace") and (theirs := others_in(ref.name, kube, context.owner)):
             context.progress(f"keeping {ref}: another lab has {theirs[0]} in it")
@@ -88,7 +89,7 @@ def _delete(refs: Collection[ObjectRef], kube: Kube, context: ApplyContext) -> N
     if refs:
         count = "an object that is" if len(refs) == 1 else f"{len(refs)} objects that are"
         context.progress(f"removing {count} no longer declared")
-        kube.delete(refs, owner=context.owner, cancel=context.cancel)
+        delete.own_objects(refs, cluster, context)
 
 
 def _unshared(key: Key, outputs: Collection[StepOutput], context: ApplyContext) -> list[StepOutput]:
@@ -97,16 +98,16 @@ def _unshared(key: Key, outputs: Collection[StepOutput], context: ApplyContext) 
         output
         for record in (context.records().values() if outputs else ())
         if record.key != key and record.phase is not RecordPhase.REMOVING
-        for output in record.all_outputs
+        for output in record.outputs
         if output.kind == "file" or record.key.cluster == key.cluster
     }
     return [output for output in outputs if output not in shared]
 
 
-def _remove_outputs(outputs: Collection[StepOutput], kube: Kube, context: ApplyContext) -> None:
+def _remove_outputs(key: Key, outputs: Collection[StepOutput], kube: Kube, context: ApplyContext) -> None:
     run_undos(outputs, context)
     for output in outputs:
         if output.kind == "zone":
             remove_zone(output.name, kube, context)
-        else:  # the original spec.root is unknown, but the path was checked when it was written
-            context.files.within(ANY_ROOT).remove(output.name)
+        elif not output.is_undo:
+            delete.step_file(key, output, context)

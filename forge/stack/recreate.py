@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from forge import delete
 from forge.errors import ForgeError
 from forge.plan.objects import ObjectRef
 from forge.stack.task import StepTask
@@ -25,7 +26,7 @@ def delete_for_recreation(task: StepTask, ref: ObjectRef) -> bool:
         task.context.progress(f"keeping {ref}: to recreate it, delete it yourself")
         return False
     task.context.progress(f"recreating {ref}")
-    task.kube.delete([ref], cancel=task.deadline)
+    delete.known_objects([ref], task.cluster, task.context, task.deadline)
     return True
 
 

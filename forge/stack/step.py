@@ -192,6 +192,10 @@ class StepType(BaseStep):
         """Whether an output now differs from what it would write."""
         return False
 
+    def keeps_its_file(self, sources: StepSources) -> bool:
+        """Whether its output file already has what it would write."""
+        return False
+
     def cannot_repeat(self, view: ClusterView) -> bool:
         """Whether its earlier success must stand, because what it acted on is gone."""
         return False

@@ -79,7 +79,7 @@ def check_drift(
     files = lab.files.within(ANY_ROOT)
     for key, record in records.items():
         intact = all(is_intact(key, ref) for ref in {ref.identity: ref for ref in record.objects}.values())
-        written = all(files.exists(name) for kind, name in record.all_outputs if kind != "zone")
+        written = all(files.exists(name) for kind, name in record.outputs if kind != "zone")
         edited = (
             not partial
             and key in steps

@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from forge import delete
 from forge.errors import Interrupted
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
-from forge.plan.objects import HelmRelease, ObjectRef, StepOutput
+from forge.plan.objects import FILE, FOUND_FILE, HelmRelease, ObjectRef, StepOutput
 from forge.plan.resources import StepResource
 from forge.retry import Deadline
 from forge.stack.cluster_view import ClusterView
 from forge.stack.expand import RenderedStep
+from forge.stack.file_ownership import has_content, is_foreign, is_users
 from forge.stack.step import StepSources, StepType
 
 
@@ -62,10 +64,30 @@ class StepTask:
         )
 
     def intend_outputs(self) -> tuple[StepOutput, ...]:
-        """Record the step's outputs before it writes them, and return them."""
-        outputs = tuple(self.step.outputs().values())
-        self.intend(outputs)
-        return outputs
+        """Record the step's files before its command runs, and return them.
+
+        A file that is there already is recorded as found, so that it never goes with the step.
+        """
+        outputs = []
+        for path in self.step.output_files().values():
+            is_found = is_foreign(path, self.context.records(), self.files)
+            outputs.append(StepOutput(FOUND_FILE if is_found else FILE, path))
+        self.intend(tuple(outputs))
+        return tuple(outputs)
+
+    def write_output(self, path: str, data: bytes, mode: int = 0o644) -> tuple[StepOutput, ...]:
+        """Record and write the step's file. An identical one is left untouched, so watchers do not fire."""
+        output = StepOutput(FILE, path)
+        is_identical = has_content(path, data, self.files)
+        if is_users(path, self.context.records(), self.files):
+            if is_identical:
+                output = StepOutput(FOUND_FILE, path)
+            else:
+                delete.before_overwrite(path, self.cluster, self.context)
+        self.intend((output,))
+        if not is_identical:
+            self.files.write(path, data, mode)
+        return (output,)
 
     def intend(self, outputs: tuple[StepOutput, ...]) -> None:
         if outputs:

@@ -12,6 +12,7 @@ import json
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass, field
 
+from forge import delete
 from forge.errors import OperationFailed
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.resource_kind import ApplyContext
@@ -71,6 +72,8 @@ def undo_replaced(resource: StepResource, view: ClusterView, context: ApplyConte
 def run_undos(outputs: Iterable[StepOutput], context: ApplyContext) -> None:
     """Run and forget the undos among the outputs, newest first. Raises OperationFailed FG0793."""
     saved = {one: undo for one in outputs if one.kind == UNDO and (undo := _load(one, context))}
+    for output, undo in saved.items():
+        delete.before_undo(output, undo.invocation.cluster, context)
     for output, undo in sorted(saved.items(), key=lambda pair: -pair[1].at):
         try:
             _run(undo, output, context)
@@ -78,7 +81,7 @@ def run_undos(outputs: Iterable[StepOutput], context: ApplyContext) -> None:
             if undo.is_done and not is_lost(undo.invocation.cluster, undo.cluster_id, context):
                 raise
             context.progress(f"warning: {error.what}: {error.why}")  # there may be nothing to undo
-        context.files.remove(output.name)
+        delete.saved_undo(output, context)
 
 
 def is_lost(cluster: str, identity: str, context: ApplyContext) -> bool:

@@ -45,6 +45,7 @@ class State:
     kept: entries of `.forge/runtime` that predate the first `up`, which `down` leaves.
     faults: active faults, until `fault restore` or `up`.
     key: for fingerprints; stored in a file of its own.
+    home, root: the state directory and that of forge.yaml at the last `up`; empty from earlier releases.
     """
 
     owner: Owner
@@ -56,6 +57,8 @@ class State:
     kept: tuple[str, ...] = ()
     faults: tuple[Fault, ...] = ()
     key: bytes = field(default=b"", repr=False, compare=False)
+    home: str = ""
+    root: str = ""
 
     @property
     def is_stopped(self) -> bool:
@@ -110,6 +113,7 @@ def to_json(state: State) -> dict[str, Any]:
         "environmentId": state.owner.environment_id,
         "runtime": state.runtime,
         "kept": list(state.kept),
+        **({"home": state.home, "root": state.root} if state.home else {}),
         **({"faults": [_fault_json(fault) for fault in state.faults]} if state.faults else {}),
         "network": {
             "subnet": state.allocation.subnet,
@@ -143,6 +147,8 @@ def from_json(
         generation=int(document["generation"]),
         runtime=str(document["runtime"]),
         kept=tuple(map(str, document.get("kept", ()))),
+        home=str(document.get("home", "")),
+        root=str(document.get("root", "")),
         faults=tuple(map(_fault, document.get("faults", ()))),
         allocation=_allocation(network),
         resources={r.key: r for r in (_record(k, v) for k, v in document["resources"].items())},
@@ -185,7 +191,8 @@ def record_json(record: Recorded) -> dict[str, Any]:
         **({"objects": [_object_json(ref) for ref in record.objects]} if record.objects else {}),
         **({"releases": [[r.namespace, r.name] for r in record.releases]} if record.releases else {}),
         **({"expiresAt": record.expires_at} if record.expires_at is not None else {}),
-        **({"outputs": list(map(list, record.outputs))} if record.outputs else {}),
+        **({"outputs": list(map(list, record.outputs))} if record.key.traits.in_sequence else {}),
+        **({"refused": list(record.refused)} if record.refused else {}),
         **({"resume": True} if record.resume else {}),
         **({"settings": record.settings} if record.settings else {}),
         **({"pending": True} if record.pending else {}),
@@ -262,7 +269,7 @@ def _texts(value: Mapping[Any, Any]) -> dict[str, str]:
 def _record(key: str, value: Mapping[str, Any]) -> Recorded:
     if Key.parse(key).kind == links.KIND:
         _ = links.decode(value["settings"])  # raises for a damaged one
-    return Recorded(
+    record = Recorded(
         key=Key.parse(key),
         phase=RecordPhase(value["phase"]),
         name=str(value["name"]),
@@ -283,4 +290,8 @@ def _record(key: str, value: Mapping[str, Any]) -> Recorded:
         settings=str(value.get("settings", "")),
         pending=bool(value.get("pending")),
         expires_at=None if value.get("expiresAt") is None else float(value["expiresAt"]),
+        refused=tuple(map(str, value.get("refused", ()))),
     )
+    if "outputs" not in value:  # an earlier release may have recorded a step's file only as its name
+        return replace(record, outputs=record.all_outputs)
+    return record

@@ -12,9 +12,10 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from forge import atomic
-from forge.plan.values import Owner
 from forge.state.lock import host_directory
-from forge.state.model import State
+
+_WITNESSED = ".gitignore"
+"""The one file of a state directory that is never rewritten and has no secret."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,17 +31,17 @@ class RegistryEntry:
 
 def register(entry: RegistryEntry) -> None:
     """Save an entry. Write errors are ignored, because a lab works without one."""
-    if _read(_file(entry.environment_id)) == entry:
-        return
     with suppress(OSError):
-        folder = _folder()
-        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        atomic.write(_file(entry.environment_id), json.dumps(asdict(entry)).encode())
+        if find(entry.environment_id) != entry:
+            _folder().mkdir(mode=0o700, parents=True, exist_ok=True)
+            atomic.write(_file(entry.environment_id), json.dumps(asdict(entry)).encode())
+        _link_witness(entry)
 
 
 def unregister(environment_id: str) -> None:
     """Delete a lab's entry, if it has one. The folder stays, because another lab may be registering."""
     with suppress(OSError):
+        _witness(environment_id).unlink(missing_ok=True)
         _file(environment_id).unlink()
 
 
@@ -49,12 +50,41 @@ def entries() -> tuple[RegistryEntry, ...]:
     return tuple(sorted(_entries(), key=lambda e: (e.environment, e.environment_id)))
 
 
-def recover_state(state_dir: Path) -> State | None:
-    """Recover the owner and runtime of a lab whose state file was deleted, so it keeps its resources."""
-    for entry in _entries():
-        if entry.state_dir == str(state_dir):
-            return State(Owner(entry.environment, entry.environment_id), runtime=entry.runtime)
-    return None
+def find(environment_id: str) -> RegistryEntry | None:
+    return _read(_file(environment_id))
+
+
+def is_linked_elsewhere(entry: RegistryEntry) -> bool:
+    """Whether the lab's state directory still exists under another path, as its hard link shows."""
+    witness = _witness(entry.environment_id)
+    try:
+        links = witness.stat().st_nlink
+    except OSError:
+        return False
+    return links > 1 and not _is_same_file(witness, Path(entry.state_dir, _WITNESSED))
+
+
+def _link_witness(entry: RegistryEntry) -> None:
+    """Hard-link a file of the state directory. The link count then tells a move from a deletion.
+
+    That needs both on one file system. Without it, only a search finds a moved lab.
+    """
+    witness = _witness(entry.environment_id)
+    file = Path(entry.state_dir, _WITNESSED)
+    if not _is_same_file(witness, file):
+        witness.unlink(missing_ok=True)
+        witness.hardlink_to(file)
+
+
+def _is_same_file(first: Path, second: Path) -> bool:
+    try:
+        return first.samefile(second)
+    except OSError:
+        return False
+
+
+def _witness(environment_id: str) -> Path:
+    return _folder() / f"{environment_id}.link"
 
 
 def _entries() -> Iterator[RegistryEntry]:

@@ -38,9 +38,16 @@ class StateStore:
     """Access to the state file in *directory*, which is created on the first write.
 
     Writers must hold the lab's lock; readers need none. *recover* supplies a state when the file is missing.
+    *accept* gets each state that is read, and may adjust or refuse it.
     """
 
-    def __init__(self, directory: Path, recover: Callable[[Path], State | None] = lambda _: None) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        recover: Callable[[Path], State | None] = lambda _: None,
+        accept: Callable[[State], State] = lambda state: state,
+    ) -> None:
+        self._accept = accept
         self.directory = directory
         self._recover = recover
         self.path = directory / FILE
@@ -67,9 +74,10 @@ class StateStore:
             document = _replay(json.loads(text), log)
             with suppress(AttributeError):  # not our format; decoding says so
                 self._add_captures(document)
-            return from_json(document, str(self.path)).with_key(self._key())
+            state = from_json(document, str(self.path)).with_key(self._key())
         except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
             raise self._damaged(_describe_damage(text, error)) from error
+        return self._accept(state)
 
     def _add_captures(self, document: Any) -> None:
         """Put the secret captures into their records. A step whose values are lost must run again."""

@@ -154,3 +154,75 @@ def test_a_named_volume_outlives_down_only_if_kept(lab):
     assert lab.rows() == ["a", "b", "c"]
     lab("down")
     assert lab.rows() == ["c"]
+
+
+@on_docker
+@pytest.mark.parametrize("version", [None, pytest.param("0.3.0", marks=pytest.mark.long)])
+def test_a_kept_volume_keeps_what_the_image_declares_below_it(lab, docker, version, tmp_path):
+    image = "praxis.test/nested:dev"
+    if docker.image_id(image) is None:
+        import_tree(docker, image, python_tree(), "VOLUME /srv/data")
+    nested = {"image": image, "env": {"LOG": "a", "DIR": "/srv/data"}, "volumes": ["rows:/srv"]}
+    lab.write("a", keep=True, **nested)
+    if version:
+        released_up(lab, version, tmp_path / "release")
+    assert lab.rows() == ["a"]
+    assert lab.losses() == []
+    lab("down")
+    assert lab.rows() == ["a", "a"]
+    (lab.folder / "srv").mkdir()
+    lab.write("a", keep=False, **nested | {"name": "other", "volumes": ["./srv:/srv"]})
+    lab("up")
+    eventually((lab.folder / "srv/data/rows").exists)
+
+
+@pytest.mark.parametrize("lab", ["embedded"], indirect=True)
+def test_a_mount_inside_a_kept_volume_costs_it_no_data(lab):
+    (lab.folder / "conf").mkdir()
+    lab.write("a", keep=True, volumes=["rows:/data", "./conf:/data/etc/conf"])
+    assert lab.rows() == ["a"]
+    assert [change["dataLoss"] for change in lab.data("down", "--dry-run")["plan"]["changes"]] == [None] * 2
+    lab("down")
+    lab.write("b", keep=False, volumes=["rows:/data"])
+    assert lab.rows() == ["a", "b"]
+
+
+@on_both
+def test_only_up_replaces_a_service_with_files_of_its_own(lab):
+    lab.write("a", env={"LOG": "a", "DIR": "."})
+    lab.rows()
+    lab.write("b", env={"LOG": "b", "DIR": "/tmp"}, args=["sleep", "600"])
+    assert "deletes what it wrote outside its volumes: /rows" in lab("plan").stdout
+    assert "FG0874" in lab("service", "restart", "db", check=2).stderr
+    assert lab("service", "exec", "db", "--", "cat", "rows").stdout == "a\n"
+    lab("fault", "kill", "db")
+    (lab.folder / "forge.yaml").write_text("typo: [")
+    lab("fault", "restore", "--all")
+    eventually(lambda: lab("service", "exec", "db", "--", "cat", "rows").stdout == "a\na\n")
+
+
+@on_docker
+def test_the_fields_that_compose_files_need(lab, docker, tmp_path):
+    image, outside = "praxis.test/checked:dev", tmp_path / "outside"
+    if docker.image_id(image) is None:
+        import_tree(docker, image, python_tree(), "HEALTHCHECK --interval=1h CMD cat /outside/ready")
+    outside.mkdir()
+    fields = {"workingDir": "/outside", "shmSize": "128m", "volumes": [f"{outside}:/outside"]}
+    args = ["sh", "-c", 'cat /proc/mounts >ready; trap "exit 0" TERM; sleep 600 & wait']
+    lab.write(
+        "a", image=image, args=args, healthCheck={"type": "image"}, ports=["127.0.0.1::80-81"], **fields
+    )
+    lab("up")
+    assert "size=131072k" in (outside / "ready").read_text()
+    assert len(docker.container(f"{lab.folder.name}-db").ports) == 2
+    (outside / "ready").unlink()
+    lab("status", check=6)
+    lab.write("b", healthCheck={"type": "image", "interval": "50ms"})
+    assert "the image has no HEALTHCHECK" in lab("up", check=6).stderr
+
+
+@pytest.mark.parametrize("lab", ["embedded"], indirect=True)
+def test_an_embedded_service_starts_in_its_working_directory(lab):
+    lab.write("a", keep=False, workingDir="/data/new", env={"LOG": "a", "DIR": "."})
+    assert lab.rows() == ["a"]
+    assert (lab.folder / ".forge/volumes/rows/new/rows").exists()

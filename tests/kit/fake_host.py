@@ -205,6 +205,12 @@ class FakeHost:
             if self._phase(thing)[0] is not Phase.RUNNING:
                 self._start(thing)
 
+    def resume_service(self, observed):
+        self.start_service(observed, self._container(observed).resource)
+
+    def written_files(self, observed):
+        return ()
+
     def stop_service(self, observed: Observed, grace_s: float = 10.0) -> None:
         with self._mutation(f"stop_service {observed.key.name}"):
             thing = self._container(observed)

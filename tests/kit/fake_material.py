@@ -13,6 +13,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from forge.errors import NotOurs, OperationFailed
+from forge.plan.fingerprint import fingerprint as fingerprint_of
 from forge.plan.resources import AuthorityResource, LeafResource, SecretResource
 from forge.plan.values import Key, Observed, Owner, Phase
 
@@ -135,6 +136,13 @@ class FakeMaterial:
     def _ends(self, made_at: float, lifetime_s: float) -> str:
         left = made_at + lifetime_s - self._shelf.now
         return f"it expires in {left:.0f} s" if left < lifetime_s / 3 else ""
+
+    def would_replace(self, wanted):
+        if isinstance(wanted, AuthorityResource):
+            known = self._shelf.authorities.get(wanted.name)
+            return known is not None and known.subject != (wanted.common_name, wanted.organization)
+        value = self._shelf.secrets.get(wanted.name)
+        return value is not None and value.made and value.fingerprint != fingerprint_of(wanted)
 
     def make_authority(self, wanted: AuthorityResource, fingerprint: str) -> str:
         with self._shelf.lock:

@@ -12,6 +12,7 @@ from forge.errors import OperationFailed
 from forge.host.files import LabFiles
 from forge.host.tools.adapter import LabTools
 from forge.plan.facts import RuntimeFacts
+from forge.plan.gate import DOWN, DeletionGate
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, PlanContext
@@ -145,7 +146,15 @@ class StepLab:
         kind.remove(Observed(key, OWNER, None, Phase.PRESENT), site)
 
     def site(self) -> ApplyContext:
-        return ApplyContext(FakeHost(Machine()), OWNER, self.said.append, self.cancel, self, self.facts)
+        return ApplyContext(
+            FakeHost(Machine()),
+            OWNER,
+            self.said.append,
+            self.cancel,
+            self,
+            self.facts,
+            gate=DeletionGate(DOWN),
+        )
 
 
 def reach(cluster: EmbeddedCluster) -> ClusterAccess:

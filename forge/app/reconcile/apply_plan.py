@@ -16,7 +16,7 @@ from forge.app.reconcile.desired import (
 from forge.app.reconcile.executor import Executor, ExecutorContext, retry_transient
 from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.links import LinkSync
-from forge.app.reconcile.masking import masked
+from forge.app.reconcile.masking import contains_secret, masked
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.reconcile.rollouts import with_rollouts
 from forge.app.reconcile.service_monitor import ServiceGates
@@ -25,6 +25,7 @@ from forge.kinds import fault as faults
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import KIND as FAULT
 from forge.plan.fingerprint import has_other_key
+from forge.plan.gate import DeletionGate
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult
@@ -37,6 +38,7 @@ from forge.state.registry import RegistryEntry, register
 
 def apply_plan(
     prepared: PreparedPlan,
+    deletions: DeletionGate,
     on_event: Callable[[ActionEvent], None],
     cancel: Cancel,
     *,
@@ -50,6 +52,7 @@ def apply_plan(
         raise ValueError("a run needs a state to write to")
     if not state.generation:
         state = replace(state, kept=lab.store.kept())
+    state = replace(state, home=str(lab.state_dir.resolve()), root=str(lab.root))
     journal = Journal(lab.store, state, now)
     no_op = _is_no_op(prepared)
     if not no_op:
@@ -62,8 +65,10 @@ def apply_plan(
     )
     register(entry)
     lab.save_overrides()
-    _repair_records(journal, prepared)
     adapters = prepared.factories.adapters(desired_state.runtime)
+    is_secret = partial(contains_secret, loaded=desired_state.loaded, journal=journal, adapters=adapters)
+    journal.hide_captures(desired_state.resources, is_secret)
+    _repair_records(journal, prepared)
     for cluster in desired_state.clusters.values():
         adapters.clusters.update_images(cluster)
     late = LateValues(prepared, journal, adapters)
@@ -71,13 +76,15 @@ def apply_plan(
     tools = ExecutorContext(
         prepared.host,
         adapters,
+        deletions,
         late.resolve,
         late.facts,
         prepared.restarts.is_outdated,
         prepared.forced,
         prepared.partial,
-        handlers={FAULT: partial(_restore_fault, journal, links)},
+        handlers={FAULT: partial(restore_fault, journal, links)},
         apply_links=links.apply,
+        is_secret=is_secret,
     )
     executor = Executor(tools, journal, desired_state.resources, prepared.observed, cancel, timeout_s)
     gates = ServiceGates(prepared.host, journal, executor.desired, cancel, timeout_s)
@@ -153,7 +160,7 @@ def _is_no_op(prepared: PreparedPlan) -> bool:
     )
 
 
-def _restore_fault(journal: Journal, links: LinkSync, key: Key, context: ApplyContext) -> None:
+def restore_fault(journal: Journal, links: LinkSync, key: Key, context: ApplyContext) -> None:
     """End a fault of a workload or the network. The change to a workload is recorded, so it is not drift."""
     for fault in (f for f in journal.state.faults if f.key == key):
         if fault.traffic is not None:
@@ -167,7 +174,7 @@ def _restore_fault(journal: Journal, links: LinkSync, key: Key, context: ApplyCo
 
 
 def _clear_restored_faults(journal: Journal, prepared: PreparedPlan, outcome: RunOutcome) -> None:
-    """Clear the faults of restarted services and clusters. `_restore_fault` clears the others."""
+    """Clear the faults of restarted services and clusters. `restore_fault` clears the others."""
     for fault in journal.state.faults:
         wanted = fault.key in prepared.plan.desired
         is_down = fault.key in outcome.failed or fault.key in outcome.skipped
@@ -192,7 +199,6 @@ def _repair_records(journal: Journal, prepared: PreparedPlan) -> None:
     kept = {c.key for c in prepared.plan.kept} | {
         a.change.key for a in prepared.plan.actions if a.change.verb is Verb.WAIT
     }
-    journal.hide_captures(wanted)
     for key in kept & wanted.keys():
         instance, record = prepared.observed.get(key), journal.state.resources.get(key)
         is_stale = record is None or record.phase is not RecordPhase.CREATED or record.resume

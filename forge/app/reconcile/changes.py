@@ -8,14 +8,13 @@ from difflib import get_close_matches
 from functools import cache
 from threading import Event
 
+from forge.app.reconcile.losses import LossFinder
 from forge.app.reconcile.observed import ObservedState
 from forge.errors import UsageError
-from forge.plan.data import with_data_loss
 from forge.plan.diff import diff
-from forge.plan.objects import ObjectRef
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.restarts import RestartTrigger
-from forge.plan.values import Change, Desired, Key, Observed, Phase, Recorded, Verb
+from forge.plan.values import Change, Desired, Key, Observed, Phase, Verb
 from forge.stack.cluster_view import ClusterView
 from forge.stack.overlaps import StepOverlaps
 from forge.stack.step_drift import steps_of
@@ -52,12 +51,6 @@ def plan_changes(
         view = view_of(cluster)
         return None if view is None else StepOverlaps(view, steps_of(cluster, desired), live.recorded)
 
-    def is_declared(record: Recorded, ref: ObjectRef) -> bool:
-        if (view := view_of(str(record.key.cluster))) is None:  # stopped, or left without steps
-            return record.key in desired and desired[record.key].fingerprint == record.fingerprint
-        releases = map(view.namespaces.recorded, record.releases)
-        return view.inventory.has(ref) or any(not view.has_left(ref, release) for release in releases)
-
     while True:
         broken = {
             k: replace(observed[k], phase=Phase.BROKEN, detail=c) for k, c in causes.items() if k in observed
@@ -80,7 +73,7 @@ def plan_changes(
                 if other not in active:
                     causes.setdefault(other, f"overlaps with {key}")
     final = (Change(Verb.REPLACE, c.key, _REQUESTED) if c.key in replaced else c for c in changes)
-    return tuple(with_data_loss(final, observed, live.recorded, is_declared)), frozenset(forced)
+    return LossFinder(live, desired, observed, view_of).mark(final, forced), frozenset(forced)
 
 
 def _replaceable(text: str, desired: Mapping[Key, Desired]) -> Key:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, TypeVar
@@ -12,6 +13,7 @@ from forge.app.reconcile.journal import Journal
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import faulted_uids
+from forge.plan.gate import DeletionGate, NotAnnounced
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, LabAdapters, SequenceKind
@@ -36,10 +38,12 @@ class ExecutorContext:
     forced: applied even if their fingerprint is unchanged. partial: only some resources are planned.
     handlers: by kind, for actions on keys that are not resources and have no record.
     apply_links: does nothing in `down`, where links end with their clusters and services.
+    is_secret: whether a captured value must stay out of the state.
     """
 
     host: Host
     lab: LabAdapters
+    gate: DeletionGate
     resolve: Callable[[Desired], Desired] = lambda desired: desired
     facts: Callable[[], RuntimeFacts] = RuntimeFacts
     is_outdated: Callable[[Desired], bool] = lambda _: False
@@ -47,6 +51,7 @@ class ExecutorContext:
     partial: bool = False
     handlers: Mapping[str, Handler] = field(default_factory=dict)
     apply_links: Callable[[Collection[Key]], None] = lambda _: None
+    is_secret: Callable[[str], bool] = lambda _: False
 
 
 class Executor:
@@ -91,12 +96,13 @@ class Executor:
         limit_s = max(self._timeout_s, self.desired[key].timeout_s if key in self.desired else 0.0)
         cancel = Deadline(self._cancel, limit_s)
         try:
-            if action.change.verb is Verb.REMOVE:
-                self._remove(key, progress, cancel)
-            elif handler := self._tools.handlers.get(key.kind):
-                handler(key, self._apply_context(progress, cancel))
-            else:
-                self._create_or_update(action, progress, cancel)
+            with self._recording_refusals(key):
+                if action.change.verb is Verb.REMOVE:
+                    self._remove(key, progress, cancel)
+                elif handler := self._tools.handlers.get(key.kind):
+                    handler(key, self._apply_context(progress, cancel))
+                else:
+                    self._create_or_update(action, progress, cancel)
             if self._last_in_sequence.get(key.cluster) == key:
                 self._prune_leftovers(key, progress, cancel)
         except ForgeError as error:
@@ -104,6 +110,14 @@ class Executor:
                 raise interrupt_error(key) from error
             if cancel.has_passed:
                 raise _timeout_error(key, limit_s, error) from error
+            raise
+
+    @contextmanager
+    def _recording_refusals(self, key: Key) -> Iterator[None]:
+        try:
+            yield
+        except NotAnnounced as refusal:
+            self._journal.mark_refused(key, refusal.name)
             raise
 
     def _remove(self, key: Key, progress: Progress, cancel: Cancel) -> None:
@@ -120,8 +134,9 @@ class Executor:
         stopped_at = self.desired[last] if self._tools.partial else None
         for key, made in self._with_leftovers.pop(last.cluster, {}).items():
             context = self._with_record(key, self._apply_context(progress, cancel))
-            if made.leftovers and kind.prune_leftovers(key, made.leftovers, context, stopped_at):
-                self._journal.mark_pruned(key, made)
+            with self._recording_refusals(key):
+                if made.leftovers and kind.prune_leftovers(key, made.leftovers, context, stopped_at):
+                    self._journal.mark_pruned(key, made)
 
     def _create_or_update(self, action: Action, progress: Progress, cancel: Cancel) -> None:
         desired = self.desired[action.change.key]
@@ -134,6 +149,8 @@ class Executor:
         self._journal.mark_creating(desired)
         change = _effective_change(action.change, desired, self._observed.get(desired.key))
         made = retry_transient(lambda: self._apply(change, desired, apply_context), apply_context)
+        if any(map(self._tools.is_secret, made.captures.values())):
+            desired = replace(desired, captures_secrets=True)
         self._journal.mark_created(desired, made)
         if made.leftovers:
             self._with_leftovers.setdefault(desired.key.cluster, {})[desired.key] = made
@@ -150,7 +167,7 @@ class Executor:
         if record is None:
             return apply_context
         return replace(
-            apply_context, previous=record.objects, outputs=record.all_outputs, installed=record.releases
+            apply_context, previous=record.objects, outputs=record.outputs, installed=record.releases
         )
 
     def _is_up_to_date(self, desired: Desired) -> bool:
@@ -195,6 +212,7 @@ class Executor:
             records=lambda: self._journal.state.resources,
             cache=self._cache,
             apply_links=self._tools.apply_links,
+            gate=self._tools.gate,
         )
 
 

@@ -65,8 +65,9 @@ class Journal:
             captures=before.captures,
             objects=before.objects,
             releases=before.releases,
-            outputs=before.all_outputs,
+            outputs=before.outputs,
             secret=before.secret,
+            refused=before.refused,
             settings=desired.settings,
         )
         self._put(record)
@@ -138,17 +139,28 @@ class Journal:
         if marked := {key: replace(records[key], pending=True) for key in keys if key in records}:
             self._write(lambda state: replace(state, resources={**state.resources, **marked}))
 
-    def hide_captures(self, desired: Mapping[Key, Desired]) -> None:
+    def hide_captures(self, desired: Mapping[Key, Desired], is_secret: Callable[[str], bool]) -> None:
         """Move the secret captures that an earlier release left in the state."""
         for key, record in self.state.resources.items():
-            if record.captures and not record.secret and key in desired and desired[key].captures_secrets:
+            if record.secret or not record.captures:
+                continue
+            is_marked = key in desired and desired[key].captures_secrets
+            if is_marked or any(map(is_secret, record.captures.values())):
                 self._put(replace(record, secret=True))
+                self._write(lambda state: state)  # the backup has them until the next write
 
     def update_fingerprint(self, key: Key, fingerprint: str) -> None:
         self._change(key, lambda record: replace(record, fingerprint=fingerprint))
 
+    def mark_refused(self, key: Key, name: str) -> None:
+        """Record data that a run did not delete, so that the next plan names it."""
+        self._change(key, lambda record: replace(record, refused=(*record.refused, name)))
+
     def mark_ready(self, key: Key) -> None:
         self._change(key, lambda record: replace(record, ready=True, at=self._now()))
+
+    def mark_started(self, key: Key) -> None:
+        self._change(key, lambda record: replace(record, stopped=False, resume=False))
 
     def mark_stopped(self, key: Key) -> None:
         self._change(key, lambda record: replace(record, stopped=True, ready=False, resume=False))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 
 from forge.app.lab import DIRECTORY, Lab
@@ -11,6 +11,7 @@ from forge.app.reconcile.journal import Journal
 from forge.errors import ForgeError, OperationFailed
 from forge.host.files import LabFiles
 from forge.plan.interfaces.progress import Progress
+from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.resources import StepResource
 from forge.plan.values import Action, Condition, Desired, Key
 from forge.scheduler import SchedulerCallbacks
@@ -54,6 +55,16 @@ def masked(
             work.await_gate(key, condition, report)
 
     return replace(work, act=act, await_gate=gate)
+
+
+def contains_secret(value: str, loaded: Loaded, journal: Journal, adapters: LabAdapters) -> bool:
+    """Whether a captured value has a secret input, a generated secret or a secret capture in it."""
+    known = known_inputs(loaded)
+    known.secret.update(captured.encode() for captured in journal.state.secret_captures)
+    for secret in loaded.environment.spec.secrets:
+        with suppress(OperationFailed):  # not generated yet
+            known.secret.add(adapters.material.read_secret(secret.name).rstrip(b"\r\n"))
+    return known.redactor(only_secret=True).text(value, patterns=False) != value
 
 
 def _save_log(lab: Lab, name: str, text: str) -> str:

@@ -29,8 +29,10 @@ from forge.stack.step_drift import check_drift, with_current_fingerprint
 class ObservedState:
     """A view of one lab's live state, which `observe_lab` reads.
 
-    `now` is in Unix seconds, for expiry checks. `held` has the UIDs of workloads stopped by a fault, whose
-    replica count is not drift. `key` is for fingerprints. Nor is what `faults` do to a link.
+    now: Unix seconds, for expiry checks.
+    held: the UIDs of workloads that a fault has stopped; their replica count is not drift.
+    key: the lab's key for fingerprints.
+    faults: the active faults; what they do to a link is not drift.
     """
 
     host: Host
@@ -75,6 +77,9 @@ def observe_lab(
             record = recorded.get(key)
             known = desired[key] if not record or has_other_key(record, live_state.key) else record
             found[key] = replace(found[key], fingerprint=known.fingerprint)
+    for key, live in found.items():
+        if live.phase is Phase.COMPLETED and key in desired and desired[key].is_server:
+            found[key] = replace(live, phase=Phase.FAILED)  # such as redis after an engine restart
     found |= pushed_images(desired, recorded, found)
     for key in filter(is_named_volume, found):
         found[key] = with_retention(found[key], live_state.owner, desired.get(key), recorded.get(key))

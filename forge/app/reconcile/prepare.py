@@ -79,6 +79,8 @@ def prepare(
     desired_state = replace(desired_state, resources=with_resumed(desired_state.resources, recorded))
     running = recorded.keys() - {fault.key for fault in faults}
     desired_state = _requested_state(desired_state, faults, only, running)
+    named = set(only) - {fault.key for fault in faults}
+    desired_state = replace(desired_state, resources=_with_named_services_running(desired_state, named))
     adapters = factories.adapters(desired_state.runtime)
     live_state = ObservedState(host, adapters, owner, now(), recorded, faulted_uids(faults), key, faults)
     found = observe_lab(live_state, desired_state.resources, desired_state.clusters, partial=bool(only))
@@ -130,6 +132,15 @@ def _requested_state(
     ended = {key: Desired(key, key.name, "", None) for key in only if key.kind == FAULT}
     resources, only = with_routes(ended | restored, only, running)
     return _select(replace(desired_state, resources=resources), only)
+
+
+def _with_named_services_running(desired_state: DesiredState, named: set[Key]) -> dict[Key, Desired]:
+    """Start a service that the command names even if it has exited with 0, which a server may do too."""
+    resources = dict(desired_state.resources)
+    for key in named:
+        if key.traits.has_gates:
+            resources[key] = replace(resources[key], is_server=True)
+    return resources
 
 
 def _select(desired_state: DesiredState, keys: tuple[Key, ...]) -> DesiredState:

@@ -13,7 +13,7 @@ from forge.errors import ForgeError, Unhealthy
 from forge.plan.health_gate import GateResult, GateState, ServiceSample, evaluate_gate
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel, Progress
-from forge.plan.resources import HealthCheck, ServiceResource
+from forge.plan.resources import HealthCheck, ProbeType, ServiceResource
 from forge.plan.values import Condition, Desired, Key, Observed, Phase
 from forge.probes.result import ProbeResult
 from forge.spec.redaction.logs import LogRedactor
@@ -94,6 +94,7 @@ class ServiceMonitor:
         self._host = host
         self._key = key
         self._resource = resource
+        self._check = resource.health
         self._begun = started
         self._failures = 0
         self._restarts: int | None = None
@@ -107,9 +108,11 @@ class ServiceMonitor:
         now = time.monotonic()
         if observed is not None and self._restarts is None:
             self._restarts = observed.restarts
+            if self._check is not None and self._check.type is ProbeType.IMAGE:
+                self._check = self._host.effective_check(observed, self._check)
         restarts = observed.restarts - (self._restarts or 0) if observed is not None else 0
         sample = ServiceSample(observed, now - self._begun, restarts)
-        check = self._resource.health
+        check = self._check
         if condition is Condition.HEALTHY and check is not None and observed is not None and _is_up(observed):
             self._probe(observed, check, now)
             if result is not None and (result.ok or counted):

@@ -34,7 +34,11 @@ def create(flags: GlobalFlags, *, name: ClusterName, timeout: Timeout = TIMEOUT_
         if flags.dry_run:
             show_plan(up.plan(lab, console.note, request).plan, console)
         else:
-            run_plan("create", console, lambda listener, cancel: up.up(lab, listener, cancel, request))
+            run_plan(
+                "create",
+                console,
+                lambda listener, cancel: up.up(lab, listener, cancel, request, "cluster create"),
+            )
 
 
 @app.command()

@@ -36,7 +36,7 @@ def collect_garbage(flags: GlobalFlags) -> None:
         gone = remove_orphans(console.note, dry_run=flags.dry_run)
         word = "would remove" if flags.dry_run else "removed"
         lines = [
-            f"{word} {line.owner.environment}: {', '.join(instances) or f'{line.on_engine} resources'}"
+            f"{word} {line.owner.environment}: {', '.join(instances) or 'its entry in the list of labs'}"
             for line, instances in gone
         ]
         data = [{**environment_json(line), "removed": list(instances)} for line, instances in gone]

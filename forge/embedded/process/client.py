@@ -68,6 +68,10 @@ class SupervisorClient:
             self._change({"op": "start", "name": spec.name, "spec": to_json(spec)}, scope)
         )
 
+    def start_again(self, name: str, scope: str) -> None:
+        """Start a process as it last ran. Raises OperationFailed if the daemon has restarted since."""
+        self._change({"op": "start-again", "name": name}, scope)
+
     def stop(self, name: str, scope: str, grace_s: float) -> None:
         self._change({"op": "stop", "name": name, "grace_s": grace_s}, scope, grace_s)
 

@@ -136,6 +136,8 @@ class SupervisorDaemon:
                 return to_json(await self._create(ProcessSpec.parse(request["spec"]), request["grace_s"]))
             case "start":
                 return to_json(supervisor.start(request["name"], ProcessSpec.parse(request["spec"])))
+            case "start-again":
+                return to_json(supervisor.start(request["name"]))
             case "stop":
                 return await supervisor.stop(request["name"], request["grace_s"])
             case "remove":

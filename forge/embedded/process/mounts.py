@@ -20,6 +20,7 @@ import shutil
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
+from forge.embedded.process import nested_mounts
 from forge.embedded.process.spec import BindMount
 from forge.errors import OperationFailed
 
@@ -55,12 +56,23 @@ def materialise(root: str, mounts: Sequence[BindMount]) -> None:
         for mount in mounts:
             _ensure_source(mount)
         Path(root).mkdir(parents=True, exist_ok=True)
+        nested_mounts.write_back(root)
+        outer = [target for target in wanted if any(other.startswith(target + "/") for other in wanted)]
+        nested_mounts.record(root, {target: wanted[target].source for target in outer})
         for target in sorted(wanted):
             if not any(target.startswith(outer + "/") for outer in wanted):
                 _remove_path(Path(root + target))
             _link(root, target, wanted[target].source, [t for t in wanted if t.startswith(target + "/")])
     except OSError as error:
         raise _mount_error(root, str(error), "check that the path exists and is writable") from error
+
+
+def make_directory(root: str, path: str) -> None:
+    """Create a directory as the process sees it, which may be inside a mount. Raises OperationFailed."""
+    try:
+        Path(root + _normal(path)).mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise _mount_error(root, str(error), "check the working directory") from error
 
 
 def _remove_path(location: Path) -> None:
@@ -71,7 +83,8 @@ def _remove_path(location: Path) -> None:
 
 
 def clear(root: str) -> None:
-    """Remove *root* if it exists. Symlinks are not followed, so mount sources are kept."""
+    """Remove *root* if it exists. Symlinks are not followed, so mount sources are kept. Raises OSError."""
+    nested_mounts.write_back(root)
     shutil.rmtree(root, ignore_errors=True)
 
 

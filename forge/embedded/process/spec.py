@@ -81,7 +81,7 @@ class ProcessSpec:
     name: unique within the supervisor.
     argv, env: mount targets in these are rewritten.
     base: host variables, overridden by `env` and not rewritten.
-    root: the directory for mounts, and the default `cwd`.
+    root: the directory for mounts, and the default `cwd`. A relative `cwd` is created in it.
     address: where published ports are relayed to.
     grace_s: the time from SIGTERM to SIGKILL when the supervisor shuts down.
     groups: supplementary group IDs.

@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import posixpath
 import signal
 import time
 from collections.abc import Callable, Sequence
@@ -51,7 +52,7 @@ def resolve(spec: ProcessSpec, argv: Sequence[str]) -> ResolvedCommand:
     """Resolve *argv* with the environment and mounts of *spec*."""
     follow = mounts.rewriter(spec.root, [m.target for m in spec.mounts])
     env = {**spec.base, **{key: follow(value) for key, value in spec.env.items()}}
-    cwd = follow(spec.cwd) if spec.cwd else spec.root
+    cwd = posixpath.join(spec.root, follow(spec.cwd)) if spec.cwd else spec.root
     return ResolvedCommand(tuple(follow(word) for word in argv), env, cwd)
 
 
@@ -101,6 +102,8 @@ class SupervisedProcess:
         self._quick_exits = 0
         self._port_error = ""
         mounts.materialise(self.spec.root, self.spec.mounts)
+        if self.spec.cwd and not posixpath.isabs(self.spec.cwd):
+            mounts.make_directory(self.spec.root, self.spec.cwd)
         try:
             self._open_ports()
             self._spawn(fork)

@@ -186,7 +186,8 @@ class EmbeddedClusters:
         metadata = target.metadata
         if metadata is None:
             raise _did_not_start(target.key.name, "its state directory is missing", ())
-        _write_images(target.folder, wanted)
+        if wanted.images:  # a restore without forge.yaml knows none, and keeps the last ones
+            _write_images(target.folder, wanted)
         _admin_kubeconfig(target.folder).unlink(missing_ok=True)
         spec, scope = _spec(target.folder, wanted, metadata), metadata.environment_id
         status = self._client.status(spec.name)

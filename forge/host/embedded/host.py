@@ -23,11 +23,12 @@ from dataclasses import replace
 from pathlib import Path
 
 from forge import atomic
-from forge.embedded.process import environ, linux, sessions
+from forge.embedded.process import environ, linux, nested_mounts, sessions
 from forge.embedded.process import follow as log_files
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.spec import ProcessStatus
 from forge.errors import ForgeError, OperationFailed, ToolMissing
+from forge.host import written_files
 from forge.host.embedded import commands, conflicts, processes, subnet_claims
 from forge.host.system import host_network, probe
 from forge.plan.interfaces.host import LogLine, NetworkUsage, ServiceCommand
@@ -182,6 +183,20 @@ class EmbeddedHost:
         except OperationFailed as error:
             raise self._with_port_holder(error, wanted) from error
 
+    def resume_service(self, observed: Observed) -> None:
+        self._resume(observed)
+        self._client.start_again(observed.key.name, _scope(observed))
+
+    def written_files(self, observed: Observed) -> Collection[str]:
+        """List the regular files in the service's directory, where mounts are symbolic links."""
+        root = self._runtime / observed.key.name / "root"
+        paths = []
+        for folder, _, names in os.walk(root):
+            paths += [Path(folder, name) for name in names if not Path(folder, name).is_symlink()]
+        return written_files.with_data(
+            (f"/{path.relative_to(root)}" for path in paths), nested_mounts.read(str(root))
+        )
+
     def stop_service(self, observed: Observed, grace_s: float = 10.0) -> None:
         if grace_s > 0:
             self._resume(observed)
@@ -208,6 +223,9 @@ class EmbeddedHost:
         status = self._client.status(key.name)
         return None if status is None else _observe_service(status)
 
+    def effective_check(self, observed: Observed, check: HealthCheck) -> HealthCheck:  # noqa: ARG002 - part of the interface
+        return check
+
     def probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
         address = processes.address(wanted)
         match check.type:
@@ -215,6 +233,8 @@ class EmbeddedHost:
                 return probe.tcp(address, check.port, check.timeout_s)
             case ProbeType.HTTP:
                 return probe.http(address, check.port, check.path, check.timeout_s)
+            case ProbeType.IMAGE:
+                return ProbeResult(ok=False, detail="the embedded runtime reads no images")
             case ProbeType.EXEC:
                 try:
                     return commands.probe(self.service_command(observed, check.command), check.timeout_s)

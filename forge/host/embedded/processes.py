@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 
@@ -47,6 +48,7 @@ def process_spec(
         argv=(*(service.process if service.entrypoint is None else service.entrypoint), *service.args),
         root=f"{settings.runtime}/{service.name}/root",
         env={**settings.environ, "POD_IP": service_address, **env},
+        cwd=service.working_dir and posixpath.normpath(service.working_dir).lstrip("/"),
         address=service_address,
         mounts=tuple(BindMount(m.source, m.target, m.create) for m in service.mounts),
         publish=tuple(

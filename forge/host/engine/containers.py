@@ -6,13 +6,11 @@ import math
 import os
 import stat
 import time
-from collections.abc import Callable
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
 from pathlib import Path
-
-from python_on_whales import DockerClient, utils
 
 from forge.errors import ForgeError, Interrupted, OperationFailed
 from forge.host.engine import errors, health, ports, volumes
@@ -23,6 +21,7 @@ from forge.host.engine.labels import RESTART_POLICY, belongs_to, resource_labels
 from forge.host.engine.models import ContainerInfo
 from forge.host.engine.observed import is_marked_stopped
 from forge.host.images.pull import image_missing
+from forge.host.written_files import with_data
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.resources import Mount, RestartPolicy, ServiceResource
 from forge.plan.values import Key, Observed, Owner
@@ -46,14 +45,18 @@ def create(
     if leftover := engine.container(service.container):
         if not belongs_to(leftover.labels, key, owner):
             raise errors.name_conflict(engine.runtime, "container", leftover.name, leftover.labels)
-        volumes.keep_anonymous(engine, leftover)
+        volumes.keep_data(engine, leftover)
         force_remove(engine, leftover.id, with_volumes=False)
     for mount in service.mounts:
         _prepare_mount(mount, service, host_user)
+    declared = []
+    for mount in volumes.for_image(engine, service, owner):
+        _prepare_mount(mount, service, host_user)
+        declared.append(replace(mount, create=False))  # it is no state file, which would change the user
     if service.user is None and not _needs_host_user(service):
         host_user = HostUser(None, host_user.group)
     args = container_args(
-        replace(service, mounts=(*service.mounts, *volumes.for_image(engine, service, owner))),
+        replace(service, mounts=(*service.mounts, *declared)),
         resource_labels(key, owner, fingerprint),
         host_user,
         podman=engine.is_podman,
@@ -78,15 +81,42 @@ def create(
 
 def start(engine: Engine, observed: Observed, service: ServiceResource) -> None:
     """Start or unpause an existing container, and restore its restart policy."""
-    container = engine.container(observed.id)
     try:
-        if container and container.status == "paused":
-            engine.call(lambda client: client.container.unpause(observed.id))
-        if container and container.restart_policy != service.restart.value:
-            _set_policy(engine, observed.id, service.restart.value)
+        _start_again(engine, observed, service.restart.value)
     except EngineError as error:
         raise _cannot_start(engine, service, error) from None
-    _start(engine, observed.id, service)
+
+
+def resume(engine: Engine, observed: Observed) -> None:
+    """Like `start`, with the restart policy that the container is labelled with."""
+    try:
+        _start_again(engine, observed, None)
+    except EngineError as error:
+        raise errors.operation_failed(f"cannot start {observed.key}", error) from None
+
+
+def _start_again(engine: Engine, observed: Observed, policy: str | None) -> None:
+    container = engine.container(observed.id)
+    if container is not None:
+        if container.status == "paused":
+            engine.run("container", "unpause", observed.id)
+        policy = policy or container.labels.get(RESTART_POLICY, container.restart_policy)
+        if container.restart_policy != policy:
+            _set_policy(engine, observed.id, policy)
+    engine.run("container", "start", observed.id)
+
+
+def written_files(engine: Engine, observed: Observed) -> list[str]:
+    """List the files with data in a container's own layer."""
+    container = engine.container(observed.id)
+    if container is None:
+        return []
+    try:
+        lines = engine.run("container", "diff", container.id).splitlines()
+    except EngineError:  # a container that is being removed, or whose layer is damaged
+        return []
+    changed = [line[2:] for line in lines if line.startswith(("A ", "C "))]
+    return with_data(changed, container.mounts)
 
 
 def stop(engine: Engine, observed: Observed, grace_s: float) -> None:
@@ -106,7 +136,7 @@ def stop(engine: Engine, observed: Observed, grace_s: float) -> None:
 def pause(engine: Engine, observed: Observed) -> None:
     """Freeze a running container."""
     try:
-        engine.call(lambda client: client.container.pause(observed.id))
+        engine.run("container", "pause", observed.id)
     except EngineError as error:
         raise errors.operation_failed(f"cannot pause {observed.key}", error) from error
 
@@ -125,7 +155,7 @@ def remove(engine: Engine, observed: Observed, grace_s: float) -> None:
     container = engine.container(observed.id)
     if container is None:
         return
-    volumes.keep_anonymous(engine, container)
+    volumes.keep_data(engine, container)
     try:
         with suppress(EngineError):  # the forced removal handles a container that cannot be stopped
             _terminate(engine, container, grace_s)
@@ -139,47 +169,48 @@ def force_remove(engine: Engine, container_id: str, *, with_volumes: bool = True
     if engine.is_podman:  # `podman rm --force` would wait 10 s for SIGTERM to work
         with suppress(EngineError):
             graceful_stop(engine, container_id, 0)
-    _retry(engine, lambda c: c.container.remove(container_id, force=True, volumes=with_volumes), _REMOVE_S)
+    flags = ["--force", "--volumes"] if with_volumes else ["--force"]
+    _retry(engine, ["container", "rm", *flags, container_id], _REMOVE_S)
 
 
 def graceful_stop(engine: Engine, container_id: str, grace_s: float) -> None:
     """Send SIGTERM, then SIGKILL after *grace_s*, rounded up to whole seconds."""
-    # python-on-whales 0.81 drops an integer `time`, and formats a timedelta in a way the clients reject.
-    argv = engine.argv("container", "stop", "-t", str(math.ceil(grace_s)), container_id)
-    engine.call(lambda _: utils.run(argv), grace_s + 60.0)
+    engine.run("container", "stop", "-t", str(math.ceil(grace_s)), container_id, timeout_s=grace_s + 60.0)
 
 
 def _terminate(engine: Engine, container: ContainerInfo, grace_s: float) -> None:
     if grace_s <= 0:
         with suppress(EngineError):  # not running
-            engine.call(lambda client: client.container.kill(container.id))
+            engine.run("container", "kill", container.id)
     elif container.status == "paused":  # it would never see SIGTERM
-        engine.call(lambda client: client.container.unpause(container.id))
+        engine.run("container", "unpause", container.id)
     graceful_stop(engine, container.id, grace_s)  # after a kill too, or the engine may restart it
 
 
 def _set_policy(engine: Engine, container_id: str, policy: str) -> None:
     """Retry briefly: Docker rejects updates while the process exits, which a crash loop does constantly."""
-    _retry(engine, lambda client: client.container.update(container_id, restart=policy), _UPDATE_S)
+    _retry(engine, ["container", "update", "--restart", policy, container_id], _UPDATE_S)
 
 
-def _retry(engine: Engine, action: Callable[[DockerClient], None], within_s: float) -> None:
-    """Repeat *action* until it succeeds or its container is gone."""
+def _retry(engine: Engine, args: Sequence[str], within_s: float) -> None:
+    """Repeat a subcommand until it succeeds or its container is gone."""
     deadline = time.monotonic() + within_s
     while True:
         try:
-            return engine.call(action)
+            engine.run(*args)
         except EngineError as error:
             if error.not_found:
-                return None
+                return
             if time.monotonic() >= deadline:
                 raise
             time.sleep(_POLL_S)
+        else:
+            return
 
 
 def _needs_host_user(service: ServiceResource) -> bool:
     """Whether the image's user could not read the mounted files, or would write some that we do not own."""
-    binds = [mount for mount in service.mounts if not mount.volume]
+    binds = [mount for mount in service.mounts if not mount.volume and not mount.is_foreign]
     return service.inherit_host_group or any(
         mount.create or not mount.read_only or not _is_public(Path(mount.source)) for mount in binds
     )
@@ -200,7 +231,7 @@ def _is_public(source: Path) -> bool:
 def _prepare_mount(mount: Mount, service: ServiceResource, host_user: HostUser) -> None:
     """Create a missing source directory for the user and the state group; the engine's would be root's."""
     source = Path(mount.source)
-    if mount.volume or source.exists():
+    if mount.volume or mount.is_foreign or source.exists():  # a foreign path may be in the engine's VM
         return
     if not mount.create:
         raise OperationFailed(
@@ -211,7 +242,12 @@ def _prepare_mount(mount: Mount, service: ServiceResource, host_user: HostUser) 
             changed=False,
         )
     for folder in reversed([p for p in (source, *source.parents) if not p.exists()]):
-        folder.mkdir(exist_ok=True)
+        try:
+            folder.mkdir(exist_ok=True)
+        except OSError as error:
+            what = f"cannot create {folder} for service {service.name!r}"
+            hint = "create it yourself, or correct the volume's source"
+            raise OperationFailed("FG0311", what, why=str(error.strerror), hint=hint, changed=False) from None
         folder.chmod(0o770)
         with suppress(PermissionError):  # the user is not in that group
             os.chown(folder, -1, host_user.group)
@@ -219,7 +255,7 @@ def _prepare_mount(mount: Mount, service: ServiceResource, host_user: HostUser) 
 
 def _start(engine: Engine, container_id: str, service: ServiceResource) -> None:
     try:
-        engine.call(lambda client: client.container.start(container_id))
+        engine.run("container", "start", container_id)
     except EngineError as error:
         raise _cannot_start(engine, service, error) from None
 
@@ -232,6 +268,10 @@ def _cannot_create(engine: Engine, service: ServiceResource, raw: EngineError) -
         hint = "share the lab's directory with the engine under the same path"
         feature = f"a volume of service {service.name!r}"
         return errors.needs_local_engine(feature, engine.endpoint, error.reason, hint)
+    if "bind source path does not exist" in raw.message or "statfs" in raw.message:
+        what = f"a volume source of service {service.name!r} is missing"
+        hint = "create it, or correct the volume's source"
+        return OperationFailed("FG0311", what, why=error.reason, hint=hint, changed=False)
     name_taken = "is already in use" in raw.message
     if name_taken and (holder := engine.container(service.container)):
         return errors.name_conflict(engine.runtime, "container", holder.name, holder.labels)

@@ -12,6 +12,7 @@ from __future__ import annotations
 import math
 import socket
 import sys
+from dataclasses import replace
 from ipaddress import ip_address, ip_network
 
 from forge.errors import OperationFailed
@@ -52,6 +53,9 @@ _IN_CONTAINER = (("bash", "-c", _BASH, "probe"), ("python3", "-ISc", _PYTHON), (
 
 def probe(engine: Engine, observed: Observed, service: ServiceResource, check: HealthCheck) -> ProbeResult:
     try:
+        check = with_image_check(engine, observed, check)
+        if check.type is ProbeType.IMAGE:
+            return ProbeResult(ok=False, detail="the image has no HEALTHCHECK")
         if check.type is ProbeType.EXEC:
             code = engine.exec(observed.id, check.command, check.timeout_s + _CLIENT_START_S).code
             if code is None:
@@ -65,10 +69,41 @@ def probe(engine: Engine, observed: Observed, service: ServiceResource, check: H
         return ProbeResult(ok=False, detail=error.why)
 
 
+def with_image_check(engine: Engine, observed: Observed, check: HealthCheck) -> HealthCheck:
+    """Turn a check of type IMAGE into the image's command, if it has one.
+
+    Forge runs that at its own interval, because the engine's first result may take 30 s, and Podman's needs
+    systemd. The service gets as long to start as the engine would give it.
+    """
+    container = engine.container(observed.id) if check.type is ProbeType.IMAGE else None
+    if container is None:
+        return check
+    declared = container.health_check
+    form, *words = declared.get("Test") or ("NONE",)
+    if form not in ("CMD", "CMD-SHELL"):
+        return check
+
+    def seconds(name: str, default: float) -> float:
+        return float(declared.get(name) or 0) / 1e9 or default
+
+    patience_s = seconds("StartPeriod", 0.0) + seconds("Interval", 30.0) * (declared.get("Retries") or 3)
+    return replace(
+        check,
+        type=ProbeType.EXEC,
+        command=("/bin/sh", "-c", *words) if form == "CMD-SHELL" else tuple(words),
+        timeout_s=max(check.timeout_s, seconds("Timeout", 30.0)),
+        start_period_s=max(check.start_period_s, patience_s),
+    )
+
+
 def port_to_publish(engine: Engine, service: ServiceResource) -> int | None:
     """Return the health check's port if this machine can reach it only by publishing it."""
     check = service.health
-    if check is None or check.type is ProbeType.EXEC or service.network is NetworkMode.HOST:
+    if (
+        check is None
+        or check.type in (ProbeType.EXEC, ProbeType.IMAGE)
+        or service.network is NetworkMode.HOST
+    ):
         return None
     if engine.remote_host or any(port.container == check.port for port in service.tcp_ports):
         return None

@@ -111,6 +111,12 @@ class ContainerHost:
     def start_service(self, observed: Observed, wanted: ServiceResource) -> None:
         containers.start(self._engine, observed, wanted)
 
+    def resume_service(self, observed: Observed) -> None:
+        containers.resume(self._engine, observed)
+
+    def written_files(self, observed: Observed) -> Collection[str]:
+        return containers.written_files(self._engine, observed)
+
     def stop_service(self, observed: Observed, grace_s: float = 10.0) -> None:
         containers.stop(self._engine, observed, grace_s)
 
@@ -131,6 +137,9 @@ class ContainerHost:
             container = infer_podman_status(container, time.time())
         exits = self._engine.exits(container.id) if container.is_up and container.restarts else []
         return observe_service(key, container, network_ids, exits[-1][1] if exits else None)
+
+    def effective_check(self, observed: Observed, check: HealthCheck) -> HealthCheck:
+        return health.with_image_check(self._engine, observed, check)
 
     def probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
         return health.probe(self._engine, observed, wanted, check)

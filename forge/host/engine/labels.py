@@ -13,6 +13,7 @@ ENVIRONMENT_ID = PREFIX + "environment-id"
 RESOURCE = PREFIX + "resource"
 SPEC_HASH = PREFIX + "spec-hash"
 DATA_IN = PREFIX + "data-in"
+PART_OF = PREFIX + "part-of"
 RESTART_POLICY = PREFIX + "restart"
 
 Labels = Mapping[str, str]

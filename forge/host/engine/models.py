@@ -32,6 +32,7 @@ class ContainerInfo:
     status: in Docker's terms. networks: by name. ports: TCP ports published now.
     stopped_by_user: reported by Podman only. volumes: mount path -> volume name. image: the reference that it
     was created from. manifest: (platform, digest) of the manifest that it runs, in the containerd store only.
+    mounts: the path of each volume and bind mount. health_check: its image's, as the engine reports it.
     """
 
     id: str
@@ -49,6 +50,8 @@ class ContainerInfo:
     volumes: Mapping[str, str] = field(default_factory=dict)
     image: str = ""
     manifest: tuple[str, str] | None = None
+    mounts: tuple[str, ...] = ()
+    health_check: Mapping[str, Any] = field(default_factory=dict, repr=False)
 
     @classmethod
     def parse(cls, raw: Mapping[str, Any]) -> ContainerInfo:
@@ -80,6 +83,8 @@ class ContainerInfo:
                 for b in bindings or ()
             ),
             volumes={m["Destination"]: m["Name"] for m in raw.get("Mounts") or () if m["Type"] == "volume"},
+            mounts=tuple(m["Destination"] for m in raw.get("Mounts") or ()),
+            health_check=raw["Config"].get("Healthcheck") or {},
             image=raw["Config"].get("Image") or "",
             manifest=_manifest(raw.get("ImageManifestDescriptor") or {}),
         )

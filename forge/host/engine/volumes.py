@@ -3,6 +3,10 @@
 They outlive containers, so a run that is killed between removing and creating one loses nothing. Containers
 of earlier releases have anonymous volumes, which cannot be labelled afterwards. Before such a container is
 removed, an empty labelled volume is created that points to the anonymous one.
+
+A volume that an image declares below one of the service's mounts would hide that part of the mount. Below a
+directory, the subdirectory is mounted instead. Below a named volume, it becomes a part of that volume, which
+is kept, reused and deleted with it.
 """
 
 from __future__ import annotations
@@ -15,7 +19,16 @@ from collections.abc import Iterable, Iterator, Mapping
 from forge.host.engine import errors
 from forge.host.engine.client import Engine
 from forge.host.engine.errors import EngineError
-from forge.host.engine.labels import DATA_IN, ENVIRONMENT_ID, Labels, key_of, owner_of, resource_labels
+from forge.host.engine.labels import (
+    DATA_IN,
+    ENVIRONMENT_ID,
+    MANAGED,
+    PART_OF,
+    Labels,
+    key_of,
+    owner_of,
+    resource_labels,
+)
 from forge.host.engine.models import ContainerInfo
 from forge.plan.data import image_volume_key
 from forge.plan.resources import Mount, ServiceResource
@@ -29,43 +42,107 @@ def observe(
 ) -> Iterator[Observed]:
     """Yield the owner's volumes among those *found*, its anonymous ones, and any with a wanted name."""
     keys = {name: key for key, name in wanted.items() if key.kind == "volume"}
+    containers = [container for container in containers if owner_of(container.labels) == owner]
+    parts = inside_named(found, containers)
     for name, labels in found.items():
+        if name in parts:
+            continue
         is_ours = labels.get(ENVIRONMENT_ID) == owner.environment_id
         if key := keys.get(name) or (key_of(labels) if is_ours else None):
             yield Observed(key, owner if is_ours else owner_of(labels), None, Phase.PRESENT, id=name)
     for container in containers:
-        for key, _ in _anonymous(container) if owner_of(container.labels) == owner else ():
-            yield Observed(key, owner, None, Phase.PRESENT, id=_name(key, owner))
+        for key, name in _anonymous(container):
+            if name not in parts:
+                yield Observed(key, owner, None, Phase.PRESENT, id=_name(key, owner))
+
+
+def inside_named(found: Mapping[str, Labels], containers: Iterable[ContainerInfo]) -> set[str]:
+    """Return the volumes whose data belongs to a named volume, because it was written below its mount."""
+    names = {labels.get(DATA_IN, name) for name, labels in found.items() if PART_OF in labels}
+    for container in containers:
+        names.update(name for _, _, name in _shadowing(container))
+    return names | {name for name, labels in found.items() if labels.get(DATA_IN) in names}
 
 
 def ensure(engine: Engine, key: Key, name: str, owner: Owner, data_in: str | None = None) -> str:
     """Create the volume unless it exists. Returns the name of the volume that has the data."""
-    if (labels := engine.volume(name)) is None:
-        labels = resource_labels(key, owner, "") | ({DATA_IN: data_in} if data_in else {})
-        try:
-            engine.run("volume", "create", *(f"--label={k}={v}" for k, v in labels.items()), name)
-        except EngineError as error:
-            raise errors.operation_failed(f"cannot create {key}", error) from None
-    return labels.get(DATA_IN, name)
+    return _ensure(engine, name, resource_labels(key, owner, ""), data_in, str(key))
+
+
+def _ensure(engine: Engine, name: str, labels: Labels, data_in: str | None, what: str) -> str:
+    existing = engine.volume(name)
+    if existing is not None:
+        return existing.get(DATA_IN, name)
+    labels = {**labels, DATA_IN: data_in} if data_in else labels
+    try:
+        engine.run("volume", "create", *(f"--label={k}={v}" for k, v in labels.items()), name)
+    except EngineError as error:
+        raise errors.operation_failed(f"cannot create {what}", error) from None
+    return data_in or name
+
+
+def _ensure_part(engine: Engine, whole: str, path: str, owner: Owner, data_in: str | None = None) -> str:
+    """Create the volume for a *path* inside a named one. It has no key, so it is no resource of its own."""
+    name = f"{whole}.{hashlib.sha256(path.encode()).hexdigest()[:12]}"
+    labels = {MANAGED: "true", ENVIRONMENT_ID: owner.environment_id, PART_OF: whole}
+    return _ensure(engine, name, labels, data_in, f"the part {path} of volume {whole}")
 
 
 def for_image(engine: Engine, service: ServiceResource, owner: Owner) -> Iterator[Mount]:
-    """Provide a volume for each path that the image declares and the service does not mount itself."""
+    """Provide a mount for each path that the image declares and the service does not mount itself."""
     declared = set(map(_normal, engine.image_volumes(service.image)))
-    for target in sorted(declared - {_normal(mount.target) for mount in service.mounts}):
+    mounts = {_normal(mount.target): mount for mount in service.mounts}
+    for target in sorted(declared - mounts.keys()):
         key = image_volume_key(service.name, target)
-        yield Mount(ensure(engine, key, _name(key, owner), owner), target, volume=True)
+        above = _nearest_above(target, mounts)
+        has_own_data = above is not None and engine.volume(_name(key, owner)) is not None
+        if above is None or has_own_data or mounts[above].read_only:
+            yield Mount(ensure(engine, key, _name(key, owner), owner), target, volume=True)
+            continue
+        outer, path = mounts[above], posixpath.relpath(target, above)
+        if outer.volume:
+            yield Mount(_ensure_part(engine, outer.source, path, owner), target, volume=True)
+        else:
+            yield Mount(posixpath.join(outer.source, path), target, create=True)
 
 
-def keep_anonymous(engine: Engine, container: ContainerInfo) -> None:
-    """Point to a container's anonymous volumes, so that they are found after it is removed."""
-    if owner := owner_of(container.labels):
-        for key, name in _anonymous(container):
-            ensure(engine, key, _name(key, owner), owner, name)
+def keep_data(engine: Engine, container: ContainerInfo) -> None:
+    """Point to a container's volumes that only its mounts identify, before it is removed."""
+    owner = owner_of(container.labels)
+    if owner is None:
+        return
+    for key, name in _anonymous(container):
+        ensure(engine, key, _name(key, owner), owner, name)
+    for whole, path, name in _shadowing(container):
+        _ensure_part(engine, whole, path, owner, name)
+
+
+def _shadowing(container: ContainerInfo) -> Iterator[tuple[str, str, str]]:
+    """Yield (named volume, path in it, volume) for each volume of the image that lies below a named one."""
+    owner, service = owner_of(container.labels), key_of(container.labels)
+    if owner is None or service is None:
+        return
+    volumes = {_normal(target): name for target, name in container.volumes.items()}
+
+    def is_the_images(target: str, name: str) -> bool:
+        labelled = _name(image_volume_key(service.name, target), owner)
+        return name == labelled or _ANONYMOUS.fullmatch(name) is not None
+
+    own = {target: name for target, name in volumes.items() if is_the_images(target, name)}
+    for target, name in own.items():
+        above = _nearest_above(target, set(map(_normal, container.mounts)) - own.keys())
+        if above is not None and volumes.get(above, "").startswith(f"{owner.environment}_"):
+            yield volumes[above], posixpath.relpath(target, above), name
+
+
+def _nearest_above(target: str, others: Iterable[str]) -> str | None:
+    return max((other for other in others if target.startswith(f"{other}/")), key=len, default=None)
 
 
 def remove(engine: Engine, name: str) -> None:
-    """Remove a volume, if it exists, after the one that it points to."""
+    """Remove a volume, if it exists, after its parts and the one that it points to."""
+    for part in engine.volumes(f"{PART_OF}={name}"):
+        remove(engine, part)
     for one in filter(None, ((engine.volume(name) or {}).get(DATA_IN), name)):
         try:
             engine.run("volume", "rm", one)

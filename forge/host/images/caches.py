@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import dataclass
+from functools import partial
 
+from forge import delete
 from forge.errors import OperationFailed, UsageError
 from forge.host.engine import Engine, volumes
 from forge.plan.data import CACHE_VOLUMES
+from forge.plan.gate import CACHE_CLEAR, DeletionGate
 from forge.plan.registries import cached_host
 
 
@@ -22,7 +25,7 @@ class StoredCache:
 
 def stored_caches(engine: Engine, hosts: Collection[str] = ()) -> list[StoredCache]:
     """Return the caches of *hosts*, or all. Raises UsageError FG0408 for a host without one."""
-    listed = engine.query("list volumes", lambda client: [v.name for v in client.volume.list()])
+    listed = engine.query("list volumes", "volume", "ls", "--quiet").split()
     found = [
         StoredCache(cached_host(name), name, tuple(c.name for c in engine.containers(("volume", name))))
         for name in sorted(listed)
@@ -47,5 +50,6 @@ def clear(engine: Engine, hosts: Collection[str], *, dry_run: bool) -> list[Stor
             changed=False,
         )
     for cache in () if dry_run else found:
-        volumes.remove(engine, cache.volume)
+        remove = partial(volumes.remove, engine, cache.volume)
+        delete.outside_a_plan([cache.volume], DeletionGate(CACHE_CLEAR), remove)
     return found

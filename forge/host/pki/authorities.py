@@ -71,6 +71,13 @@ class AuthorityStore:
         except ValueError as error:
             raise invalid_names_error(f"authority {wanted.name}", error) from error
 
+    def would_replace(self, wanted: AuthorityResource) -> bool:
+        """Whether `ensure` would give up a key, which it does when the subject changes."""
+        record = self._layout.authorities.read(wanted.name)
+        if record is None or not self._key_path(wanted.name).exists():
+            return False
+        return record.subject != (wanted.common_name, wanted.organization)
+
     def _load_or_create(self, wanted: AuthorityResource) -> signing.Authority:
         """Keep, recertify or replace the authority, in memory."""
         subject = (wanted.common_name, wanted.organization)
@@ -137,8 +144,9 @@ class AuthorityStore:
                 atomic.write(file, pem, disk.PUBLIC)
         before = layout.authorities.read(name)
         layout.authorities.write(name, self._record(wanted, fingerprint, authority))
-        if before is not None and before.directory != wanted.directory:
-            _unpublish(Path(before.directory))
+        former = Path(before.directory if before is not None else wanted.directory)
+        if former != public.parent and layout.is_inside(former):  # otherwise the state directory has moved
+            _unpublish(former)
         return certificate.sha256
 
     @staticmethod

@@ -132,6 +132,14 @@ class Host(Protocol):
         """Resume a paused service, or start a stopped or exited one with its original configuration."""
         ...
 
+    def resume_service(self, observed: Observed) -> None:
+        """Like `start_service`, with only what the runtime itself remembers of the service."""
+        ...
+
+    def written_files(self, observed: Observed) -> Collection[str]:
+        """List the files that a service wrote outside its mounts, apart from temporary ones and logs."""
+        ...
+
     def stop_service(self, observed: Observed, grace_s: float = 10.0) -> None:
         """Send SIGTERM, then SIGKILL after `grace_s` (0 sends only SIGKILL). Keeps logs; does not restart."""
         ...
@@ -146,6 +154,10 @@ class Host(Protocol):
 
     def inspect_service(self, key: Key, container: str) -> Observed | None:
         """Return the service's live state. Cheap enough to call four times a second."""
+        ...
+
+    def effective_check(self, observed: Observed, check: HealthCheck) -> HealthCheck:
+        """Return the check with the command and the times of the service's image, if it asks for those."""
         ...
 
     def probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:

@@ -56,6 +56,10 @@ class KeyMaterial(Protocol):
         """
         ...
 
+    def would_replace(self, wanted: AuthorityResource | SecretResource) -> bool:
+        """Whether making it would replace a CA's key, or a value that Forge generated."""
+        ...
+
     def remove(self, key: Key) -> None:
         """Delete the files and directories that Forge created for the resource, if any. User files are
         kept.

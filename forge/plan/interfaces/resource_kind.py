@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 
 from forge.plan.facts import RuntimeFacts
+from forge.plan.gate import DeletionGate
 from forge.plan.interfaces.clusters import Balancers, Clusters, Images
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.forwards import Forwards
@@ -81,6 +82,7 @@ class ApplyContext:
     objects, Helm releases and outputs that this resource created earlier. known: releases recorded for the
     whole cluster. intend: records objects before they are created, so a partial failure leaks none. cache:
     lives as long as the run. apply_links: enforces the recorded links, checking the given ends.
+    gate: decides about deletions; the default lets no data be lost.
     """
 
     host: Host
@@ -97,6 +99,7 @@ class ApplyContext:
     records: Callable[[], Mapping[Key, Recorded]] = dict
     cache: dict[str, Any] = field(default_factory=dict)
     apply_links: Callable[[Collection[Key]], None] = lambda _: None
+    gate: DeletionGate = field(default_factory=DeletionGate)
 
     @property
     def clusters(self) -> Clusters:

@@ -8,6 +8,7 @@ from typing import Literal, Self, final
 
 from pydantic import Field, model_validator
 
+from forge import delete
 from forge.plan.objects import ObjectRef, StepOutput
 from forge.spec.fields import Label, NonBlank, RelativePath, field_error
 from forge.stack.cluster_view import ClusterView
@@ -61,7 +62,7 @@ class DeleteStep(StepType):
             live = task.kube.get(*ref.address)
             if live and (lab := other_lab(live, task.kube, task.context.owner)):
                 raise taken(task.name, ObjectRef.of(live), lab)
-        gone = task.kube.delete(refs, cancel=task.deadline)
+        gone = delete.requested_objects(refs, task.cluster, task.context, task.deadline)
         task.context.progress(f"deleted {len(gone)} of {len(refs)} objects" if refs else "nothing to delete")
         return StepResult()
 

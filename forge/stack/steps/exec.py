@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Literal, Self, final
 
 from pydantic import Field, model_validator
 
+from forge import delete
 from forge.errors import ForgeError, OperationFailed
 from forge.plan.interfaces.clusters import NodeAccess
 from forge.plan.interfaces.files import Files
@@ -95,7 +96,9 @@ class ExecStep(StepType):
         default=(), exclude_if=not_, description="Files that it reads: it waits for them and follows changes."
     )
     writes: tuple[RelativePath, ...] = Field(
-        default=(), exclude_if=not_, description="Files that it writes; they are deleted with the step."
+        default=(),
+        exclude_if=not_,
+        description="Files that it writes. Those that were not there before it are deleted with the step.",
     )
 
     @model_validator(mode="after")
@@ -153,7 +156,7 @@ class ExecStep(StepType):
         if is_undoable:
             task.intend((effect,))
         if was_run and not self.undo:
-            task.files.remove(effect.name)
+            delete.saved_undo(effect, task.context)
         if is_undoable and not was_run:
             self._undo(task, value, is_done=False).save(effect, task.files)
         for node in places:
@@ -169,12 +172,13 @@ class ExecStep(StepType):
         """Run the command once, and return the value to capture, if any."""
         for path in self.writes:
             task.files.make_parent(path)
+        secrets = (*secrets_to_mask(task.resource, task.context.lab), *secret_captures(task.context))
         result = invocation.run(
             self._argv(self.command, task.files),
             node,
             task.context.lab,
             task.deadline,
-            secrets=(*secrets_to_mask(task.resource, task.context.lab), *secret_captures(task.context)),
+            secrets=secrets,
             hide_stdout=self.secret,
             progress=(lambda _: None) if self.secret else task.context.progress,  # stderr may repeat it
         )
@@ -189,7 +193,8 @@ class ExecStep(StepType):
         if self.capture is None:
             return ""
         value = _captured_text(result.output, task.name)
-        task.context.progress(f"{self.capture} = {MASK if self.secret else value.splitlines()[0]}")
+        shown = LogRedactor([text.encode() for text in secrets]).text(value, patterns=False)
+        task.context.progress(f"{self.capture} = {MASK if self.secret else shown.splitlines()[0]}")
         return value
 
     def _needed_at(self, sources: StepSources, value: str) -> Sequence[NodeAccess | None]:

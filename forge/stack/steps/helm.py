@@ -11,6 +11,7 @@ from typing import Any, Literal, Self, final
 
 from pydantic import Field, model_validator
 
+from forge import delete
 from forge.errors import Interrupted, OperationFailed
 from forge.plan.interfaces.files import ANY_ROOT, Files
 from forge.plan.interfaces.kube import FORBIDDEN, Kube, read_namespace
@@ -123,6 +124,7 @@ class HelmStep(DriftCheckedStep):
         before = client.status()
         if before is not None and not is_known(task, release):
             context.intend(ApplyIntent(task.identity))
+            _check_dropped_data(task, ReleaseObjects(release, task.kube))
             _upgrade(task, self, release, _apply_crds(task, self, release), owned=False)
             return StepResult()
         aliases = [
@@ -133,6 +135,7 @@ class HelmStep(DriftCheckedStep):
         detached = objects.offer(task.view, task.resource, task.key, context)
         objects.detach_moved(context.owner)
         objects.reclaim_fields(task.view)
+        _check_dropped_data(task, objects)
         if before and (status := _RECOVERY.get(before["info"]["status"])):
             context.progress(f"release {release.name} was interrupted; running helm again")
             _set_status(before, status, task.kube)
@@ -142,7 +145,7 @@ class HelmStep(DriftCheckedStep):
         _upgrade(task, self, release, crds, owned=True)
         after = client.status()
         tracked = _track(task, release, after, crds or []) if after else ()
-        task.kube.delete(objects.strays(tracked) if after else (), cancel=task.deadline)
+        delete.known_objects(objects.strays(tracked) if after else (), task.cluster, context, task.deadline)
         return StepResult(tracked, releases=(release,), detached=tuple(detached))
 
     def chart_options(self) -> ChartOptions:
@@ -210,6 +213,13 @@ class _ValuesFile(File):
 
     def hashes(self, scope: Scope, files: Files) -> Iterator[tuple[str, str]]:
         yield self.name, files.digest(self.name)
+
+
+def _check_dropped_data(task: StepTask, objects: ReleaseObjects) -> None:
+    """Ask the gate about the objects with data that the chart no longer has, since helm deletes them."""
+    holding = delete.with_data(objects.strays(()), task.kube)
+    dropped = [ref for ref in holding if task.view.has_left(ref, objects.release)]
+    delete.before_helm(dropped, task.cluster, task.context)
 
 
 def _set_status(release: Object, status: str, kube: Kube) -> None:

@@ -52,8 +52,7 @@ class KubeconfigStep(StepType):
         token = task.kube.token(self.namespace, self.service_account, seconds(self.lifetime))
         access = task.context.clusters.access(task.cluster)
         text = _kubeconfig(access, token, self, task.cluster)
-        outputs = task.intend_outputs()
-        task.files.write(self.target, text.encode(), 0o600)
+        outputs = task.write_output(self.target, text.encode(), 0o600)
         return StepResult(
             outputs=outputs,
             expires_at=now + max(0.0, _token_expiry(token, now + seconds(self.lifetime)) - now) / 2,

@@ -7,7 +7,6 @@ from typing import Literal, final
 
 from pydantic import Field
 
-from forge.errors import ForgeError
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import ObjectRef, StepOutput
 from forge.spec.fields import RelativePath
@@ -40,19 +39,14 @@ class TemplateFileStep(StepType):
         return ()
 
     def run(self, task: StepTask) -> StepResult:
-        """Write the target. An identical file is left untouched, so that watchers do not fire."""
         data = render_file(self.source, task.rendered.scope, task.files)
-        outputs = task.intend_outputs()
-        try:
-            if task.files.exists(self.target) and task.files.read(self.target) == data:
-                return StepResult(outputs=outputs)
-        except ForgeError:
-            pass  # overwrite an unreadable file; the write reports its own error
-        task.files.write(self.target, data)
-        return StepResult(outputs=outputs)
+        return StepResult(outputs=task.write_output(self.target, data))
 
     def is_edited(self, sources: StepSources) -> bool:
         return sources.files.read(self.target) != render_file(self.source, sources.scope, sources.files)
+
+    def keeps_its_file(self, sources: StepSources) -> bool:
+        return not self.is_edited(sources)
 
     def needs_load_balancer(self, files: Files | None) -> bool:
         return False

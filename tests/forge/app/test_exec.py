@@ -218,3 +218,13 @@ def test_nodes_are_refused_before_anything_changes(lab):
     with pytest.raises(UsageError, match="FG0790"):
         lab.up()
     assert up(lab, A, on_nodes | {"when": "a == b"}, driver="existing", context="theirs") == ["+a"]
+
+
+def test_a_capture_that_contains_a_secret_stays_out_of_the_state_and_the_output(lab):
+    step = {"type": "exec", "command": sh("echo db://$P@db"), "secrets": {"P": "password"}, "capture": "url"}
+    up(lab, step)
+    url = lab.lab.state().captures["east"]["url"]
+    password = url.removeprefix("db://").removesuffix("@db")
+    assert len(password) > 20
+    assert password not in "".join(path.read_text() for path in lab.lab.state_dir.glob("state*"))
+    assert password not in str(lab.events)

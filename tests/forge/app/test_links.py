@@ -222,9 +222,10 @@ def test_the_timer_does_not_replace_what_was_edited_meanwhile(lab):
     inject(lab, "stop", "db")
     expire(lab)
     lab.write(HEAD + text(args=["edited"]))
-    with pytest.raises(OperationFailed, match=r"FG0828.*would replace service/db"):
-        fault_timer.end_expired(lab.lab, ["service/db"], lab.request)
-    assert "db" not in lab.running()
+    before = services.observe_services(lab.lab, lab.open_host).live["db"]
+    fault_timer.end_expired(lab.lab, ["service/db"], lab.request)
+    after = services.observe_services(lab.lab, lab.open_host).live["db"]
+    assert (after.id, after.phase) == (before.id, "running")
 
 
 @pytest.mark.parametrize(

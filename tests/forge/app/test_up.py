@@ -9,13 +9,16 @@ from pathlib import Path
 
 import pytest
 
+from forge.app.services import services
+from forge.app.status import status
 from forge.errors import ForgeError, NotOurs, UsageError
 from forge.plan.reports.run import ActionEventType
 from forge.plan.resources import ServiceResource
-from forge.plan.values import Key, Owner
+from forge.plan.values import Key, Owner, Phase
 from forge.state.store import StateStore
 from tests.kit.fake_host import Killed, Thing
 from tests.kit.labs import FakeLab, checked, file
+from tests.kit.processes import eventually
 
 WEB = "name: web, network: environment, dependsOn: [db], " + checked(8080)
 DB = "name: db, network: environment, args: [serve, '0.05'], " + checked(5432)
@@ -425,3 +428,16 @@ def test_up_returns_values_resolved_during_the_run(lab: FakeLab) -> None:
     resource = plan.desired[svc("web")].resource
     assert resource is not None
     assert resource == lab.machine.containers["lab-web"].resource
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_server"),
+    [("restart: 'no'", False), (checked(8080), True), ("ports: ['8080:80']", True)],
+    ids=["a job", "a health check", "a port"],
+)
+def test_a_server_that_exits_with_0_has_not_completed(lab, fields, is_server):
+    lab.write(file(f"name: db, args: [exit, '0'], {fields}"))
+    lab.up()
+    eventually(lambda: services(lab.lab, lab.open_host)[0].live.phase is Phase.COMPLETED)
+    assert ("it exited with 0" in lab.plan()) == is_server
+    assert status(lab.lab, print, lab.request).ok == (not is_server)

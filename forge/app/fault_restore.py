@@ -1,0 +1,175 @@
+"""End faults, and change nothing else.
+
+While forge.yaml still describes the targets, a partial `up` does it, with health checks and dependencies.
+After an edit, or if the file does not load, the state alone is enough.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection
+from dataclasses import replace
+
+from forge.app.lab import Lab, now
+from forge.app.reconcile.apply_plan import restore_fault
+from forge.app.reconcile.journal import Journal
+from forge.app.reconcile.links import LinkSync
+from forge.app.reconcile.observed import ObservedState, observe_lab
+from forge.app.up import RunListener, RunOptions, up
+from forge.errors import ForgeError, Interrupted, LockHeld, OperationFailed
+from forge.plan.facts import RuntimeFacts
+from forge.plan.faults import KIND as FAULT
+from forge.plan.faults import Fault
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.interfaces.resource_kind import ApplyContext
+from forge.plan.reports.run import ActionEvent, RunOutcome
+from forge.plan.resources import ClusterResource
+from forge.plan.values import Action, Change, Key, Need, Observed, Phase, Plan, Verb
+from forge.retry import Deadline
+from forge.scheduler import SchedulerCallbacks, apply
+from forge.state.model import State
+
+_COMMAND = "fault restore"
+
+
+class _EditedError(Exception):
+    """A partial `up` would apply an edit of forge.yaml."""
+
+
+def end_faults(
+    lab: Lab,
+    faults: Collection[Fault],
+    listener: RunListener,
+    cancel: Cancel,
+    request: RunOptions,
+    once_locked: Callable[[], None] = lambda: None,
+) -> tuple[Plan, RunOutcome]:
+    """End the faults and wait for their targets. *once_locked* runs before any change, and may raise."""
+    keys = tuple(dict.fromkeys(fault.key for fault in faults))
+    has_begun = False
+
+    def check(plan: Plan) -> None:
+        once_locked()
+        state = lab.state()
+        for action in plan.actions:
+            if _applies_an_edit(action.change, plan, state):
+                raise _EditedError(f"{lab.config.name} now asks to {action.change.verb} {action.change.key}")
+        listener.plan(plan)
+
+    def report(event: ActionEvent) -> None:
+        nonlocal has_begun
+        has_begun = True
+        listener.event(event)
+
+    try:
+        checked = RunListener(listener.note, check, report)
+        return up(lab, checked, cancel, replace(request, only=keys), _COMMAND)
+    except (LockHeld, Interrupted):
+        raise
+    except ForgeError as error:
+        if has_begun:
+            raise
+        reason = error.what
+    except _EditedError as edit:
+        reason = str(edit)
+    with lab.locked(lab.state().owner.environment, f"praxis-forge {_COMMAND}", listener.note, cancel.is_set):
+        once_locked()
+        listener.note(
+            f"warning: {reason}; restoring from the state alone, without health checks, dependencies or "
+            "routes between clusters. Run `praxis-forge up` when the file is as you want it"
+        )
+        return _StateRestore(lab, listener, cancel, request).run(keys)
+
+
+def _applies_an_edit(change: Change, plan: Plan, state: State) -> bool:
+    if change.verb in (Verb.REPLACE, Verb.REMOVE) or (change.data_loss and not change.is_loss_conditional):
+        return True
+    if change.key.kind == FAULT or change.verb in (Verb.START, Verb.WAIT):
+        return False
+    record = state.resources.get(change.key)
+    if record is None:
+        return change.verb is Verb.CREATE
+    wanted = plan.desired[change.key].fingerprint
+    return bool(wanted) and wanted != record.fingerprint
+
+
+class _StateRestore:
+    """Starts exactly what the faults halted. The caller holds the lock."""
+
+    def __init__(self, lab: Lab, listener: RunListener, cancel: Cancel, request: RunOptions) -> None:
+        state = lab.state()
+        factories = request.factories(lab, state.owner)
+        self._host = factories.host(state.runtime)
+        self._adapters = factories.adapters(state.runtime)
+        self._journal = Journal(lab.store, state, now)
+        self._links = LinkSync(self._journal, self._adapters)
+        self._listener = listener
+        self._cancel = cancel
+        self._request = request
+
+    def run(self, keys: Collection[Key]) -> tuple[Plan, RunOutcome]:
+        journal = self._journal
+        plan = _plan(journal.state, keys)
+        self._listener.plan(plan)
+        journal.activity.begin("restore", len(plan.actions))
+        on_event = journal.activity.recording(self._listener.event, is_masked=False)
+        work = SchedulerCallbacks(self._act, lambda *_: None, on_event, time.monotonic)
+        outcome = apply(plan.actions, {}, work, parallel=self._request.parallel, cancel=self._cancel)
+        journal.activity.end(outcome)
+        return plan, outcome
+
+    def _act(self, action: Action, progress: Progress) -> None:
+        key = action.change.key
+        deadline = Deadline(self._cancel, self._request.timeout_s)
+        owner = self._journal.state.owner
+        context = ApplyContext(self._host, owner, progress, deadline, self._adapters, RuntimeFacts)
+        if key.kind == FAULT:
+            restore_fault(self._journal, self._links, key, context)
+            return
+        live = self._observe(key)
+        if live.phase is not Phase.RUNNING:
+            self._start(live, context)
+        self._journal.mark_started(key)
+        self._links.after(action.change)
+        for fault in self._journal.state.faults:
+            if fault.key == key:
+                self._journal.remove_fault(fault)
+
+    def _observe(self, key: Key) -> Observed:
+        state = self._journal.state
+        records = {key: state.resources[key]} if key in state.resources else {}
+        view = ObservedState(self._host, self._adapters, state.owner, now(), records)
+        live = observe_lab(view, {}, {}).get(key)
+        if live is None or live.owner != state.owner:
+            hint = "create it again with `praxis-forge up`"
+            raise OperationFailed("FG0782", f"cannot restore {key}", why="it no longer exists", hint=hint)
+        return live
+
+    def _start(self, live: Observed, context: ApplyContext) -> None:
+        if not live.key.traits.is_cluster:
+            self._host.resume_service(live)
+            return
+        name = live.key.name
+        state = self._journal.state
+        recorded = ClusterResource(
+            name,
+            state.resources[live.key].name,
+            context.clusters.driver(name),
+            block=state.allocation.blocks.get(name),
+        )
+        context.clusters.start(live, recorded, context.progress, context.cancel)
+
+
+def _plan(state: State, keys: Collection[Key]) -> Plan:
+    """Plan the faults that are still active. One inside a cluster that a fault has stopped starts it too."""
+    active = {fault.key: fault for fault in state.faults}
+    actions = {}
+    for key in filter(active.__contains__, keys):
+        fault = active[key]
+        cluster = Key("cluster", fault.target.cluster or fault.target.name)
+        after: tuple[Need, ...] = ()
+        if key.kind == FAULT and fault.traffic is None and cluster in active:
+            actions[cluster] = Action(Change(Verb.START, cluster, active[cluster].cause))
+            after = (Need(cluster),)
+        actions[key] = Action(Change(Verb.START, key, fault.cause), after)
+    return Plan(state.owner.environment, state.runtime, tuple(actions.values()))

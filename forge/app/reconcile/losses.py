@@ -1,0 +1,134 @@
+"""Look at the lab to find the data that a plan's changes delete."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from functools import cached_property
+from threading import Event
+
+from forge.app.reconcile.observed import ObservedState
+from forge.plan import losses
+from forge.plan.losses import Loss
+from forge.plan.objects import StepOutput
+from forge.plan.resources import AuthorityResource, SecretResource, StepResource
+from forge.plan.values import Change, Desired, Key, Observed, Phase, Recorded, Verb
+from forge.stack import losses as step_losses
+from forge.stack.cluster_view import ClusterView
+
+_MAY_DELETE = (Verb.UPDATE, Verb.REPLACE, Verb.REMOVE)
+
+
+class LossFinder:
+    """Marks the changes that delete data, for the plan's reader and for the gate.
+
+    view_of: returns the view of a running cluster that has steps.
+    """
+
+    def __init__(
+        self,
+        live: ObservedState,
+        desired: Mapping[Key, Desired],
+        observed: Mapping[Key, Observed],
+        view_of: Callable[[str], ClusterView | None] = lambda _: None,
+    ) -> None:
+        self._live = live
+        self._desired = desired
+        self._observed = observed
+        self._view_of = view_of
+
+    def mark(self, changes: Iterable[Change], forced: Collection[Key] = ()) -> tuple[Change, ...]:
+        """Return the changes with their losses. *forced* steps run even if nothing about them changed."""
+        changes = tuple(changes)
+        found = self._of_services(changes)
+        for change in changes:
+            if change.key.traits.in_sequence and change.verb is not Verb.KEEP:
+                found[change.key] = list(self._of_step(change, is_forced=change.key in forced))
+            elif change.key.traits.place == "disk" and change.verb is Verb.UPDATE:
+                found[change.key] = list(self._of_key(change.key))
+        return tuple(losses.with_losses(changes, self._observed, self._live.recorded, found))
+
+    def _of_services(self, changes: Iterable[Change]) -> dict[Key, list[Loss]]:
+        leaving = [
+            change
+            for change in changes
+            if change.key.kind == "service" and change.verb in _MAY_DELETE and change.key in self._observed
+        ]
+
+        def of_service(change: Change) -> list[Loss]:
+            loss = losses.service_loss(change, self._live.host.written_files(self._observed[change.key]))
+            return [] if loss is None else [loss]
+
+        with ThreadPoolExecutor() as pool:
+            results = pool.map(of_service, leaving)
+            return {change.key: found for change, found in zip(leaving, results, strict=True)}
+
+    def _of_key(self, key: Key) -> Iterator[Loss]:
+        resource = self._desired[key].resource
+        if isinstance(resource, AuthorityResource) and self._live.lab.material.would_replace(resource):
+            yield Loss(str(key), "replaces its key")
+        if isinstance(resource, SecretResource) and self._live.lab.material.would_replace(resource):
+            yield Loss(str(key), "replaces its generated value")
+
+    def _of_step(self, change: Change, *, is_forced: bool) -> Iterator[Loss]:
+        key = change.key
+        desired = self._desired.get(key)
+        record = self._live.recorded.get(key)
+        if record is not None:
+            is_unknown = desired is not None and not desired.fingerprint  # it may still declare them
+            for loss in (*self._dropped_outputs(change, record), *self._dropped_objects(change, record)):
+                yield replace(loss, is_conditional=loss.is_conditional or is_unknown)
+        step = desired.resource if desired is not None else None
+        if isinstance(step, StepResource) and (is_forced or self._will_run(change)):
+            yield from step_losses.overwritten_files(step, self._live.recorded, self._live.lab, Event())
+            if view := self._view_of(str(key.cluster)):
+                yield from step_losses.deleted_objects(step, view)
+
+    def _dropped_outputs(self, change: Change, record: Recorded) -> Iterator[Loss]:
+        if not any(losses.output_loss(record.key, output) for output in record.outputs):
+            return
+        declared = self._declared_outputs
+        if change.verb is Verb.REPLACE:  # it runs its undo command first
+            declared = frozenset(output for output in declared if not output.is_undo)
+        yield from step_losses.dropped_outputs(record, declared, self._live.lab)
+        step = self._desired[change.key].resource if change.key in self._desired else None
+        if isinstance(step, StepResource) and "{{" in step.step.model_dump_json():
+            for output in record.outputs:
+                if output.is_undo and output in declared:
+                    phrase = "if a value in its command changes, its undo command may delete data"
+                    yield Loss(losses.undo_name(output), phrase, is_conditional=True)
+
+    def _dropped_objects(self, change: Change, record: Recorded) -> Iterator[Loss]:
+        if change.verb not in _MAY_DELETE or change.key not in self._observed or not record.objects:
+            return
+        cluster = str(change.key.cluster)
+        found = self._observed.get(Key("cluster", cluster))
+        if found is None or found.phase is not Phase.RUNNING:
+            desired = self._desired.get(change.key)
+            if desired is None or desired.fingerprint != record.fingerprint:
+                yield from step_losses.recorded_objects(record)
+            return
+        kube = self._live.lab.kube(cluster)
+        yield from step_losses.dropped_objects(record, self._view_of(cluster), kube, self._live.owner)
+        if change.verb is Verb.REPLACE:
+            yield from step_losses.recreated_objects(record, kube)
+
+    def _will_run(self, change: Change) -> bool:
+        """Whether the step runs for certain. One that only follows another may find nothing to do."""
+        live = self._observed.get(change.key)
+        if change.verb is not Verb.UPDATE or live is None or live.phase is Phase.BROKEN:
+            return True
+        return live.fingerprint != self._desired[change.key].fingerprint
+
+    @cached_property
+    def _declared_outputs(self) -> frozenset[StepOutput]:
+        """Of all steps in forge.yaml: a partial run leaves some out, which may take over an output."""
+        any_step = {}
+        for key, one in self._desired.items():
+            if isinstance(one.resource, StepResource):
+                any_step[key.cluster] = one.resource
+        steps: list[StepResource] = []
+        for resource in any_step.values():
+            steps.extend(resource.cluster_steps())
+        return step_losses.declared_outputs(steps)

@@ -1,0 +1,76 @@
+"""Delete Forge's own files from the state directory at the end of `down`. The user's files there stay."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Collection
+from contextlib import suppress
+from functools import partial
+from pathlib import Path, PurePath
+
+from forge import atomic, delete
+from forge.plan.gate import DeletionGate
+from forge.stack import undo
+from forge.state import activity
+from forge.state.overrides import OVERRIDES_FILE
+from forge.state.store import CAPTURES, StateStore
+
+_GENERATED_FILES = (
+    "cache/wish.*",
+    "cache/merged.*",
+    "cache/.*.tmp",
+    "cache/node-images.*",
+    "evidence/*.tmp",
+    "evidence/*.json",
+    "logs/*.failed.log",
+    # Left by a kill during a resource's first write, before it can be observed.
+    "clusters/*/.about.json.tmp",
+    "secrets/_forge/*/.*.tmp",
+    "secrets/._captures.json.tmp",
+    f"{undo.FOLDER}/*",
+    activity.FILE,
+    CAPTURES,
+)
+"""Forge's files outside `runtime`, including an earlier release's cache."""
+
+
+def runtime_entries(store: StateStore, kept: Collection[str]) -> list[Path]:
+    """List what `down` deletes from `runtime`: all but the *kept* entries, which were there before `up`."""
+    return [store.directory / "runtime" / name for name in store.kept() if name not in kept]
+
+
+def delete_state(
+    store: StateStore, kept: Collection[str], gate: DeletionGate, *, has_kept_data: bool
+) -> None:
+    """Delete the state and Forge's other files, except the lock.
+
+    With *has_kept_data*, the values of `--set` stay, because one may be the password to that data.
+    """
+    remove = partial(_remove_files, store, kept, has_kept_data=has_kept_data)
+    delete.outside_a_plan([str(store.directory)], gate, remove)
+
+
+def _remove_files(store: StateStore, kept: Collection[str], *, has_kept_data: bool) -> None:
+    for path in runtime_entries(store, kept):
+        if path.is_dir() and not path.is_symlink():
+            shutil.rmtree(path, ignore_errors=True)
+        else:
+            path.unlink(missing_ok=True)
+    _remove_if_empty(store.directory / "runtime")
+    for pattern in _GENERATED_FILES if has_kept_data else (*_GENERATED_FILES, OVERRIDES_FILE):
+        for file in store.directory.glob(pattern):
+            atomic.remove(file)
+        for parent in PurePath(pattern).parents[:-1]:
+            for folder in list(store.directory.glob(str(parent))):
+                _remove_if_empty(folder)
+    for file in (store.path, store.backup, store.log, store.key_path):
+        atomic.remove(file)
+    _remove_if_empty(store.directory / "volumes")
+    private = ("volumes", "secrets/_forge", OVERRIDES_FILE)
+    if not any((store.directory / name).exists() for name in private):
+        store.remove_gitignore()
+
+
+def _remove_if_empty(folder: Path) -> None:
+    with suppress(OSError):
+        folder.rmdir()

@@ -1,0 +1,178 @@
+"""Delete a lab's things. Nothing else calls an adapter's delete, and each function here asks the gate first.
+
+tests/forge/test_delete.py enforces both rules.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable
+
+from forge.errors import OperationFailed
+from forge.plan import losses
+from forge.plan.gate import Deletion, DeletionGate
+from forge.plan.interfaces.files import ANY_ROOT
+from forge.plan.interfaces.kube import FORBIDDEN, Kube
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.interfaces.resource_kind import ApplyContext
+from forge.plan.objects import FOUND_FILE, ObjectRef, StepOutput
+from forge.plan.resources import AuthorityResource, SecretResource
+from forge.plan.values import Key, Observed
+
+
+def service(live: Observed, context: ApplyContext) -> None:
+    """Remove a service. Whether it has files of its own is as the plan found it, since it keeps writing."""
+    is_ours = live.owner == context.owner
+    context.gate.check(Deletion(str(live.key), is_ours, context.gate.was_announced(live.key)))
+    context.host.remove_service(live)
+
+
+def volume(live: Observed, context: ApplyContext) -> None:
+    context.gate.check(_of_resource(live, context))
+    context.host.remove_volume(live)
+
+
+def network(live: Observed, context: ApplyContext) -> None:
+    context.gate.check(_of_resource(live, context))
+    context.host.remove_network(live)
+
+
+def cluster(live: Observed, full_name: str, context: ApplyContext) -> None:
+    """Delete a cluster. Of an `existing` one, only Forge's access files go."""
+    context.gate.check(_of_resource(live, context))
+    context.clusters.remove(live, full_name, context.cancel)
+
+
+def forward(live: Observed, context: ApplyContext) -> None:
+    context.gate.check(Deletion(str(live.key), is_ours=True, holds_data=False))
+    context.lab.forwards.remove(live.key.name)
+
+
+def key_material(live: Observed, context: ApplyContext) -> None:
+    """Delete an authority, a certificate or a secret."""
+    context.gate.check(_of_resource(live, context))
+    context.material.remove(live.key)
+
+
+def before_new_key(key: Key, wanted: AuthorityResource | SecretResource, context: ApplyContext) -> None:
+    """Ask the gate if applying *wanted* would replace a CA's key or a generated value."""
+    if context.material.would_replace(wanted):
+        context.gate.check(Deletion(str(key), is_ours=True, holds_data=True))
+
+
+def _of_resource(live: Observed, context: ApplyContext) -> Deletion:
+    holds_data = losses.resource_loss(live.key, live) is not None
+    return Deletion(str(live.key), live.owner == context.owner, holds_data)
+
+
+def own_objects(refs: Collection[ObjectRef], cluster: str, context: ApplyContext) -> None:
+    """Delete those of the objects that carry this lab's labels."""
+    kube = context.kube(cluster)
+    for deletion in _of_objects(refs, cluster, kube):
+        context.gate.check(deletion)
+    kube.delete(refs, owner=context.owner, cancel=context.cancel)
+
+
+def empty_namespace(ref: ObjectRef, cluster: str, context: ApplyContext) -> None:
+    """Delete a namespace of this lab in which the caller has found nothing."""
+    context.gate.check(Deletion(str(ref), is_ours=True, holds_data=False, cluster=cluster))
+    context.kube(cluster).delete((ref,), owner=context.owner, cancel=context.cancel)
+
+
+def known_objects(refs: Collection[ObjectRef], cluster: str, context: ApplyContext, cancel: Cancel) -> None:
+    """Delete objects that the caller has found to be this lab's, such as those of its Helm releases."""
+    kube = context.kube(cluster)
+    for deletion in _of_objects(refs, cluster, kube):
+        context.gate.check(deletion)
+    kube.delete(refs, cancel=cancel)
+
+
+def before_helm(refs: Collection[ObjectRef], cluster: str, context: ApplyContext) -> None:
+    """Ask the gate about the objects that `helm upgrade` or `helm uninstall` is about to delete."""
+    for deletion in _of_objects(refs, cluster, context.kube(cluster)):
+        context.gate.check(deletion)
+
+
+def requested_objects(
+    refs: Collection[ObjectRef], cluster: str, context: ApplyContext, cancel: Cancel
+) -> tuple[ObjectRef, ...]:
+    """Delete the objects that a `delete` step names, and return those that existed."""
+    kube = context.kube(cluster)
+    for ref in with_data(refs, kube):
+        if kube.get(*ref.address) is not None:
+            context.gate.check(_requested(str(ref), cluster))
+    return kube.delete(refs, cancel=cancel)
+
+
+def _requested(name: str, cluster: str) -> Deletion:
+    return Deletion(name, is_ours=False, holds_data=True, cluster=cluster, is_requested=True)
+
+
+def pods(refs: Collection[ObjectRef], kube: Kube, context: ApplyContext, grace_s: int) -> bool:
+    """Delete the pods of a workload that a fault names, and return whether there were any."""
+    for ref in refs:
+        context.gate.check(Deletion(str(ref), is_ours=False, holds_data=False, is_requested=True))
+    return bool(kube.delete(refs, grace_s=grace_s, cancel=context.cancel))
+
+
+def _of_objects(refs: Collection[ObjectRef], cluster: str, kube: Kube) -> list[Deletion]:
+    holding = set(with_data(refs, kube))
+    return [Deletion(str(ref), is_ours=True, holds_data=ref in holding, cluster=cluster) for ref in refs]
+
+
+def with_data(refs: Collection[ObjectRef], kube: Kube) -> list[ObjectRef]:
+    """Return the objects that hold data: by their kind, or because they own a volume claim.
+
+    Kubernetes deletes a claim with its owner, such as a database operator's resource.
+    """
+    may_own = [ref for ref in refs if ref.api_version != "v1" and ref.namespace]
+    owners: set[tuple[str, str, str]] = set()
+    for namespace in {ref.namespace for ref in may_own}:
+        owners.update(_claim_owners(namespace, kube))
+    return [ref for ref in refs if losses.holds_data(ref) or (ref.kind, ref.namespace, ref.name) in owners]
+
+
+def _claim_owners(namespace: str, kube: Kube) -> Iterable[tuple[str, str, str]]:
+    try:
+        claims = kube.find("persistentvolumeclaims", namespace)
+    except OperationFailed as error:
+        if error.code != FORBIDDEN:
+            raise
+        return
+    for claim in claims:
+        for owner in claim["metadata"].get("ownerReferences") or ():
+            yield owner["kind"], namespace, owner["name"]
+
+
+def step_file(step: Key, output: StepOutput, context: ApplyContext) -> None:
+    """Delete a file that a step wrote. One that was there before the step stays."""
+    # The original spec.root is unknown, but the path was checked when it was written.
+    files = context.files.within(ANY_ROOT)
+    if output.kind == FOUND_FILE:
+        return
+    holds_data = losses.output_loss(step, output) is not None and files.exists(output.name)
+    name = losses.file_name(output.name)
+    context.gate.check(Deletion(name, is_ours=True, holds_data=holds_data, cluster=step.cluster))
+    files.remove(output.name)
+
+
+def before_overwrite(path: str, cluster: str, context: ApplyContext) -> None:
+    """Ask the gate before a step writes over a file that this lab did not write."""
+    context.gate.check(_requested(losses.file_name(path), cluster))
+
+
+def before_undo(output: StepOutput, cluster: str, context: ApplyContext) -> None:
+    """Ask the gate before an undo command runs."""
+    context.gate.check(Deletion(losses.undo_name(output), is_ours=True, holds_data=True, cluster=cluster))
+
+
+def saved_undo(output: StepOutput, context: ApplyContext) -> None:
+    """Forget an undo command."""
+    context.gate.check(Deletion(losses.undo_name(output), is_ours=True, holds_data=False))
+    context.files.remove(output.name)
+
+
+def outside_a_plan(names: Iterable[str], gate: DeletionGate, remove: Callable[[], object]) -> None:
+    """Let *remove* delete things of Forge's that no plan covers: an orphaned lab, a cache or the state."""
+    for name in names:
+        gate.check(Deletion(name, is_ours=True, holds_data=True))
+    remove()

@@ -1,0 +1,53 @@
+"""Save what a process wrote into a mount that has another mount inside it.
+
+Such a mount cannot be a symbolic link. It is a real directory with a link for each entry of its source, so
+new files land in that directory. They are moved to the source before it is rebuilt or removed.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+from pathlib import Path
+
+from forge import atomic
+
+
+def read(root: str) -> dict[str, str]:
+    """Return the source of each such mount under *root*, by its target."""
+    try:
+        return dict(json.loads(_record(root).read_bytes()))
+    except (OSError, ValueError):
+        return {}
+
+
+def record(root: str, sources: dict[str, str]) -> None:
+    if sources:
+        atomic.write(_record(root), json.dumps(sources).encode(), sync=False)
+
+
+def write_back(root: str) -> None:
+    """Move the new files to their sources, innermost mounts first, and forget the mounts. Raises OSError."""
+    for target, source in sorted(read(root).items(), reverse=True):
+        if Path(source).is_dir():
+            _move_new_files(Path(root + target), Path(source))
+    _record(root).unlink(missing_ok=True)
+
+
+def _move_new_files(location: Path, source: Path) -> None:
+    for folder, folders, files in os.walk(location):
+        destination = source / Path(folder).relative_to(location)
+        for path in (Path(folder, name) for name in (*files, *folders)):
+            is_link = path.is_symlink()
+            if is_link and path.readlink().is_absolute():  # one of the mount's own
+                continue
+            if is_link or not path.is_dir():
+                shutil.move(path, destination / path.name)
+            elif not (destination / path.name).exists():
+                (destination / path.name).mkdir()
+                shutil.copymode(path, destination / path.name)
+
+
+def _record(root: str) -> Path:
+    return Path(f"{root}.nested")

@@ -1,0 +1,110 @@
+"""The gate that every deletion passes. It decides; forge/delete.py acts.
+
+A command makes one gate. The gate refuses a whole plan before anything changes, and is asked again before
+each single deletion, because some values exist only during a run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from typing import Final
+
+from forge.errors import NotOurs, UsageError
+from forge.plan.values import Change, Key, Plan
+
+UP: Final = "up"
+DOWN: Final = "down"
+GC: Final = "gc"
+CLUSTER_DELETE: Final = "cluster delete"
+CACHE_CLEAR: Final = "cache clear"
+_EXIST_TO_DELETE: Final = frozenset({DOWN, GC, CLUSTER_DELETE, CACHE_CLEAR})
+
+
+@dataclass(frozen=True, slots=True)
+class Deletion:
+    """One thing that is about to be removed or replaced.
+
+    name: as a plan names it, such as `cluster/east` or `file out/key`.
+    is_ours: whether this lab made it.
+    holds_data: whether it has something that the next `up` cannot make again.
+    cluster: the cluster whose step or object it is, if any.
+    is_requested: forge.yaml itself asks for this, as a `delete` step does, whoever made the thing.
+    """
+
+    name: str
+    is_ours: bool
+    holds_data: bool
+    cluster: str | None = None
+    is_requested: bool = False
+
+
+class NotAnnounced(UsageError):
+    """`up` met data that its plan did not name. The next plan must name it."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(
+            "FG0875",
+            f"{name} was not deleted",
+            why="it may hold data, and the plan could not know yet that it would go",
+            hint="read `praxis-forge plan`, which names it now, and run `praxis-forge up` again",
+        )
+        self.name = name
+
+
+@dataclass(frozen=True, slots=True)
+class DeletionGate:
+    """Decides which deletions a command may make.
+
+    command: as the user types it, such as `fault restore`.
+    announced: the cluster and name of each thing whose data the command's plan said it would delete.
+    """
+
+    command: str = "this command"
+    announced: frozenset[tuple[str | None, str]] = frozenset()
+
+    @property
+    def may_lose_data(self) -> bool:
+        return self.command == UP or self.command in _EXIST_TO_DELETE
+
+    def admit(self, plan: Plan) -> DeletionGate:
+        """Return the gate for a run of this plan. Raises UsageError FG0874 if the command may not run it."""
+        losing = [action.change for action in plan.actions if action.change.data_loss]
+        likely = [change for change in losing if not change.is_loss_conditional]
+        if likely and not self.may_lose_data:
+            raise self._refusal(map(_describe, likely), changed=False)
+        announced: set[tuple[str | None, str]] = set()
+        for change in losing:
+            announced.update((change.key.cluster, name) for name in change.lost)
+        return replace(self, announced=frozenset(announced))
+
+    def was_announced(self, key: Key) -> bool:
+        """Whether the plan found data in this resource."""
+        return (key.cluster, str(key)) in self.announced
+
+    def check(self, deletion: Deletion) -> None:
+        """Return if the deletion may happen. Raises NotOurs FG0876, or UsageError FG0874 or FG0875."""
+        if not deletion.is_ours and not deletion.is_requested:
+            raise NotOurs(
+                "FG0876", f"{deletion.name} was not deleted", why="this lab did not make it", changed=False
+            )
+        if not deletion.holds_data or self.command in _EXIST_TO_DELETE:
+            return
+        if not self.may_lose_data:
+            raise self._refusal([f"{deletion.name} would be deleted or replaced"], changed=None)
+        is_announced = (deletion.cluster, deletion.name) in self.announced
+        if not is_announced and not deletion.is_requested:
+            raise NotAnnounced(deletion.name)
+
+    def _refusal(self, reasons: Iterable[str], *, changed: bool | None) -> UsageError:
+        return UsageError(
+            "FG0874",
+            f"`{self.command}` does not make changes that may delete data",
+            why="\n".join(reasons),
+            hint="undo the edit to forge.yaml, or accept the loss with `praxis-forge up`",
+            changed=changed,
+        )
+
+
+def _describe(change: Change) -> str:
+    return f"{change.key}: {change.data_loss}"

@@ -1,0 +1,110 @@
+"""Describe the data that each change of a plan deletes. The gate lets nothing else be lost."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from typing import Final
+
+from forge.plan.objects import FILE, ObjectRef, StepOutput
+from forge.plan.values import Change, Key, Observed, Recorded, Verb
+
+_KINDS_WITH_DATA: Final = frozenset(
+    {
+        ("", "PersistentVolumeClaim"),
+        ("", "PersistentVolume"),
+        ("", "Namespace"),
+        ("apiextensions.k8s.io", "CustomResourceDefinition"),
+    }
+)
+_RENDERING_STEPS: Final = ("-template-file", "-kubeconfig")
+"""How the keys end of the steps whose files the next `up` can write again."""
+_SHOWN_FILES: Final = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Loss:
+    """Data that a change deletes.
+
+    name: of the thing, as in `Deletion`. phrase: for the plan's line.
+    is_conditional: it is lost only if a value that the run computes turns out to differ.
+    """
+
+    name: str
+    phrase: str
+    is_conditional: bool = False
+
+
+def holds_data(ref: ObjectRef) -> bool:
+    """Whether deleting an object of this kind takes stored data or other objects with it."""
+    group, kind, _, _ = ref.identity
+    return (group, kind) in _KINDS_WITH_DATA
+
+
+def object_loss(ref: ObjectRef) -> Loss:
+    if ref.kind == "CustomResourceDefinition":
+        return Loss(str(ref), f"may delete {ref} with all its resources")
+    return Loss(str(ref), f"may delete the data in {ref}")
+
+
+def file_name(path: str) -> str:
+    return f"file {path}"
+
+
+def undo_name(output: StepOutput) -> str:
+    return f"undo command {output.name.rpartition('/')[2][:8]}"
+
+
+def output_loss(step: Key, output: StepOutput) -> Loss | None:
+    """Describe what is lost when a step gives up an output. Forge cannot repeat what a command did."""
+    if output.is_undo:
+        return Loss(undo_name(output), "its undo command may delete data")
+    if output.kind == FILE and not step.name.endswith(_RENDERING_STEPS):
+        return Loss(file_name(output.name), f"deletes the file {output.name}")
+    return None
+
+
+def service_loss(change: Change, files: Iterable[str]) -> Loss | None:
+    """Describe the *files* that a service wrote outside its mounts, which go with its container."""
+    paths = sorted(files)
+    if not paths:
+        return None
+    listed = ", ".join(paths[:_SHOWN_FILES])
+    if len(paths) > _SHOWN_FILES:
+        listed += f" and {len(paths) - _SHOWN_FILES} more"
+    phrase = f"deletes what it wrote outside its volumes: {listed}"
+    if change.verb is Verb.UPDATE:
+        return Loss(str(change.key), f"if it must be replaced, that {phrase}", is_conditional=True)
+    return Loss(str(change.key), phrase)
+
+
+def resource_loss(key: Key, live: Observed) -> Loss | None:
+    """Describe what goes with a whole resource. A cluster gets its id only once its creation has finished."""
+    is_unfinished_cluster = key.traits.is_cluster and not live.id
+    if not key.traits.data_loss or live.kept or is_unfinished_cluster:
+        return None
+    return Loss(str(key), key.traits.data_loss)
+
+
+def with_losses(
+    changes: Iterable[Change],
+    observed: Mapping[Key, Observed],
+    recorded: Mapping[Key, Recorded],
+    found: Mapping[Key, Iterable[Loss]],
+) -> Iterator[Change]:
+    """Mark the changes that delete data. *found* has the losses that only a look at the lab can tell."""
+    for change in changes:
+        key = change.key
+        losses = list(found.get(key, ()))
+        if change.verb in (Verb.REMOVE, Verb.REPLACE) and key in observed:
+            losses.extend(filter(None, [resource_loss(key, observed[key])]))
+        if change.verb is not Verb.KEEP and key in recorded:
+            named = {loss.name for loss in losses}
+            refused = [name for name in recorded[key].refused if name not in named]
+            losses.extend(Loss(name, f"may delete {name}") for name in refused)
+        yield replace(
+            change,
+            data_loss=", and ".join(dict.fromkeys(loss.phrase for loss in losses)),
+            lost=tuple(loss.name for loss in losses),
+            is_loss_conditional=bool(losses) and all(loss.is_conditional for loss in losses),
+        )

@@ -1,0 +1,34 @@
+"""Tell the files that a lab wrote from those that were there before it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import PurePosixPath
+
+from forge.errors import ForgeError
+from forge.plan.interfaces.files import Files
+from forge.plan.objects import FILE
+from forge.plan.values import Key, Recorded
+
+
+def is_foreign(path: str, records: Mapping[Key, Recorded], files: Files) -> bool:
+    """Whether the file exists, and no step has recorded that it wrote it."""
+    if not files.exists(path):
+        return False
+    for record in records.values():
+        for output in record.outputs:
+            if output.kind == FILE and PurePosixPath(output.name) == PurePosixPath(path):
+                return False
+    return True
+
+
+def is_users(path: str, records: Mapping[Key, Recorded], files: Files) -> bool:
+    """Whether it is foreign and outside the state directory, where a deleted cluster's steps leave files."""
+    return PurePosixPath(path).parts[:1] != (".forge",) and is_foreign(path, records, files)
+
+
+def has_content(path: str, data: bytes, files: Files) -> bool:
+    try:
+        return files.exists(path) and files.read(path) == data
+    except ForgeError:  # unreadable; a write reports its own error
+        return False

@@ -1,0 +1,108 @@
+"""Find the data that a cluster's steps will delete when they run or are removed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
+
+from forge import delete
+from forge.errors import ForgeError
+from forge.plan import losses
+from forge.plan.interfaces.files import ANY_ROOT
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.losses import Loss
+from forge.plan.objects import Object, ObjectRef, StepOutput
+from forge.plan.ownership import annotation, is_owned
+from forge.plan.resources import StepResource
+from forge.plan.values import Key, Owner, Recorded
+from forge.stack.cluster_view import ClusterView
+from forge.stack.expand import rendered_so_far
+from forge.stack.file_ownership import is_users
+from forge.stack.handover import release_of
+from forge.stack.recreate import is_recreatable
+
+
+def dropped_objects(record: Recorded, view: ClusterView | None, kube: Kube, owner: Owner) -> Iterator[Loss]:
+    """Yield the step's objects with data that no step declares any more. *view* is None without steps."""
+    for ref in delete.with_data(record.objects, kube):
+        if view is not None and _is_declared(record, ref, view):
+            continue
+        live = kube.get(*ref.address)
+        if live is not None and _goes_with_its_step(live, owner):
+            yield losses.object_loss(ref)
+
+
+def _goes_with_its_step(live: Object, owner: Owner) -> bool:
+    """Foreign objects stay, and so do a chart's `crds/` and what it tells helm to keep."""
+    if release_of(live) is not None:
+        return annotation(live, "helm.sh/resource-policy") != "keep"
+    return is_owned(live, owner)
+
+
+def recorded_objects(record: Recorded) -> Iterator[Loss]:
+    """Yield all the step's objects with data, for a cluster that cannot be asked."""
+    for ref in filter(losses.holds_data, record.objects):
+        may_be_a_charts_crd = bool(record.releases) and ref.kind == "CustomResourceDefinition"
+        yield replace(losses.object_loss(ref), is_conditional=may_be_a_charts_crd)
+
+
+def recreated_objects(record: Recorded, kube: Kube) -> Iterator[Loss]:
+    """Yield the objects that `up --replace` deletes together with their volume claims."""
+    for ref in delete.with_data(record.objects, kube):
+        if is_recreatable(ref):
+            yield losses.object_loss(ref)
+
+
+def _is_declared(record: Recorded, ref: ObjectRef, view: ClusterView) -> bool:
+    if view.inventory.has(ref):
+        return True
+    releases = map(view.namespaces.recorded, record.releases)
+    return any(not view.has_left(ref, release) for release in releases)
+
+
+def dropped_outputs(record: Recorded, declared: frozenset[StepOutput], lab: LabAdapters) -> Iterator[Loss]:
+    """Yield the step's files and undo commands that are not among the *declared* outputs."""
+    files = lab.files.within(ANY_ROOT).unwatched()
+    for output in record.outputs:
+        loss = losses.output_loss(record.key, output)
+        if loss is not None and output not in declared and files.exists(output.name):
+            yield loss
+
+
+def declared_outputs(steps: Iterable[StepResource]) -> frozenset[StepOutput]:
+    """Return the outputs of the steps, as far as they can be rendered. This needs no running cluster."""
+    found: set[StepOutput] = set()
+    for resource in steps:
+        for rendered in rendered_so_far(resource):
+            found.update(rendered.step.outputs().values())
+            if effect := rendered.step.effect(resource):
+                found.add(effect)
+    return frozenset(found)
+
+
+def deleted_objects(step: StepResource, view: ClusterView) -> Iterator[Loss]:
+    """Yield the existing objects with data that a `delete` step names."""
+    for ref in delete.with_data(view.deleted_by(step), view.kube):
+        if not ref.name:
+            yield Loss(str(ref), f"may delete the data in every {ref.kind}")
+        elif live := view.kube.get(*ref.address):
+            yield losses.object_loss(ObjectRef.of(live))
+
+
+def overwritten_files(
+    step: StepResource, records: Mapping[Key, Recorded], lab: LabAdapters, cancel: Cancel
+) -> Iterator[Loss]:
+    """Yield the files that the step writes over, though the lab did not write them."""
+    for rendered in rendered_so_far(step):
+        sources = rendered.sources(step, lab, cancel)
+        paths = () if rendered.step.RUNS_COMMAND else rendered.step.output_files().values()
+        for path in paths:
+            if not is_users(path, records, sources.files.unwatched()):
+                continue
+            with suppress(ForgeError):  # it cannot be rendered yet, and so may differ
+                if rendered.step.keeps_its_file(sources):
+                    continue
+            yield Loss(losses.file_name(path), f"overwrites the file {path}, which this lab did not write")

@@ -1,0 +1,119 @@
+"""Tell a lab's own folder from a moved or copied one, and find a folder that has moved.
+
+Mounts, keys and running processes hold absolute paths, and a copy of the state names the original's
+containers. So a state works only in the directory that it was made in.
+"""
+
+from __future__ import annotations
+
+import glob
+import json
+import shlex
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path, PurePosixPath
+
+from forge.errors import UsageError
+from forge.plan.objects import FILE, FOUND_FILE
+from forge.plan.values import Owner
+from forge.state import registry
+from forge.state.model import State
+from forge.state.registry import RegistryEntry
+from forge.state.store import FILE as STATE_FILE
+
+
+def former_home(state: State, state_dir: Path) -> Path | None:
+    """Return the directory that the state was made in, or None if that is *state_dir*."""
+    home = state.home
+    if not home:  # an earlier release recorded it only in the registry
+        entry = registry.find(state.owner.environment_id)
+        home = str(Path(entry.state_dir).resolve()) if entry is not None else ""
+    if not home or not state.resources or Path(home) == state_dir.resolve():
+        return None
+    return Path(home)
+
+
+def require_home(state: State, state_dir: Path, *, for_down: bool) -> None:
+    """Raise UsageError FG0877 in a moved lab, or FG0878 in a copy. `down` works in most moved labs."""
+    home = former_home(state, state_dir)
+    if home is None:
+        return
+    name = state.owner.environment
+    is_vacant = not home.exists()
+    is_linked_here = not is_vacant and home.samefile(state_dir)
+    if not is_linked_here and has_lab(home, state.owner.environment_id):
+        raise UsageError(
+            "FG0878",
+            f"this folder is a copy of lab {name!r}, which is up in {home}",
+            why="the copied state names the original's containers, clusters and volumes",
+            hint=f"use the original; for a separate lab, delete {shlex.quote(str(state_dir))} "
+            "and run `praxis-forge up --name NAME`",
+            changed=False,
+        )
+    can_remove = is_vacant or is_linked_here
+    if for_down and can_remove:
+        return
+    otherwise = "or remove the lab with `praxis-forge down`" if can_remove else "once that path is free"
+    raise UsageError(
+        "FG0877",
+        f"the folder of lab {name!r} has moved since `up`",
+        why=f"its mounts, keys and processes refer to {home}, and it is now {state_dir}",
+        hint=f"move it back, {otherwise}",
+        changed=False,
+    )
+
+
+def seen_from(state: State, root: Path) -> State:
+    """Return the state for a forge.yaml in *root*. Steps wrote none of the files in another folder."""
+    if state.root in ("", str(root)):
+        return state
+    records = {}
+    for key, record in state.resources.items():
+        outputs = []
+        for output in record.outputs:
+            is_beside_config = output.kind == FILE and PurePosixPath(output.name).parts[:1] != (".forge",)
+            outputs.append(output._replace(kind=FOUND_FILE) if is_beside_config else output)
+        records[key] = replace(record, outputs=tuple(outputs))
+    return replace(state, resources=records)
+
+
+def has_lab(state_dir: Path, environment_id: str) -> bool:
+    """Whether the directory has the state of this lab."""
+    try:
+        return bool(json.loads((state_dir / STATE_FILE).read_bytes())["environmentId"] == environment_id)
+    except (OSError, ValueError, KeyError, TypeError, RecursionError):
+        return False
+
+
+def new_home(entry: RegistryEntry) -> Path | None:
+    """Look for a lab's state in the working directory, and in renamed versions of its old path."""
+    for candidate in _candidates(Path(entry.state_dir)):
+        if has_lab(candidate, entry.environment_id):
+            return candidate
+    return None
+
+
+def _candidates(old: Path) -> Iterator[Path]:
+    try:
+        here = Path.cwd()
+    except FileNotFoundError:
+        here = Path("/")
+    for folder in (here, *here.parents):
+        yield folder / ".forge"
+        yield folder / ".forge" / "labs" / old.name
+    for renamed in (old, *old.parents[:-1]):
+        pattern = Path(glob.escape(str(renamed.parent)), "*", glob.escape(str(old.relative_to(renamed))))
+        yield from map(Path, glob.iglob(str(pattern), include_hidden=True))  # noqa: PTH207 - it needs escaping
+
+
+def has_moved(entry: RegistryEntry) -> bool:
+    """Whether the lab's state directory is known to exist under another path."""
+    return registry.is_linked_elsewhere(entry) or new_home(entry) is not None
+
+
+def recover_state(state_dir: Path) -> State | None:
+    """Recover the owner and runtime of a lab whose state file was deleted, so it keeps its resources."""
+    for entry in registry.entries():
+        if entry.state_dir == str(state_dir) and not has_moved(entry):
+            return State(Owner(entry.environment, entry.environment_id), runtime=entry.runtime)
+    return None

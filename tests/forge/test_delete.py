@@ -1,0 +1,94 @@
+"""Nothing reaches an adapter's delete without passing the gate."""
+
+import ast
+from pathlib import Path
+
+import pytest
+
+import forge
+from forge.errors import ForgeError
+from forge.plan.gate import Deletion, DeletionGate
+
+ROOT = Path(forge.__file__).parent
+ABOVE_THE_ADAPTERS = ("api", "app", "cli", "kinds", "plan", "render", "spec", "stack", "ui")
+DELETING = {"remove", "delete", "rmtree", "unlink"} | {
+    f"remove_{x}" for x in ("service", "volume", "network")
+}
+EXEMPT = {
+    "app/clusters.py:unmerge": "Forge's own list of merged kubeconfigs",
+    "app/environments.py:remove_orphans": "handed to delete.outside_a_plan",
+    "app/state_cleanup.py:_remove_files": "handed to delete.outside_a_plan",
+    "app/reconcile/executor.py:_remove": "a kind's `remove`, which this test covers",
+    "stack/dependencies.py": "a list",
+}
+
+
+def functions(path):
+    tree = ast.parse(path.read_text())
+    return [node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)]
+
+
+def lines_with(function, names):
+    return [n.lineno for n in ast.walk(function) if isinstance(n, ast.Attribute) and n.attr in names]
+
+
+def deleting_functions():
+    for package in ABOVE_THE_ADAPTERS:
+        for path in (ROOT / package).rglob("*.py"):
+            for function in functions(path):
+                if lines_with(function, DELETING):
+                    yield f"{path.relative_to(ROOT)}:{function.name}"
+
+
+def test_only_the_delete_module_calls_an_adapters_delete():
+    found = {name if name in EXEMPT else name.partition(":")[0] for name in deleting_functions()}
+    assert found == set(EXEMPT)
+
+
+def test_each_function_of_the_delete_module_asks_the_gate_first():
+    deleting = [function for function in functions(ROOT / "delete.py") if lines_with(function, DELETING)]
+    assert len(deleting) > 10
+    for function in deleting:
+        asked = min(lines_with(function, {"check"}), default=None)
+        assert asked is not None, function.name
+        assert asked < min(lines_with(function, DELETING)), function.name
+
+
+@pytest.mark.parametrize(("module", "verb"), [("helm_client.py", "uninstall"), ("steps/helm.py", "upgrade")])
+def test_helm_deletes_from_one_place_which_asks_the_gate(module, verb):
+    texts = {str(path.relative_to(ROOT / "stack")): path.read_text() for path in ROOT.glob("stack/**/*.py")}
+    assert [name for name, text in texts.items() if f'"{verb}", "--' in text] == [module]
+    assert "delete.before_helm(" in texts[module]
+
+
+DATA = Deletion("cluster/east", is_ours=True, holds_data=True)
+REQUESTED = Deletion("Namespace shop", is_ours=False, holds_data=True, is_requested=True)
+NAMED = frozenset({(None, "cluster/east")})
+
+
+@pytest.mark.parametrize(
+    ("gate", "deletion", "code"),
+    [
+        pytest.param(DeletionGate("up", NAMED), DATA, None, id="up, as planned"),
+        pytest.param(DeletionGate("up"), DATA, "FG0875", id="up, not in the plan"),
+        pytest.param(DeletionGate("up"), REQUESTED, None, id="up, a delete step"),
+        pytest.param(DeletionGate("down"), DATA, None, id="down"),
+        pytest.param(DeletionGate("start", NAMED), DATA, "FG0874", id="start, even as planned"),
+        pytest.param(DeletionGate("stack apply"), REQUESTED, "FG0874", id="stack apply, a delete step"),
+        pytest.param(DeletionGate(), DATA, "FG0874", id="a caller that names no command"),
+        pytest.param(
+            DeletionGate("start"), Deletion("x", is_ours=True, holds_data=False), None, id="no data"
+        ),
+        pytest.param(
+            DeletionGate("down"), Deletion("x", is_ours=False, holds_data=False), "FG0876", id="foreign"
+        ),
+    ],
+)
+def test_the_gate(gate, deletion, code):
+    try:
+        gate.check(deletion)
+    except ForgeError as error:
+        refusal = error.code
+    else:
+        refusal = None
+    assert refusal == code
