@@ -59,8 +59,8 @@ class Site:
     folder: Path
     node: EmbeddedNode
 
-    def apply_secrets(self):
-        self.node.kubectl(f"apply --server-side -f {self.folder / self.name / 'secrets'}")
+    def apply_secrets(self, file=""):
+        self.node.kubectl(f"apply --server-side -f {self.folder / self.name / 'secrets' / file}")
 
     def apply_chart(self):
         objects = _for_host_processes(render(self.folder, self.name, QUICK))
@@ -94,8 +94,8 @@ def presented(address):
 
 
 @contextlib.contextmanager
-def running_site(folder, name):
-    home = folder.with_name(f"cluster-{name}")
+def running_site(folder, name, cluster=""):
+    home = folder.with_name(f"cluster-{cluster or name}")
     home.mkdir()
     with running_node(home) as node:
         node.map_images({"praxis-grid/praxis:dev": []})

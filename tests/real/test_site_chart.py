@@ -24,6 +24,7 @@ class Grid:
 
     def __init__(self, folder, stack):
         self.folder, self.stack, self.sites, self.clients = folder, stack, {}, {}
+        self.lives = {}
         self.port = free_port()
         argv = [sys.executable, "-m", "edge.simulator", f"--port={self.port}", f"--admin-port={free_port()}"]
         stack.callback(
@@ -40,8 +41,12 @@ class Grid:
             admin(self.folder, f"request {name}")
             admin(self.folder, f"invite {name} --seed {self.sites[through].address('grid-swim')}:7946")
         admin(self.folder, f"{'join' if through else 'init'} {options}")
-        self.sites[name] = self.stack.enter_context(running_site(self.folder, name))
-        self.clients[name] = self.stack.enter_context(self.sites[name].client())
+        self.install(name)
+
+    def install(self, name, cluster=""):
+        life = self.lives[name] = self.stack.enter_context(contextlib.ExitStack())
+        self.sites[name] = life.enter_context(running_site(self.folder, name, cluster))
+        self.clients[name] = life.enter_context(self.sites[name].client())
 
     def requests(self, *names):
         return [partial(ask, self.clients[edge], model) for edge, model in permutations(names, 2)]
@@ -54,7 +59,7 @@ class Grid:
         """Renew a site with a new key, and wait until its gateway and the *watchers* have the certificate."""
         site = self.sites[name]
         admin(self.folder, f"renew {name}")
-        site.apply_secrets()
+        site.apply_secrets("site-tls.yaml")
         data = yaml.safe_load((self.folder / name / "secrets/site-tls.yaml").read_text())["data"]
         chain = base64.b64decode(data["tls.crt"]).decode()
         eventually(partial(presented, site.address("provider")), chain.startswith)
@@ -151,6 +156,22 @@ def test_a_revoked_site_stays_out_when_it_renews(grid):
         }
         assert grid.sites["south"].status_of("west")["reason"] == "Revoked"
         assert "NotFound" in east.node.kubectl("get gridsite west", fails=True)
+
+
+@pytest.mark.long
+def test_the_first_site_returns_in_another_cluster(grid):
+    grid.await_answers("east", "west")
+    old_address = grid.sites["east"].address("grid-swim")
+    path = grid.folder / "east/values.yaml"
+    values = yaml.safe_load(path.read_text())
+    values["gridNetwork"]["seeds"] = [f"{grid.sites['west'].address('grid-swim')}:7946"]
+    path.write_text(yaml.safe_dump(values))
+    grid.lives["east"].close()
+    grid.install("east", "elsewhere")
+    assert grid.sites["east"].address("grid-swim") != old_address
+    grid.await_answers("east", "west")
+    for watcher, other in permutations(grid.sites):
+        eventually(partial(signed_with, grid.sites[watcher], other), bool)
 
 
 def test_cert_manager_fills_the_secret_that_the_pods_mount(tmp_path):
