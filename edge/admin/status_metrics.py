@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 
 from edge.admin.readiness import Readiness
@@ -33,6 +34,11 @@ def register_gauges(metrics: EdgeMetrics, readiness: Readiness) -> None:
     )
     gauge("praxis_overlay_candidates", "Candidates in the active overlay.", reach, read=gauges.candidates)
     gauge("praxis_affinity_bindings", "Session bindings in memory.", read=gauges.bindings)
+    gauge(
+        "praxis_certificate_expiry_timestamp_seconds",
+        "When the first listener or client certificate expires.",
+        read=gauges.expiry,
+    )
 
 
 class _StatusGauges:
@@ -79,6 +85,10 @@ class _StatusGauges:
 
     def bindings(self) -> Values:
         return {(): float(sum(len(route.routing.bindings) for route in self._readiness.routes()))}
+
+    def expiry(self) -> Values:
+        first = min(map(min, self._readiness.certificates.not_after), default=math.inf)
+        return {} if math.isinf(first) else {(): first}
 
     def _snapshot(self) -> Snapshot | None:
         return next((route.view.snapshot for route in self._readiness.routes()), None)

@@ -41,3 +41,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations: {summary: "Edge {{ $labels.edge }} is at a capacity limit."}
+      - alert: PraxisCertificateExpiring
+        expr: praxis_certificate_expiry_timestamp_seconds{job="praxis-edge"} - time() < 21 * 86400
+        for: 5m
+        labels: {severity: ticket}
+        annotations: {summary: "A certificate of edge {{ $labels.edge }} expires within three weeks."}

@@ -10,6 +10,7 @@ tests:
       - {series: 'up{job="traffic-manager"}', values: 1x70}
       - {series: 'praxis_ready{job="praxis-edge", edge="a"}', values: 1x70}
       - {series: 'praxis_store_up{job="praxis-edge", edge="a"}', values: 1x70}
+      - {series: 'praxis_certificate_expiry_timestamp_seconds{job="praxis-edge", edge="a"}', values: 2592000x70}
       - {series: 'praxis_overlay_age_seconds{job="praxis-edge", edge="a"}', values: 150x70}
       - {series: 'praxis_overlay_age_state{job="praxis-edge", edge="a", state="ok"}', values: 1x70}
       - {series: 'praxis_overlay_age_state{job="praxis-edge", edge="a", state="degraded"}', values: 0+0x70}
@@ -94,6 +95,7 @@ tests:
       - {series: 'praxis_overlay_rejections_total{job="praxis-edge", edge="a", reason="digest"}', values: 0 0 1x10}
       - {series: 'praxis_config_reloads_total{job="praxis-edge", edge="a", outcome="rejected"}', values: 0 0 1x10}
       - {series: 'praxis_overload_rejects_total{job="praxis-edge", edge="a", reason="memory"}', values: 0+5x10}
+      - {series: 'praxis_certificate_expiry_timestamp_seconds{job="praxis-edge", edge="a"}', values: 1700000x10}
     alert_rule_test:
       - alertname: PraxisStoreDown
         eval_time: 8m
@@ -101,6 +103,9 @@ tests:
       - alertname: PraxisOverlayStale
         eval_time: 8m
         exp_alerts: [{exp_labels: *job, exp_annotations: {summary: Edge a gets no new overlay.}}]
+      - alertname: PraxisCertificateExpiring
+        eval_time: 8m
+        exp_alerts: [{exp_labels: *job, exp_annotations: {summary: A certificate of edge a expires within three weeks.}}]
       - alertname: PraxisOverlayRejected
         eval_time: 8m
         exp_alerts: [{exp_labels: &edge {severity: ticket, edge: a}, exp_annotations: {summary: Edge a rejected an overlay.}}]

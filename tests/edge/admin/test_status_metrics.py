@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from edge.admin.certificate_expiry import CertificateExpiry
 from tests.edge.admin.test_status import PLAIN, WORLD, look
 from tests.kit.edges import Edge, edge
 from tests.kit.overlays import current, put
@@ -13,7 +14,7 @@ def scraped(made: Edge) -> dict[str, float]:
     """Return the routing and readiness metrics by series."""
     text = made.process.metrics.metrics.scrape().decode()
     lines = [line for line in text.splitlines() if not line.startswith("#")]
-    wanted = ("praxis_ready", "praxis_not_ready", "praxis_overlay", "praxis_affinity")
+    wanted = ("praxis_ready", "praxis_not_ready", "praxis_overlay", "praxis_affinity", "praxis_certificate")
     pairs = (line.rsplit(" ", 1) for line in lines if line.startswith(wanted))
     return {name: float(value) for name, value in pairs}
 
@@ -46,3 +47,11 @@ async def test_before_the_first_overlay(tmp_path: Path) -> None:
     assert found['praxis_overlay_age_state{state="absent"}'] == 1
     assert not any(name.startswith("praxis_overlay_info") for name in found)
     assert found['praxis_overlay_rejections_total{reason="missing_key"}'] == 1
+
+
+async def test_the_first_certificate_to_expire(tmp_path: Path) -> None:
+    name = "praxis_certificate_expiry_timestamp_seconds"
+    async with edge(tmp_path, PLAIN) as made:
+        assert name not in scraped(made)
+        made.readiness.certificates = CertificateExpiry(((30.0, 20.0), (40.0,)))
+        assert scraped(made)[name] == 20
