@@ -77,17 +77,19 @@ def _targets(
     for name, found in members.items():
         address = next((addresses.get(node) for node in found if node.role == "control-plane"), None)
         gateways[name] = address if address and IPv4Address(address) in subnet else None
-    return {
-        node: _NodeRoutes(
-            {
-                cidr: gateways[peer.name if addresses[node] == gateways[cluster] else cluster]
-                for peer in wanted.peers
-                for cidr in (peer.pods, peer.services)
-            },
-            _rules(wanted),
-        )
-        for node in own
-    }
+    return {node: _NodeRoutes(next_hops(addresses[node], gateways, wanted), _rules(wanted)) for node in own}
+
+
+def next_hops(
+    address: str, gateways: Mapping[str, str | None], wanted: RoutesResource
+) -> dict[str, str | None]:
+    """Return the routes of the node with this address, by range. gateways: by cluster."""
+    own_gateway = gateways[wanted.own.name]
+    hops = {}
+    for peer in wanted.peers:
+        for cidr in (peer.pods, peer.services):
+            hops[cidr] = gateways[peer.name] if address == own_gateway else own_gateway
+    return hops
 
 
 def _rules(wanted: RoutesResource) -> list[str]:

@@ -67,6 +67,24 @@ def test_cuts_follow_their_direction_and_leave_nothing_behind(namespaces):
     assert before == after != applied == used
 
 
+@pytest.mark.parametrize(
+    ("how", "queue"),
+    [
+        pytest.param(Impairment(0.04), "netem limit 100000 delay 40000us 0us loss 0.0000000% rate 100gbit", id="delay"),
+        pytest.param(Impairment(1.5, 0.005), "netem limit 100000 delay 1500000us 5000us loss 0.0000000% rate 100gbit", id="jitter"),
+        pytest.param(Impairment(loss=0.005), "netem limit 100000 delay 0us 0us loss 0.5000000% rate 100gbit", id="loss"),
+        pytest.param(Impairment(rate=10**7), "netem limit 100 delay 0us 0us loss 0.0000000% rate 10000000bit", id="rate"),
+        pytest.param(Impairment(0.04, rate=10**7), "netem limit 200 delay 40000us 0us loss 0.0000000% rate 10000000bit", id="room for delayed packets"),
+        pytest.param(CUT, "blackhole", id="a cut needs no netem"),
+    ],
+)  # fmt: skip
+def test_the_queue_of_a_lane(how, queue):
+    lanes = tc.lanes(DB, {(DB, WEB): how}, {WEB: [tc.Interface(ipv4="10.0.0.9")]})
+    lines = tc.script((), lanes).splitlines()
+    assert f"tc qdisc replace dev eth0 parent 70:1 {queue}" in lines
+    assert lines[-1].endswith("protocol ip u32 match ip dst 10.0.0.9/32 flowid 70:1")
+
+
 def test_a_change_leaves_the_other_lanes_alone():
     interfaces = {WEST: [AT["west"]], NORTH: [AT["north"]]}
     before = tc.lanes(EAST, {(EAST, WEST): CUT}, interfaces)
