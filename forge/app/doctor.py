@@ -14,6 +14,7 @@ from forge.app.reconcile.links import tool_images
 from forge.app.up import RunOptions
 from forge.errors import ForgeError, ToolMissing
 from forge.host.clusters.kind.preflight import missing_node_images
+from forge.host.embedded.links import why_services_cannot_link
 from forge.host.system import machine
 from forge.plan.impairment import LinkResource
 from forge.plan.interfaces.host import Host, PortHolder
@@ -107,6 +108,7 @@ def _facts(lab: Lab, host: Host, desired_state: DesiredState | None, state: Stat
         missing_modules=host.missing_modules(tool_images(desired_state.spec) if desired_state else ())
         if engine
         else None,
+        service_links_error=why_services_cannot_link() if engine and host.runtime == "embedded" else "",
     )
 
 

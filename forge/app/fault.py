@@ -7,7 +7,7 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 
 from forge.app import fault_timer
-from forge.app.fault_injections import FaultContext, network_injections, parse_target, prepare_injection
+from forge.app.fault_injections import FaultContext, network_injections, parse_target, whole_injections
 from forge.app.fault_restore import end_faults
 from forge.app.lab import Lab, now, require_running
 from forge.app.network_fault import ALL_TRAFFIC, TrafficOptions, check_duration, impairment_of
@@ -56,8 +56,8 @@ def inject(  # noqa: PLR0913 - the options of six commands
 
     With *duration_s*, a background process restores them that long after the last one took effect.
 
-    Raises UsageError FG0780, FG0781, FG0783 or FG0826 or ToolMissing FG0825 before any change, Unhealthy
-    FG0782, or LockHeld. Faults injected before a failure stay active.
+    Raises UsageError FG0780, FG0781, FG0783 or FG0826 or ToolMissing FG0795 or FG0825 before any change,
+    Unhealthy FG0782, or LockHeld. Faults injected before a failure stay active.
     """
     command = f"praxis-forge fault {how}"
     impairment = impairment_of(how, traffic)
@@ -65,7 +65,7 @@ def inject(  # noqa: PLR0913 - the options of six commands
     limit = Deadline(cancel, timeout_s)
     with _locked_context(lab, command, listener, limit, grace_s, request) as context:
         if impairment is None:
-            injections = [prepare_injection(context, name, how) for name in dict.fromkeys(names)]
+            injections = whole_injections(lab, context, names, how)
         else:
             injections = network_injections(lab, context, names, how, traffic, impairment)
 

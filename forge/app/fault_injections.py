@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from forge.app.lab import Lab, now
-from forge.app.network_fault import TrafficOptions, network_fault
+from forge.app.network_fault import ALL_TRAFFIC, TrafficOptions, network_fault
 from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.links import LinkSync, unsupported_paths
 from forge.errors import UsageError
@@ -21,7 +21,7 @@ from forge.plan.faults import (
     Traffic,
     parse,
 )
-from forge.plan.impairment import Impairment
+from forge.plan.impairment import CUT, Impairment
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.kube import Kube
@@ -72,6 +72,23 @@ Injection = tuple[Fault, Callable[[Fault], None]]
 """A fault to record, and the action that injects it."""
 
 
+def whole_injections(
+    lab: Lab, context: FaultContext, names: Sequence[str], how: FaultMode
+) -> list[Injection]:
+    """Validate faults that name no traffic. A service is partitioned by cutting it off from each peer."""
+    services = []
+    injections = []
+    for name in dict.fromkeys(names):
+        is_cut = how is FaultMode.PARTITION and parse_target(name).type is not TargetType.WORKLOAD
+        if is_cut and _recorded_key(context, name).kind == TargetType.SERVICE:
+            services.append(name)
+        else:
+            injections.append(prepare_injection(context, name, how))
+    if services:
+        injections += network_injections(lab, context, services, how, ALL_TRAFFIC, CUT)
+    return injections
+
+
 def prepare_injection(context: FaultContext, name: str, how: FaultMode) -> Injection:
     """Validate one target and return the action that injects its fault."""
     target = parse_target(name)
@@ -104,13 +121,16 @@ def network_injections(
         sorted({_recorded_key(context, name) for name in side}) for side in (names, options.peers)
     )
     asked = (Traffic(target, tuple(peers), options.direction, impairment) for target in targets)
-    new = [network_fault(how, traffic, ends, state.runtime, now()) for traffic in asked]
+    new = [network_fault(how, traffic, ends, now()) for traffic in asked]
     paths = {str(fault): fault.traffic.paths for fault in new if fault.traffic}
     if state.runtime != "embedded" and (
         error := unsupported_paths(paths, lab.load().environment, context.host)
     ):
         raise error
-    if state.runtime == "embedded" and any(key.kind == "service" for key in (*targets, *peers)):
+    for own in paths.values():
+        context.adapters.links.prepare(own)
+    kinds = {frozenset((sender.kind, receiver.kind)) for own in paths.values() for sender, receiver in own}
+    if state.runtime == "embedded" and frozenset(("service", "cluster")) in kinds:
         context.note(
             "warning: the embedded runtime impairs only what a service sends to a cluster, and the replies"
         )
@@ -165,8 +185,8 @@ def _check_supported(context: FaultContext, name: str, how: FaultMode) -> None:
     """Raise UsageError FG0783 if the fault does not apply to this type of target, or to its active fault."""
     is_cluster = parse(name).type is TargetType.CLUSTER
     if how is FaultMode.PARTITION and not is_cluster:
-        hint = f"name the other side with --peer, or run `praxis-forge fault pause {name}`"
-        raise _unsupported(f"cannot partition {name}", "only a cluster can be cut off as a whole", hint)
+        hint = f"name its cluster, or run `praxis-forge fault pause {name}`"
+        raise _unsupported(f"cannot partition {name}", "only a cluster or a service can be cut off", hint)
     if how is FaultMode.PAUSE and is_cluster:
         hint = f"run `praxis-forge fault partition {name}`, or pause individual workloads"
         raise _unsupported(f"cannot pause {name}", "`fault pause` supports only services and workloads", hint)

@@ -1,4 +1,4 @@
-"""Validate the faults that act on traffic: `delay`, `loss`, and a `partition` of given peers or one way."""
+"""Validate the faults that act on traffic: `delay`, `loss`, and any `partition` but that of a cluster."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def check_duration(how: FaultMode, duration_s: float | None) -> None:
         raise _refusal(how, "its duration must be above 0")
 
 
-def network_fault(how: FaultMode, traffic: Traffic, ends: Sequence[Key], runtime: str, at: float) -> Fault:
+def network_fault(how: FaultMode, traffic: Traffic, ends: Sequence[Key], at: float) -> Fault:
     """Name a fault, and fill in its peers if it has none. *ends* are on the lab network.
 
     Raises UsageError FG0783 if it could have no effect.
@@ -70,13 +70,9 @@ def network_fault(how: FaultMode, traffic: Traffic, ends: Sequence[Key], runtime
         raise _refusal(how, why, "name clusters that Forge created, or services with `network: environment`")
     if target in peers:
         raise _refusal(how, f"{target} is on both sides")
-    is_relayed = runtime != "embedded" or target.kind == "cluster"
-    possible = tuple(end for end in ends if end != target and (is_relayed or end.kind == "cluster"))
-    if not possible or not set(peers) <= set(possible):
-        if is_relayed:
-            raise _refusal(how, f"the lab network has nothing besides {target}")
-        why = "the embedded runtime does not relay traffic between two services"
-        raise _refusal(how, why, "use `fault pause`, or --runtime docker")
+    possible = tuple(end for end in ends if end != target)
+    if not possible:
+        raise _refusal(how, f"the lab network has nothing besides {target}")
     mode = how if traffic.direction is Direction.BOTH else f"{how}-{traffic.direction}"
     parts = (mode, short_name(target, ends), ",".join(short_name(peer, ends) for peer in peers))
     complete = Traffic(target, peers or possible, traffic.direction, traffic.impairment)

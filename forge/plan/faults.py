@@ -2,7 +2,7 @@
 
 `fault stop` shuts a target down gracefully, `fault kill` sends SIGKILL, `fault pause` freezes its processes
 and `fault partition` cuts a cluster off from the lab network. `fault delay`, `fault loss` and a partition
-with peers or a direction act on traffic instead (see links.py). Targets are written as:
+of a service, with peers or a direction act on traffic instead (see links.py). Targets are written as:
 
     web, service/web                            a service
     east, cluster/east                          a whole cluster

@@ -94,7 +94,7 @@ class Network(SpecModel):
     )
     link_image: ImageName | None = Field(
         default=None,
-        description="Image with sh, ip and tc, for traffic between two services. Defaults to a node image.",
+        description="Image with sh, ip and tc, for traffic between two services. Forge finds or makes one.",
     )
 
 

@@ -90,9 +90,8 @@ def _network(lab: Snapshot, item: Item, chosen: Mapping[str, str]) -> tuple[list
         return [], []
     direction = Choice("direction", "Traffic", (("", "both ways"), ("out", ways[0]), ("in", ways[1])))
     scope = {"peers": peer, "direction": direction.of(chosen), "duration": _DURATION.of(chosen)}
-    can_cut = item.kind != "service" or peer or scope["direction"]
     found = [
-        *([_injection("partition", target, **scope)] if can_cut else []),
+        _injection("partition", target, **scope),
         _injection("delay", target, by=_DELAY.of(chosen), **scope),
         _injection("loss", target, percent=_LOSS.of(chosen), **scope),
     ]
@@ -100,10 +99,8 @@ def _network(lab: Snapshot, item: Item, chosen: Mapping[str, str]) -> tuple[list
 
 
 def _peers(lab: Snapshot, item: Item) -> Iterator[tuple[str, str]]:
-    """The embedded runtime does not relay traffic between two services."""
     for other in lab.items:
-        is_relayed = lab.runtime != "embedded" or "cluster" in (item.kind, other.kind)
-        if other.attached and other.health is not ItemHealth.ABSENT and other.id != item.id and is_relayed:
+        if other.attached and other.health is not ItemHealth.ABSENT and other.id != item.id:
             yield other.id, other.name
 
 

@@ -323,6 +323,9 @@ class FakeLinks:
     def __init__(self, fleet: Fleet) -> None:
         self.fleet = fleet
 
+    def prepare(self, paths):
+        """It needs nothing."""
+
     def apply(self, wanted, verify):
         self.fleet.began("apply_links")
         self.fleet.paths = dict(wanted.paths)

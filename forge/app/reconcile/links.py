@@ -6,7 +6,7 @@ import threading
 from collections.abc import Collection, Mapping
 
 from forge.app.reconcile.journal import Journal
-from forge.errors import ForgeError, UsageError
+from forge.errors import ForgeError
 from forge.plan import links
 from forge.plan.faults import Fault
 from forge.plan.impairment import LinkResource
@@ -55,22 +55,13 @@ def unsupported_link(plan: Plan, spec: Environment, host: Host) -> ForgeError | 
 
 
 def unsupported_paths(paths: Mapping[str, links.Paths], spec: Environment, host: Host) -> ForgeError | None:
-    """Return the error for the first link or fault, by name, that lacks a kernel module or an image."""
+    """Return the error for the first link or fault, by name, that lacks a kernel module."""
     if host.runtime == "embedded":
         return None
-    images = tool_images(spec)
-    missing = host.missing_modules(images) or ()
+    missing = host.missing_modules(tool_images(spec)) or ()
     for what, own in paths.items():
         if lacking := links.needed_modules(own).intersection(missing):
             return links.lacks_modules(what, lacking)
-        if not images and any(sender.kind == receiver.kind == "service" for sender, receiver in own):
-            return UsageError(
-                "FG0826",
-                f"cannot apply {what}",
-                why="traffic between two services needs an image with tc, and the lab has no node image",
-                hint="set network.linkImage to an image with sh and iproute2",
-                changed=False,
-            )
     return None
 
 

@@ -59,6 +59,8 @@ def preflight(
 def _ignored_settings(spec: Environment, runtime: str) -> Iterator[str]:
     if runtime != "embedded":
         return
+    from forge.host.embedded.links import why_services_cannot_link
+
     if spec.spec.network is not None and spec.spec.network.subnet is not None:
         yield "the embedded runtime ignores network.subnet and uses loopback addresses"
     if spec.spec.registry is not None:
@@ -66,8 +68,10 @@ def _ignored_settings(spec: Environment, runtime: str) -> Iterator[str]:
     services = {s.name for s in spec.spec.services} - {c.name for c in spec.spec.clusters}
     services |= {f"service/{s.name}" for s in spec.spec.services}
     for link in spec.spec.network.links if spec.spec.network is not None else ():
-        if pair := next((pair for pair in link.directions if services.issuperset(pair)), None):
-            yield f"the embedded runtime ignores links between two services, such as {' and '.join(pair)}"
+        pair = next((pair for pair in link.directions if services.issuperset(pair)), None)
+        why = why_services_cannot_link() if pair else ""
+        if pair and why:
+            yield f"the embedded runtime ignores the link between {' and '.join(pair)}: {why}"
     for image in spec.spec.images:
         if image.push is not None:
             yield f"the embedded runtime ignores push of image {image.name}"

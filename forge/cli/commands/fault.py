@@ -126,10 +126,10 @@ def partition(
     duration: Duration = None,
     timeout: Timeout = TIMEOUT_S,
 ) -> None:
-    """Cut clusters off, or separate two sides, until `fault restore`.
+    """Cut clusters or services off until `fault restore`.
 
-    Their pods keep running, and this machine still reaches their API. A service needs --peer or --direction.
-    The embedded runtime cuts only traffic to load-balancer addresses and node ports.
+    With --peer, only from those. They keep running, and this machine still reaches their ports and API.
+    Of an embedded cluster, only traffic to load-balancer addresses and node ports is cut.
     """
     _inject(flags, names, "partition", timeout, duration, traffic=_traffic(peers, direction))
 

@@ -86,6 +86,11 @@ class SupervisorClient:
         raw = self._request({"op": "command", "name": name, "argv": argv})
         return None if raw is None else dict(raw["ok"])
 
+    def links(self, *, reload: bool = False) -> dict[str, Any] | None:
+        """Return `Switch.report`, or None without a daemon. One of an older Forge raises FG0506."""
+        raw = self._request({"op": "links", "reload": reload})
+        return None if raw is None else dict(raw["ok"])
+
     def halt(self) -> None:
         """Shut the daemon down with any processes that it still runs, keeping their records and logs."""
         if not self._files.folder.is_dir() or (pid := wire.listener_pid(self._files)) is None:

@@ -19,8 +19,10 @@ from dataclasses import asdict
 from typing import Any
 
 from forge.embedded.process import wire
+from forge.embedded.process.socket_calls import take_descriptor
 from forge.embedded.process.spec import ProcessSpec, ProcessStatus, to_json
 from forge.embedded.process.supervisor import Supervisor
+from forge.embedded.process.switch import Switch
 from forge.errors import ForgeError, NotOurs, OperationFailed
 
 log = logging.getLogger(__name__)
@@ -35,7 +37,8 @@ class SupervisorDaemon:
 
     def __init__(self, files: wire.SupervisorPaths, scope: str) -> None:
         self._files = files
-        self._supervisor = Supervisor(files.services, scope)
+        self._switch = Switch(files.links)
+        self._supervisor = Supervisor(files.services, scope, self._switch)
         self._locks: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._shutdown = asyncio.Event()
         self._idle_s = 0.0
@@ -113,7 +116,14 @@ class SupervisorDaemon:
                 status = self._supervisor.status(request["name"])
                 return None if status is None else to_json(status)
             case "command":
-                return asdict(self._supervisor.command(request["name"], request["argv"]))
+                command = asdict(self._supervisor.command(request["name"], request["argv"]))
+                return command | {"filtered": self._switch.is_attached(request["name"])}
+            case "links":
+                if request["reload"]:
+                    self._switch.reload()
+                return self._switch.report()
+            case "adopt":
+                return self._switch.adopt(request["name"], take_descriptor(request["pid"], request["fd"]))
             case "end":
                 return self._end()
             case _:

@@ -23,7 +23,7 @@ from dataclasses import astuple, dataclass
 from functools import cache
 from pathlib import Path
 
-from forge.embedded.process import environ, linux, wire
+from forge.embedded.process import environ, linux, seccomp, wire
 
 _SERVER = Path(__file__).with_name("fork_server.py")
 _READ_AT_START = ("PYTHON", "LD_", "GLIBC_", "LOCPATH", "TZ", "OPENSSL_")
@@ -82,6 +82,7 @@ class Fork:
     def __init__(self, lab: str, server: ForkServer) -> None:
         self.server = server
         self.pid = 0
+        self.listener: int | None = None
         self.returncode: int | None = None
         self._loop = asyncio.get_running_loop()
         self.ready: asyncio.Future[None] = self._loop.create_future()
@@ -125,10 +126,13 @@ class Fork:
         cwd: str,
         groups: list[int] | None,
         output: Sequence[int],
+        *,
+        filtered: bool = False,
     ) -> bool:
         """Fork the process with *output* as stdout and stderr. Returns False if it must be executed."""
         job = json.dumps(
             {"arguments": argv[1:], "env": dict(env), "cwd": str(Path(cwd).absolute()), "groups": groups}
+            | {"filter": seccomp.__file__ if filtered else None}
         )
         ours, theirs = socket.socketpair()
         with ours, theirs, contextlib.suppress(OSError, ValueError):
@@ -137,7 +141,8 @@ class Fork:
                 theirs.close()
                 ours.settimeout(_RESPONSE_S)
                 ours.sendall(job.encode() + b"\n")
-                self.pid = int(ours.recv(32))
+                answer, self.listener = seccomp.receive(ours)
+                self.pid = int(answer)
                 return True
         self.close()
         return False

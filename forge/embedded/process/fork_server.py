@@ -7,7 +7,8 @@ Each connection to the listening socket FD stands for one process:
 1. The server sends a byte once it has imported the modules.
 2. The client sends a byte with three descriptors: stdout, stderr and a private channel.
 3. The server forks. The child reads its argv, environment and directory from the channel and answers with its
-   PID, or exits to decline. The server never reads the channel, so no later child inherits a secret.
+   PID and the listener of its filter, if it has one, or exits to decline. The server never reads the
+   channel, so no later child inherits a secret.
 4. When the client stops sending or dies, the server kills the process group and sends the exit code.
 
 The server exits with its last connection. It imports nothing of Forge, which its children would inherit.
@@ -176,7 +177,10 @@ def _become(program: str, imports: Imports, server: int, given: list[int]) -> No
         for stream, fd in enumerate(given[:2], 1):
             os.dup2(fd, stream)
             os.close(fd)
-        channel.sendall(b"%d\n" % os.getpid())
+        if job.get("filter"):
+            runpy.run_path(job["filter"])["enter_and_tell"](channel, b"%d\n" % os.getpid())
+        else:
+            channel.sendall(b"%d\n" % os.getpid())
 
 
 def _show_in_proc(argv: list[str], env: dict[str, str]) -> None:

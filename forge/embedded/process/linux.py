@@ -11,13 +11,16 @@ import errno
 import os
 import signal
 import sys
-from collections.abc import Callable
+import warnings
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 from forge.errors import ToolMissing
 
 # The same numbers on every architecture except Alpha and MIPS.
 _SYS_PIDFD_SEND_SIGNAL = 424
 _SYS_PIDFD_OPEN = 434
+_SYS_PIDFD_GETFD = 438
 _PR_SET_PDEATHSIG = 1
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -48,6 +51,19 @@ def pidfd_send_signal(pidfd: int, number: int) -> None:
         signal.pidfd_send_signal(pidfd, number)
     else:
         _syscall(_SYS_PIDFD_SEND_SIGNAL, pidfd, number, 0, 0)
+
+
+def pidfd_getfd(pidfd: int, number: int) -> int:
+    """Duplicate a descriptor of a process that this one may trace. Raises OSError."""
+    return _syscall(_SYS_PIDFD_GETFD, pidfd, number, 0)
+
+
+@contextmanager
+def quiet_fork() -> Iterator[None]:
+    """Python 3.12 warns about a preexec_fn in a process with threads. Ours take no lock."""
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", DeprecationWarning)
+        yield
 
 
 def parent_death_hook() -> Callable[[], None] | None:

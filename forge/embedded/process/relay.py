@@ -53,7 +53,7 @@ class TcpRelay:
         self._listeners: list[socket.socket] = []
         self._endpoints: tuple[Address, ...] = ()
         self._turn = 0
-        self._links: set[_Connection] = set()
+        self._links: set[Connection] = set()
 
     @property
     def listening(self) -> tuple[Address, ...]:
@@ -116,7 +116,7 @@ class TcpRelay:
             _reset(client)
             client.close()
             return False
-        link = _Connection(self._loop, client, peer, server, endpoint, self._links.discard)
+        link = Connection(self._loop, client, peer, server, endpoint, self._links.discard)
         link.follow(self._route(peer))
         self._links.add(link)
         return True
@@ -163,8 +163,8 @@ def _open_all(listen: Sequence[Address], optional: frozenset[str]) -> list[socke
     return opened
 
 
-class _Connection:
-    """A client socket paired with its upstream socket."""
+class Connection:
+    """A client socket paired with its upstream socket, which may be connecting already."""
 
     def __init__(
         self,
@@ -173,7 +173,7 @@ class _Connection:
         peer: Address,
         server: socket.socket,
         endpoint: Address,
-        ended: Callable[[_Connection], None],
+        ended: Callable[[Connection], None],
     ) -> None:
         self._loop = loop
         self.peer = peer
@@ -189,7 +189,7 @@ class _Connection:
             end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._deadline = loop.call_later(_DIAL_S, self.reset)
         code = server.connect_ex(endpoint)
-        if code in (0, errno.EINPROGRESS):
+        if code in (0, errno.EINPROGRESS, errno.EALREADY, errno.EISCONN):
             loop.add_writer(server, self._on_connected)
         else:
             loop.call_soon(self.reset)

@@ -10,14 +10,14 @@ import errno
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import threading
-import warnings
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from forge.embedded.process import linux
+from forge.embedded.process import linux, seccomp
 from forge.errors import OperationFailed
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ class Child:
     """A started process.
 
     The caller must close the non-blocking `stdout` and `stderr` pipes. The descriptor `exited` becomes
-    readable when the process exits.
+    readable when the process exits. `listener`, which the caller must close too, is that of seccomp.py.
     """
 
     def __init__(self, popen: subprocess.Popen[bytes] | Fork, exited: int, stdout: int, stderr: int) -> None:
@@ -37,6 +37,7 @@ class Child:
         self.exited = exited
         self.stdout = stdout
         self.stderr = stderr
+        self.listener: int | None = None
 
     def signal(self, number: int) -> None:
         """Signal only the main process, as a container engine does. Does nothing after it has exited."""
@@ -64,8 +65,11 @@ def start(
     groups: Sequence[int] = (),
     *,
     fork: Fork | None = None,
+    filtered: bool = False,
 ) -> Child:
     """Start *argv*, searching the PATH in *env*, through *fork* if that succeeds.
+
+    filtered: with the filter of seccomp.py, if the kernel allows it.
 
     Raises OperationFailed, leaving nothing running.
     """
@@ -80,8 +84,11 @@ def start(
         ends += os.pipe()
         output = ends[1], ends[3]
         all_groups = sorted({*os.getgroups(), *groups}) if groups and os.geteuid() == 0 else None
-        forked = fork if fork and fork.start(argv, env, cwd, all_groups, output) else None
-        popen = forked or _execute(program, argv, env, cwd, all_groups, output)
+        popen: subprocess.Popen[bytes] | Fork
+        if fork and fork.start(argv, env, cwd, all_groups, output, filtered=filtered):
+            popen, listener = fork, fork.listener
+        else:
+            popen, listener = _execute(program, argv, env, cwd, all_groups, output, filtered=filtered)
         exited = _watch(popen)
     except (OSError, ValueError) as error:  # ValueError: a NUL byte in argv or env
         for fd in ends:
@@ -92,7 +99,9 @@ def start(
         os.close(fd)
     for fd in (stdout, stderr):
         os.set_blocking(fd, False)
-    return Child(popen, exited, stdout, stderr)
+    child = Child(popen, exited, stdout, stderr)
+    child.listener = listener
+    return child
 
 
 def find_program(program: str, env: Mapping[str, str], cwd: str) -> str | None:
@@ -109,10 +118,20 @@ def _execute(
     cwd: str,
     groups: list[int] | None,
     output: tuple[int, int],
-) -> subprocess.Popen[bytes]:
-    with warnings.catch_warnings():  # 3.12 warns about forking with threads; see parent_death_hook
-        warnings.simplefilter("ignore", DeprecationWarning)
-        return subprocess.Popen(
+    *,
+    filtered: bool,
+) -> tuple[subprocess.Popen[bytes], int | None]:
+    """Return the process, and the listener of its filter."""
+    die_with_parent = linux.parent_death_hook()
+    ours, theirs = socket.socketpair()
+
+    def enter_filter() -> None:
+        if die_with_parent is not None:
+            die_with_parent()
+        seccomp.enter_and_tell(theirs, b"+")
+
+    with ours, theirs, linux.quiet_fork():
+        popen = subprocess.Popen(
             list(argv),
             executable=program,
             env=dict(env),
@@ -121,9 +140,11 @@ def _execute(
             stdout=output[0],
             stderr=output[1],
             start_new_session=True,
-            preexec_fn=linux.parent_death_hook(),  # noqa: PLW1509 - see parent_death_hook
+            preexec_fn=enter_filter if filtered else die_with_parent,  # noqa: PLW1509 - see parent_death_hook
             extra_groups=groups,
         )
+        theirs.close()
+        return popen, seccomp.receive(ours)[1] if filtered else None
 
 
 def _watch(popen: subprocess.Popen[bytes] | Fork) -> int:

@@ -24,6 +24,7 @@ from forge.embedded.process import logs, mounts, procfs, record, restart, spawn
 from forge.embedded.process.fork_client import Fork
 from forge.embedded.process.relay import TcpRelay
 from forge.embedded.process.spec import PortForward, ProcessPhase, ProcessSpec, ProcessStatus
+from forge.embedded.process.switch import Switch
 from forge.embedded.process.udp_relay import PublishedUdpPort
 from forge.errors import OperationFailed
 
@@ -69,7 +70,9 @@ class SupervisedProcess:
         folder: Path,
         scope: str,
         changed: Callable[[ProcessStatus], None],
+        switch: Switch | None = None,
     ) -> None:
+        self._switch = switch
         self._scope = scope
         self.spec = spec
         self.status = status
@@ -142,12 +145,19 @@ class SupervisedProcess:
         self._cancel_timer()
         for relay in self._relays:
             relay.close()
+        if self._switch is not None:
+            self._switch.forget(self.spec.name)
         self._log.close()
 
     def _spawn(self, fork: Fork | None = None) -> None:
         command = self.command(self.spec.argv)
         env = {**command.env, procfs.MARKER: self._marker}
-        child = spawn.start(self.spec.name, command.argv, env, command.cwd, self.spec.groups, fork=fork)
+        filtered = self._switch is not None and self._switch.wants(self.spec)
+        child = spawn.start(
+            self.spec.name, command.argv, env, command.cwd, self.spec.groups, fork=fork, filtered=filtered
+        )
+        if self._switch is not None:
+            self._switch.attach(self.spec, child.pid, child.listener)
         self._child = child
         self._ended.clear()
         self._running_since = time.monotonic()
@@ -186,6 +196,8 @@ class SupervisedProcess:
         child.kill_group()  # before reaping, while the PID cannot be reused
         code = child.collect()
         procfs.kill_once(self._marker)
+        if self._switch is not None:
+            self._switch.detach(self.spec.name)
         self._child = None
         self._ended.set()
         self._cancel_timer()

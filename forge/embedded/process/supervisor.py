@@ -18,15 +18,20 @@ from forge.embedded.process import mounts, procfs, record, spawn
 from forge.embedded.process.fork_client import Fork, ForkServer, find_server
 from forge.embedded.process.spec import ProcessPhase, ProcessSpec, ProcessStatus
 from forge.embedded.process.supervised import ResolvedCommand, SupervisedProcess, resolve
+from forge.embedded.process.switch import Switch
 from forge.errors import OperationFailed
 
 _UNUSED_FORK_S = 30.0
 
 
 class Supervisor:
-    """Processes by name. *folder* holds records and logs; *scope* must be unique on this host."""
+    """Processes by name. *folder* holds records and logs; *scope* must be unique on this host.
 
-    def __init__(self, folder: Path, scope: str) -> None:
+    *switch* carries the traffic between services.
+    """
+
+    def __init__(self, folder: Path, scope: str, switch: Switch | None = None) -> None:
+        self._switch = switch
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._folder = folder
         self._scope = scope
@@ -162,7 +167,7 @@ class Supervisor:
                 group.create_task(_end(process))
 
     def _begin(self, spec: ProcessSpec, status: ProcessStatus) -> ProcessStatus:
-        process = SupervisedProcess(spec, status, self._folder, self._scope, self._notify)
+        process = SupervisedProcess(spec, status, self._folder, self._scope, self._notify, self._switch)
         try:
             self._start(process)
         except OperationFailed:

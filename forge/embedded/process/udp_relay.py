@@ -43,6 +43,11 @@ class UdpRelay:
         self._clients: dict[Address, _UdpSession] = {}
         self._turn = 0
 
+    @property
+    def address(self) -> Address:
+        """Where it listens, with the port that the kernel chose."""
+        return self._listen if self._socket is None else self._socket.getsockname()[:2]
+
     def set_endpoints(self, endpoints: Sequence[Address]) -> None:
         """Replace the endpoints and reassign clients of removed ones. Raises OSError if binding fails."""
         self._endpoints = tuple(endpoints)

@@ -51,6 +51,11 @@ class SupervisorPaths:
         return self.folder / "scope"
 
     @property
+    def links(self) -> Path:
+        """The impaired paths between services."""
+        return self.folder / "links.json"
+
+    @property
     def services(self) -> Path:
         return self.folder / "services"
 

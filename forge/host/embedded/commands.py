@@ -5,10 +5,24 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
+import sys
+from dataclasses import replace
+from pathlib import Path
 
+from forge.embedded.process import spawn, wire
 from forge.errors import OperationFailed
 from forge.plan.interfaces.host import ServiceCommand
 from forge.probes.result import ProbeResult
+
+
+def joining(command: ServiceCommand, supervisor: Path, service: str) -> ServiceCommand:
+    """Start a command through join.py, unless it cannot start, which its caller reports."""
+    program = spawn.find_program(command.argv[0], command.env, command.cwd or "/") if command.argv else None
+    if program is None or not os.access(program, os.X_OK):
+        return command
+    script = str(Path(wire.__file__).with_name("join.py"))
+    prefix = (sys.executable, "-IS", script, str(supervisor), str(wire.PROTOCOL), service, program)
+    return replace(command, argv=(*prefix, *command.argv))
 
 
 def run_interactive(command: ServiceCommand) -> int:

@@ -23,7 +23,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from forge import atomic
-from forge.embedded.process import environ, linux, nested_mounts, sessions
+from forge.embedded.process import environ, linux, nested_mounts, sessions, wire
 from forge.embedded.process import follow as log_files
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.spec import ProcessStatus
@@ -237,7 +237,9 @@ class EmbeddedHost:
                 return ProbeResult(ok=False, detail="the embedded runtime reads no images")
             case ProbeType.EXEC:
                 try:
-                    return commands.probe(self.service_command(observed, check.command), check.timeout_s)
+                    has_links = wire.SupervisorPaths(self._supervisor_dir).links.exists()
+                    command = self.service_command(observed, check.command, joined=has_links)
+                    return commands.probe(command, check.timeout_s)
                 except OperationFailed as error:
                     return ProbeResult(ok=False, detail=error.why)
 
@@ -296,8 +298,13 @@ class EmbeddedHost:
         except (OSError, ValueError):
             return set()
 
-    def service_command(self, observed: Observed, command: Collection[str]) -> ServiceCommand:
-        """Resolve a command against the service's environment and mounts. Raises OperationFailed FG0510."""
+    def service_command(
+        self, observed: Observed, command: Collection[str], *, joined: bool = True
+    ) -> ServiceCommand:
+        """Resolve a command against the service's environment and mounts. Raises OperationFailed FG0510.
+
+        joined: the service's links and network faults apply to it.
+        """
         raw = self._client.command(observed.key.name, list(command))
         if raw is None:
             raise OperationFailed(
@@ -307,7 +314,10 @@ class EmbeddedHost:
                 hint="run `praxis-forge up` to restart it",
                 changed=False,
             )
-        return ServiceCommand(tuple(raw["argv"]), dict(raw["env"]), str(raw["cwd"]))
+        resolved = ServiceCommand(tuple(raw["argv"]), dict(raw["env"]), str(raw["cwd"]))
+        if joined and raw.get("filtered"):
+            return commands.joining(resolved, self._supervisor_dir, observed.key.name)
+        return resolved
 
 
 def _observe_service(status: ProcessStatus) -> Observed:

@@ -1,4 +1,4 @@
-"""Apply links on the embedded runtime, by telling each cluster's daemon how to treat its clients."""
+"""Apply links on the embedded runtime, by telling the supervisor and each cluster's daemon about them."""
 
 from __future__ import annotations
 
@@ -8,25 +8,55 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
+from forge import atomic
 from forge.embedded.lb import links, partition
+from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.socket_calls import why_unsupported
 from forge.embedded.process.wire import SupervisorPaths
+from forge.errors import OperationFailed, ToolMissing
 from forge.host.clusters import embedded_faults
 from forge.plan.impairment import CLEAR
-from forge.plan.links import Topology
+from forge.plan.links import Paths, Topology
 from forge.plan.values import Key
 
 
 class EmbeddedLinks:
     def __init__(self, state_dir: Path) -> None:
         self._state_dir = state_dir.absolute()
+        self._supervisor = SupervisorPaths(self._state_dir / "runtime" / ".supervisor")
+
+    def prepare(self, paths: Paths) -> None:
+        names = {end.name for pair in _between_services(paths) for end in pair}
+        if not names:
+            return
+        report = self._report()
+        unseen = [f"service {name}: {why}" for name, why in report["unseen"].items() if name in names]
+        why = report.get("error") or "; ".join(unseen)
+        if why:
+            what = "cannot impair the traffic between two services"
+            hint = "see `praxis-forge explain FG0795`, or use --runtime docker"
+            raise ToolMissing("FG0795", what, why=why, hint=hint, changed=False)
 
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:  # noqa: ARG002 - everything is rewritten
         clusters = embedded_faults.embedded_clusters(self._state_dir)
         texts = {name: json.dumps(self._peers(Key("cluster", name), wanted)) for name in clusters}
         embedded_faults.publish(self._state_dir, texts, links.WANTED, links.APPLIED)
+        paths = _service_paths(wanted)
+        if not self._supervisor.folder.is_dir() or not (paths or self._supervisor.links.exists()):
+            return
+        try:
+            if paths:
+                atomic.write(self._supervisor.links, json.dumps(paths).encode())
+            else:
+                self._supervisor.links.unlink()
+        except OSError as error:
+            raise OperationFailed(
+                "FG0827", f"cannot write {self._supervisor.links}", why=str(error)
+            ) from error
+        self._report(reload=True)
 
     def drift(self, wanted: Topology) -> Mapping[frozenset[Key], str]:
-        found = {}
+        found = self._service_drift(wanted)
         for name in embedded_faults.embedded_clusters(self._state_dir):
             own, folder = Key("cluster", name), embedded_faults.data_folder(self._state_dir, name)
             is_running = embedded_faults.daemon_pid(self._state_dir, name) is not None
@@ -37,6 +67,31 @@ class EmbeddedLinks:
                 if any(one.get(peer) != settings for one in known):
                     found[frozenset((own, Key.parse(peer)))] = f"the relays of cluster {name} do not apply it"
         return found
+
+    def _service_drift(self, wanted: Topology) -> dict[frozenset[Key], str]:
+        """Where no supervisor can apply links between services, they are ignored, as `up` warns."""
+        paths = _between_services(wanted.paths)
+        report = self._report() if paths else {}
+        if "paths" not in report or why_services_cannot_link():
+            return {}
+        found = {}
+        for (sender, receiver), how in paths.items():
+            pair = frozenset((sender, receiver))
+            if report["paths"].get(sender.name, {}).get(receiver.name) != asdict(how):
+                found[pair] = "the supervisor does not apply it"
+            for end in pair:
+                if end.name in report["unseen"]:
+                    found[pair] = f"traffic of {end} is not seen: {report['unseen'][end.name]}"
+        return found
+
+    def _report(self, *, reload: bool = False) -> dict[str, Any]:
+        try:
+            report = SupervisorClient(self._supervisor.folder).links(reload=reload)
+        except OperationFailed as error:
+            if error.code != "FG0506":
+                raise
+            return {"unseen": {}, "error": "an older Forge started the lab's supervisor"}
+        return report or {"unseen": {}, "error": "the lab's supervisor is not running"}
 
     def _peers(self, own: Key, wanted: Topology) -> dict[str, Any]:
         peers = sorted({end for pair in wanted.paths if own in pair for end in pair} - {own})
@@ -53,8 +108,23 @@ class EmbeddedLinks:
         if peer.kind == "cluster":
             folder = embedded_faults.data_folder(self._state_dir, peer.name) / partition.PROCESSES
             return {"records": str(folder), "process": ""}
-        supervisor = SupervisorPaths(self._state_dir / "runtime" / ".supervisor")
-        return {"records": str(supervisor.services), "process": peer.name}
+        return {"records": str(self._supervisor.services), "process": peer.name}
+
+
+def why_services_cannot_link() -> str:
+    """Return what this machine lacks for links and faults between two services, or ""."""
+    return why_unsupported()
+
+
+def _between_services(paths: Paths) -> Paths:
+    return {pair: how for pair, how in paths.items() if pair[0].kind == pair[1].kind == "service"}
+
+
+def _service_paths(wanted: Topology) -> dict[str, dict[str, dict[str, float]]]:
+    paths: dict[str, dict[str, dict[str, float]]] = {}
+    for (sender, receiver), how in _between_services(wanted.paths).items():
+        paths.setdefault(sender.name, {})[receiver.name] = asdict(how)
+    return paths
 
 
 def _read(path: Path) -> dict[str, Any]:

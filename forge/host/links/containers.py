@@ -7,6 +7,7 @@ is any other output, so nothing parses it, and it may differ between versions of
 from __future__ import annotations
 
 import hashlib
+import threading
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
@@ -19,8 +20,8 @@ from forge.errors import OperationFailed
 from forge.host.clusters.kind import nodes
 from forge.host.engine import Engine, EngineError, kernel
 from forge.host.engine.models import ContainerInfo
-from forge.host.links import tc
-from forge.plan.links import Topology
+from forge.host.links import tc, tool_image
+from forge.plan.links import Paths, Topology
 from forge.plan.values import Key
 
 
@@ -57,6 +58,12 @@ class ContainerLinks:
         self._path = state_dir / "runtime" / ".links.json"
         self._engine = engine
         self._images = images
+        self._found_image = ""
+        self._lock = threading.Lock()
+
+    def prepare(self, paths: Paths) -> None:
+        if any(sender.kind == receiver.kind == "service" for sender, receiver in paths):
+            self._image()
 
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:
         members = self._members(wanted)
@@ -144,13 +151,17 @@ class ContainerLinks:
         )
 
     def _execute_beside(self, service: ContainerInfo, script: str) -> tuple[str, str]:
-        images = self._images()
-        if not images:
-            return "", "the lab has no image with tc: set network.linkImage"
         try:
-            return kernel.run_as_admin(self._engine, images[0], f"container:{service.id}", script), ""
+            return kernel.run_as_admin(self._engine, self._image(), f"container:{service.id}", script), ""
         except EngineError as error:
             return "", error.reason
+
+    def _image(self) -> str:
+        with self._lock:
+            if not self._found_image:
+                given = self._images()
+                self._found_image = given[0] if given else tool_image.ensure(self._engine)
+            return self._found_image
 
     def _read(self) -> dict[str, _Applied]:
         try:

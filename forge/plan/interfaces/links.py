@@ -5,11 +5,15 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Protocol
 
-from forge.plan.links import Topology
+from forge.plan.links import Paths, Topology
 from forge.plan.values import Key
 
 
 class Links(Protocol):
+    def prepare(self, paths: Paths) -> None:
+        """Get what these paths need, before a fault is recorded. Raises ForgeError if that is impossible."""
+        ...
+
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:
         """Make everything that runs match, without disturbing the paths that stay. Not thread-safe.
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from forge.plan.interfaces.host import PortHolder
-from forge.plan.links import MODULES_FIX
+from forge.plan.links import MODULES_FIX, NETEM
 from forge.plan.resources import ImageResource, PullPolicy
 
 
@@ -37,6 +37,7 @@ class HostFacts:
     cgroup: 1 or 2. engine: its description, or None with `engine_error` if unreachable. missing_programs:
     command not on PATH -> what needs it. missing_images: includes node images. kind_error: why kind cannot
     run, if the lab needs it. missing_modules: those of the engine's kernel that links need.
+    service_links_error: why the embedded runtime cannot impair traffic between services.
     """
 
     system: str
@@ -54,6 +55,7 @@ class HostFacts:
     kind_error: str = ""
     held_ports: tuple[PortHolder, ...] = ()
     missing_modules: frozenset[str] | None = None
+    service_links_error: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +92,7 @@ def diagnose(facts: HostFacts, needs: HostRequirements) -> tuple[DoctorFinding, 
     findings.append(_inotify(facts))
     findings.append(_cgroup(facts, needs))
     findings.append(_links(facts, needs))
+    findings.append(_faults(facts, needs))
     return tuple(findings)
 
 
@@ -239,6 +242,25 @@ def _links(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
     return DoctorFinding(
         "links", Severity.ERROR if missing & needs.modules else Severity.WARNING, found, MODULES_FIX
     )
+
+
+def _faults(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
+    """List the faults that this machine can inject. The finding about links warns of missing modules."""
+    if needs.runtime == "embedded" and facts.service_links_error:
+        found = (
+            f"stop, kill, pause; partition, delay and loss not between services: {facts.service_links_error}"
+        )
+        return DoctorFinding("faults", Severity.WARNING, found, "see `praxis-forge explain FG0795`")
+    missing = frozenset() if needs.runtime == "embedded" else facts.missing_modules
+    if missing is None:
+        found = "stop, kill, pause; partition, delay and loss if the engine's kernel has their modules"
+    elif missing & {"sch_htb", "cls_u32"}:
+        found = "stop, kill, pause, partition of a whole cluster; no other partition, delay or loss"
+    elif NETEM in missing:
+        found = "stop, kill, pause, partition; no delay or loss"
+    else:
+        found = "stop, kill, pause, partition, delay, loss"
+    return DoctorFinding("faults", Severity.OK, found)
 
 
 def _address(bind: str, port: int) -> str:

@@ -193,9 +193,11 @@ def test_without_netem_a_link_is_refused_and_a_partition_works(lab):
     assert paths(lab) == {"a>b": "100% loss"}
 
 
-def test_a_link_between_services_needs_an_image_with_tc(lab):
-    with pytest.raises(ForgeError, match="FG0826: cannot apply link/db:web"):
-        up(lab, {"between": ["db", "web"], "delay": "5ms"}, clusters=())
+def test_a_service_is_partitioned_from_everything_without_naming_a_peer(lab):
+    up(lab)
+    inject(lab, "partition", "db")
+    assert {"db>web", "web>db", "db>a", "a>db"} <= paths(lab).keys()
+    assert all("db" in path and how == "100% loss" for path, how in paths(lab).items())
 
 
 def expire(lab):

@@ -38,7 +38,10 @@ LAB = Snapshot(
         (
             "service/web",
             {"peer": "service/db"},
-            "stop @; kill @; pause @; delay @ --by 200ms; loss @ --percent 10",
+            (
+                "stop @; kill @; pause @; partition @ --peer service/db; "
+                "delay @ --by 200ms --peer service/db; loss @ --percent 10 --peer service/db"
+            ),
         ),
         (
             "link/east:web",

@@ -1,0 +1,135 @@
+"""The relay that carries one service's TCP connections to one port of another."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import os
+import select
+import socket
+from collections import deque
+
+from forge.embedded.process.lanes import DIRECT, Route
+from forge.embedded.process.relay import Address, Connection, open_listener
+
+_BACKLOG = 4096
+_ACCEPT_PAUSE_S = 0.1
+_IP_BIND_ADDRESS_NO_PORT = 24
+
+
+class Gate:
+    """Relays to *endpoint* from the address *source*, which is empty for any. Raises OSError.
+
+    It listens on the endpoint's address, so a client sees only another port. While its route is cut, its
+    backlog is full, so the kernel ignores new connections as a broken network would.
+    """
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, source: str, endpoint: Address) -> None:
+        self._loop = loop
+        self._source = source
+        self._endpoint = endpoint
+        self._route = DIRECT
+        self._listener = open_listener(endpoint[0], 0)
+        self._listener.listen(_BACKLOG)
+        self._plug: socket.socket | None = None
+        self._dialed: deque[socket.socket] = deque()
+        self._connections: set[Connection] = set()
+        loop.add_reader(self._listener, self._accept)
+
+    def connect(self, client: socket.socket) -> int:
+        """Begin to connect another process's socket, and return the error number of its `connect`."""
+        if self._plug is None:
+            server = self._dial()
+            if server is None:
+                return errno.ECONNREFUSED
+            self._dialed.append(server)
+        was_blocking = os.get_blocking(client.fileno())
+        os.set_blocking(client.fileno(), False)  # its owner is waiting for us, and cannot notice
+        try:
+            code = client.connect_ex(in_family(client, self._listener.getsockname()))
+        finally:
+            os.set_blocking(client.fileno(), was_blocking)
+        if self._plug is None and code not in (0, errno.EINPROGRESS):
+            self._dialed.pop().close()
+        return code
+
+    def follow(self, route: Route) -> None:
+        """Change how the open and new connections travel. Raises OSError."""
+        if route.stalls_streams and self._plug is None:
+            self._accept()
+            self._plug = socket.socket()
+            self._plug.settimeout(0)
+            self._loop.remove_reader(self._listener)
+            self._listener.listen(0)
+            self._plug.connect_ex(self._listener.getsockname())
+        self._route = route
+        for connection in tuple(self._connections):
+            connection.follow(route)
+        if not route.stalls_streams and self._plug is not None:
+            self._listener.listen(_BACKLOG)
+            self._accept()
+            self._plug.close()
+            self._plug = None
+            self._loop.add_reader(self._listener, self._accept)
+
+    def close(self) -> None:
+        self._loop.remove_reader(self._listener)
+        for one in (self._listener, self._plug, *self._dialed):
+            if one is not None:
+                one.close()
+        for connection in tuple(self._connections):
+            connection.reset()
+
+    def _dial(self) -> socket.socket | None:
+        """Connect to the endpoint, unless it refuses. On loopback, that is known at once."""
+        server = self._new_socket()
+        code = server.connect_ex(self._endpoint)
+        outcome = select.poll()
+        outcome.register(server, select.POLLERR)
+        if code in (0, errno.EINPROGRESS) and not outcome.poll(0):
+            return server
+        server.close()
+        return None
+
+    def _new_socket(self) -> socket.socket:
+        server = socket.socket()
+        server.settimeout(0)
+        if self._source:
+            with contextlib.suppress(OSError):
+                server.setsockopt(socket.IPPROTO_IP, _IP_BIND_ADDRESS_NO_PORT, 1)
+                server.bind((self._source, 0))
+        return server
+
+    def _accept(self) -> None:
+        while True:
+            try:
+                client, peer = self._listener.accept()
+            except (BlockingIOError, ConnectionError):
+                return
+            except OSError:  # out of descriptors
+                self._loop.remove_reader(self._listener)
+                self._loop.call_later(_ACCEPT_PAUSE_S, self._resume)
+                return
+            if self._plug is not None and peer == self._plug.getsockname():
+                client.close()
+                continue
+            try:
+                server = self._dialed.popleft() if self._dialed else self._new_socket()
+            except OSError:
+                client.close()
+                continue
+            connection = Connection(
+                self._loop, client, peer, server, self._endpoint, self._connections.discard
+            )
+            connection.follow(self._route)
+            self._connections.add(connection)
+
+    def _resume(self) -> None:
+        if self._listener.fileno() >= 0 and self._plug is None:
+            self._loop.add_reader(self._listener, self._accept)
+
+
+def in_family(user: socket.socket, address: Address) -> Address:
+    """Write an IPv4 address as this socket takes it."""
+    return (f"::ffff:{address[0]}", address[1]) if user.family == socket.AF_INET6 else address

@@ -1,0 +1,117 @@
+"""Have a process ask its supervisor before it connects or sends to an address: seccomp_unotify(2).
+
+This needs no privilege, and binds every descendant, whatever its language or C library. A fork server loads
+this file by its path, so it imports nothing of Forge.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import os
+import socket
+import struct
+from typing import NamedTuple
+
+
+class Syscalls(NamedTuple):
+    """The audit number of an architecture, and its numbers for some system calls."""
+
+    architecture: int
+    seccomp: int
+    connect: int
+    sendto: int
+    sendmsg: int
+    sendmmsg: int
+
+
+_GENERIC = (277, 203, 206, 211, 269)
+_MACHINES = {
+    "x86_64": Syscalls(0xC000003E, 317, 42, 44, 46, 307),
+    "aarch64": Syscalls(0xC00000B7, *_GENERIC),
+    "riscv64": Syscalls(0xC00000F3, *_GENERIC),
+}
+SYSCALLS = _MACHINES.get(os.uname().machine) if ctypes.sizeof(ctypes.c_void_p) == 8 else None
+
+_LOAD, _JUMP_IF_EQUAL, _RETURN = 0x20, 0x15, 0x06
+_ALLOW, _NOTIFY = 0x7FFF0000, 0x7FC00000
+_NUMBER, _ARCHITECTURE, _ARGUMENTS = 0, 4, 16
+"""Offsets in struct seccomp_data."""
+
+_SET_MODE_FILTER = 1
+_SPEC_ALLOW, _NEW_LISTENER, _WAIT_KILLABLE_RECV = 4, 8, 32
+_PR_SET_NO_NEW_PRIVS = 38
+_HAND_OVER = 0x4884
+"""MSG_NOSIGNAL, MSG_CONFIRM, MSG_EOR and MSG_DONTROUTE. A sendmsg with just these flags does not ask."""
+
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def _program(calls: Syscalls) -> bytes:
+    """A classic BPF program. A jump names the label to go to if the value is equal, and if it is not."""
+    lines: list[tuple[str, int, int, str, str]] = [
+        ("", _LOAD, _ARCHITECTURE, "", ""),
+        ("", _JUMP_IF_EQUAL, calls.architecture, "", "allow"),
+        ("", _LOAD, _NUMBER, "", ""),
+        ("", _JUMP_IF_EQUAL, calls.connect, "notify", ""),
+        ("", _JUMP_IF_EQUAL, calls.sendmmsg, "notify", ""),
+        ("", _JUMP_IF_EQUAL, calls.sendmsg, "flags", ""),
+        ("", _JUMP_IF_EQUAL, calls.sendto, "", "allow"),
+        ("", _LOAD, _ARGUMENTS + 5 * 8, "", ""),  # the length of the address, which `send` leaves at 0
+        ("", _JUMP_IF_EQUAL, 0, "allow", "notify"),
+        ("flags", _LOAD, _ARGUMENTS + 2 * 8, "", ""),
+        ("", _JUMP_IF_EQUAL, _HAND_OVER, "allow", "notify"),
+        ("notify", _RETURN, _NOTIFY, "", ""),
+        ("allow", _RETURN, _ALLOW, "", ""),
+    ]
+    positions = {line[0]: index for index, line in enumerate(lines)}
+    program = b""
+    for index, (_, code, value, *targets) in enumerate(lines):
+        offsets = [positions[target] - index - 1 if target else 0 for target in targets]
+        program += struct.pack("HBBI", code, *offsets, value)
+    return program
+
+
+def enter() -> int:
+    """Install the filter in this process, and return the descriptor on which it asks. Raises OSError."""
+    if SYSCALLS is None:
+        raise OSError(errno.ENOSYS, f"not implemented for {os.uname().machine}")
+    program = _program(SYSCALLS)
+    instructions = ctypes.create_string_buffer(program)
+    header = struct.pack("HP", len(program) // 8, ctypes.addressof(instructions))
+    flags = _SPEC_ALLOW | _NEW_LISTENER | _WAIT_KILLABLE_RECV
+    code = 0
+    for _ in range(3):
+        listener: int = _libc.syscall(
+            *map(ctypes.c_long, (SYSCALLS.seccomp, _SET_MODE_FILTER, flags)), header
+        )
+        if listener >= 0:
+            return listener
+        code = ctypes.get_errno()
+        if code == errno.EACCES:  # only root may keep the use of setuid programs
+            _libc.prctl(_PR_SET_NO_NEW_PRIVS, *map(ctypes.c_ulong, (1, 0, 0, 0)))
+        elif code == errno.EINVAL:  # before Linux 5.19
+            flags &= ~_WAIT_KILLABLE_RECV
+    raise OSError(code, os.strerror(code))
+
+
+def enter_and_tell(channel: socket.socket, message: bytes) -> None:
+    """Install the filter if the kernel allows it, and send *message*, with its descriptor if so."""
+    try:
+        listener = enter()
+    except OSError:
+        channel.sendall(message)
+        return
+    channel.sendmsg(
+        [message], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, struct.pack("i", listener))], _HAND_OVER
+    )
+    os.close(listener)
+
+
+def receive(channel: socket.socket) -> tuple[bytes, int | None]:
+    """Return what `enter_and_tell` sent."""
+    message, descriptors, _, _ = socket.recv_fds(channel, 32, 1)
+    if not descriptors:
+        return message, None
+    os.set_inheritable(descriptors[0], False)  # noqa: FBT003 - positional only
+    return message, descriptors[0]

@@ -1,0 +1,287 @@
+"""Links and network faults between the services of one supervisor.
+
+All processes share the loopback interface, so the kernel cannot tell whose a packet is. Instead, a service
+asks before it connects or sends to an address (seccomp.py). A connection to another service always goes
+through a relay, so that a later fault reaches it. A datagram for an impaired peer is dropped, or sent later
+on its behalf. Every other call proceeds untouched. Unlike a network namespace, this leaves a service its
+address, its user and its view of this machine.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import json
+import logging
+import os
+import select
+import socket
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from forge.embedded.process import procfs
+from forge.embedded.process.gate import Gate, in_family
+from forge.embedded.process.lanes import Lane, Route
+from forge.embedded.process.sessions import OwnedSockets
+from forge.embedded.process.socket_calls import Address, SocketCall, why_unsupported
+from forge.embedded.process.spec import ProcessSpec
+from forge.embedded.process.udp_relay import UdpRelay
+
+log = logging.getLogger(__name__)
+
+OPT_OUT = "FORGE_DIRECT_NETWORK"
+"""A service with this variable set to 1 is left alone."""
+
+Paths = Mapping[str, Mapping[str, Mapping[str, float]]]
+"""By sender and receiver, the fields of a `Lane`."""
+
+_HOST = "127.0.0.1"
+_TCP_CLOSE = 7
+_OWNER_S = 1.0
+_MAX_DELAYED = 10_000
+
+
+@dataclass(slots=True)
+class _Member:
+    """A running service. unseen: why some of its traffic is not seen."""
+
+    pid: int
+    is_filtered: bool = False
+    unseen: str = ""
+
+
+class Switch:
+    """Applies the paths in the JSON file *wanted*, which it reads at the start and on `reload`."""
+
+    def __init__(self, wanted: Path) -> None:
+        self._wanted = wanted
+        self._loop = asyncio.get_running_loop()
+        self._paths: Paths = {}
+        self._lanes: dict[tuple[str, str], Lane] = {}
+        self._names: dict[str, str] = {}  # by address
+        self._members: dict[str, _Member] = {}
+        self._escapes: dict[str, str] = {}  # what commands in a service did unseen under the present paths
+        self._gates: dict[tuple[str, str, str, Address], Gate] = {}
+        self._datagram_gates: dict[tuple[str, str, Address], UdpRelay] = {}
+        self._owners: dict[Address, str | None] = {}
+        self._delayed = 0
+        self.reload()
+
+    def wants(self, spec: ProcessSpec) -> bool:
+        """Whether a process should start with the filter."""
+        return _is_on_network(spec) and spec.env.get(OPT_OUT) != "1" and not why_unsupported()
+
+    def attach(self, spec: ProcessSpec, pid: int, listener: int | None) -> None:
+        """Serve a process that has just started, and take over its *listener*."""
+        if not _is_on_network(spec):
+            return
+        self._names[str(spec.address)] = spec.name
+        self._members[spec.name] = _Member(pid, is_filtered=listener is not None)
+        if listener is not None:
+            self.adopt(spec.name, listener, is_command=False)
+        elif spec.env.get(OPT_OUT) == "1":
+            self._members[spec.name].unseen = f"it sets {OPT_OUT}"
+        else:
+            self._members[spec.name].unseen = why_unsupported() or "it started without its seccomp filter"
+
+    def is_attached(self, name: str) -> bool:
+        return name in self._members and self._members[name].is_filtered
+
+    def adopt(self, name: str, listener: int, *, is_command: bool = True) -> None:
+        """Treat the processes that ask on *listener* as part of a service, until the last one exits."""
+        member = self._members.get(name, _Member(0))
+
+        def report(why: str) -> None:
+            if not is_command:
+                member.unseen = why
+            elif any(name in pair for pair in self._lanes):
+                self._escapes[name] = f"a command that ran in it escaped: {why}"
+
+        self._loop.add_reader(listener, self._on_ready, name, listener, report)
+
+    def detach(self, name: str) -> None:
+        """Note that a service has exited. Its address and paths stay, for its next run."""
+        self._members.pop(name, None)
+
+    def forget(self, name: str) -> None:
+        """Release the relays of a service that is removed."""
+        self._names = {address: known for address, known in self._names.items() if known != name}
+        for key in [key for key in self._gates if key[1] == name]:
+            self._gates.pop(key).close()
+        for pair in [pair for pair in self._datagram_gates if pair[1] == name]:
+            self._datagram_gates.pop(pair).close()
+
+    def reload(self) -> None:
+        """Apply the file, also to the open connections. A path that stays keeps its queue."""
+        try:
+            paths = json.loads(procfs.read(str(self._wanted)) or b"{}")
+            lanes = {}
+            for sender, receivers in paths.items():
+                for receiver, settings in receivers.items():
+                    lane = Lane(**settings)
+                    before = self._lanes.get((sender, receiver), lane)
+                    lanes[sender, receiver] = before if before == lane else lane
+        except (ValueError, TypeError, AttributeError):
+            log.exception("links not loaded")
+            return
+        if paths != self._paths:
+            self._escapes.clear()
+        self._paths = paths
+        self._lanes = lanes
+        for (sender, receiver, _, _), gate in self._gates.items():
+            gate.follow(self._route(sender, receiver))
+        for relay in self._datagram_gates.values():
+            relay.recheck()
+
+    def report(self) -> dict[str, object]:
+        """The paths in effect, and by service, why some of its traffic escapes them."""
+        unseen = {name: member.unseen for name, member in self._members.items() if member.unseen}
+        return {"paths": self._paths, "unseen": self._escapes | unseen}
+
+    def _route(self, sender: str, receiver: str) -> Route:
+        return Route(self._lanes.get((sender, receiver)), self._lanes.get((receiver, sender)))
+
+    def _on_ready(self, name: str, listener: int, report: Callable[[str], None]) -> None:
+        events = _events(listener)
+        if not events & select.POLLIN:  # asking for a call would block
+            if events & select.POLLHUP:
+                self._loop.remove_reader(listener)
+                os.close(listener)
+            return
+        try:
+            call = SocketCall(listener)
+        except OSError:  # its thread was interrupted
+            return
+        is_answered = False
+        try:
+            is_answered = self._connect(name, call, report) if call.is_connect else self._send(name, call)
+        except PermissionError:
+            report("the kernel does not let the supervisor inspect one of its processes")
+        except (
+            OSError
+        ) as error:  # otherwise the call is invalid, and the kernel says so, or its thread is gone
+            if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EADDRINUSE):
+                report(f"the supervisor could not relay it: {error.strerror}")
+        finally:
+            if not is_answered:
+                call.proceed()
+
+    def _connect(self, sender: str, call: SocketCall, report: Callable[[str], None]) -> bool:
+        """Lead a connection to another service through a relay. Returns whether the call was answered."""
+        endpoint = call.destination()
+        receiver = self._names.get(endpoint[0]) if endpoint else None
+        if endpoint is None or receiver is None or receiver == sender:
+            return False
+        with call.socket() as client:
+            if client.type == socket.SOCK_DGRAM:
+                if _has_fixed_port(client):  # its peer may send to that port, which a relay would break
+                    report("it has connected a UDP socket with a fixed port to another service")
+                    return False
+                relay = self._datagram_gate(sender, receiver, endpoint)
+                call.finish(client.connect_ex(in_family(client, relay.address)))
+                return True
+            if client.type != socket.SOCK_STREAM or not _is_unconnected(client):
+                return False
+            code = self._gate(sender, receiver, _bound_address(client), endpoint).connect(client)
+            if code == errno.EINPROGRESS and os.get_blocking(client.fileno()):
+                return False  # the kernel now only waits for the connection that has begun
+        call.finish(code)
+        return True
+
+    def _gate(self, sender: str, receiver: str, source: str, endpoint: Address) -> Gate:
+        key = (sender, receiver, source, endpoint)
+        if key not in self._gates:
+            self._gates[key] = Gate(self._loop, source, endpoint)
+            self._gates[key].follow(self._route(sender, receiver))
+        return self._gates[key]
+
+    def _datagram_gate(self, sender: str, receiver: str, endpoint: Address) -> UdpRelay:
+        key = (sender, receiver, endpoint)
+        if key not in self._datagram_gates:
+            relay = UdpRelay(self._loop, (endpoint[0], 0), lambda _: self._route(sender, receiver))
+            relay.set_endpoints([endpoint])
+            self._datagram_gates[key] = relay
+        return self._datagram_gates[key]
+
+    def _send(self, sender: str, call: SocketCall) -> bool:
+        """Drop or delay a datagram for an impaired peer. Returns whether the call was answered."""
+        if not any(pair[0] == sender for pair in self._lanes):
+            return False
+        messages = call.messages()
+        lanes = [self._lane_to(sender, message.to) for message in messages]
+        if not any(lanes):
+            return False
+        first = messages[0]
+        with call.socket() as own:
+            data = call.payload(first) if own.type == socket.SOCK_DGRAM else None
+            if data is None:
+                return False
+            now = self._loop.time()
+            due = lanes[0].datagram_arrival(len(data), now) if lanes[0] else now
+            if due is not None and self._delayed < _MAX_DELAYED:
+                to = (in_family(own, first.to),) if first.to else ()
+                ancillary = call.ancillary(first)
+                self._loop.call_at(
+                    due, self._deliver, socket.socket(fileno=own.detach()), data, ancillary, to
+                )
+                self._delayed += 1
+        call.finish_first(len(data))
+        return True
+
+    def _deliver(
+        self,
+        own: socket.socket,
+        data: bytes,
+        ancillary: list[tuple[int, int, bytes]],
+        to: tuple[Address, ...],
+    ) -> None:
+        self._delayed -= 1
+        with own, contextlib.suppress(OSError):
+            own.sendmsg([data], ancillary, socket.MSG_DONTWAIT, *to)
+
+    def _lane_to(self, sender: str, to: Address | None) -> Lane | None:
+        if to is None:
+            return None
+        if any(relay.address == to for relay in self._datagram_gates.values()):
+            return None  # that relay applies the lane
+        receiver = self._owner(to) if to[0] == _HOST else self._names.get(to[0])
+        return self._lanes.get((sender, receiver)) if receiver else None
+
+    def _owner(self, address: Address) -> str | None:
+        """The service with the UDP socket at this address. One that is not bound sends from 127.0.0.1."""
+        if address not in self._owners:
+            tables: dict[str, list[str]] = {}
+            self._owners[address] = None
+            self._loop.call_later(_OWNER_S, self._owners.pop, address)
+            for name, member in self._members.items():
+                if OwnedSockets([member.pid], tables).has("udp", address, (_HOST, 1)):
+                    self._owners[address] = name
+                    break
+        return self._owners[address]
+
+
+def _is_on_network(spec: ProcessSpec) -> bool:
+    return spec.labels.get("kind") == "service" and spec.address not in (None, _HOST)
+
+
+def _events(listener: int) -> int:
+    poll = select.poll()
+    poll.register(listener, select.POLLIN)
+    return next((events for _, events in poll.poll(0)), 0)
+
+
+def _is_unconnected(client: socket.socket) -> bool:
+    return client.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0] == _TCP_CLOSE
+
+
+def _bound_address(client: socket.socket) -> str:
+    address: str = client.getsockname()[0].removeprefix("::ffff:")
+    return address if address.startswith("127.") and address != _HOST else ""
+
+
+def _has_fixed_port(client: socket.socket) -> bool:
+    lowest = procfs.read("/proc/sys/net/ipv4/ip_local_port_range").split()[:1] or [b"32768"]
+    port: int = client.getsockname()[1]
+    return 0 < port < int(lowest[0])
