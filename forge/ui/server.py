@@ -30,6 +30,7 @@ T = TypeVar("T")
 
 _STATIC = Path(__file__).parent / "static"
 _MEDIA_TYPES = {".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
+_MAX_SEARCH = 200
 _MAX_BODY = 16 * 1024
 
 
@@ -81,7 +82,7 @@ class _Page:
             *(web.get(path, self._file) for path in self.files),
             _view("/api/lab", lambda _: self._snapshot()),
             _view("/api/details", lambda query: monitor.details(query.get("id", ""))),
-            _view("/api/log", lambda query: monitor.log(query.get("id", ""), query.get("source", ""))),
+            _view("/api/log", self._log),
             _view("/api/offers", self._offers),
             web.post("/api/fault", self._fault),
         ]
@@ -93,6 +94,12 @@ class _Page:
     def _snapshot(self) -> Snapshot:
         found = self._monitor.snapshot()
         return replace(found, notices=tuple(replace(n, text=self._hint(n.text)) for n in found.notices))
+
+    def _log(self, query: Mapping[str, str]) -> object:
+        search = query.get("search", "")[:_MAX_SEARCH]
+        if "merged" in query:
+            return self._monitor.merged_log(search)
+        return self._monitor.log(query.get("id", ""), query.get("source", ""), search)
 
     def _offers(self, query: Mapping[str, str]) -> object:
         return [

@@ -141,7 +141,7 @@ class ClusterReader:
         addresses = tuple(pair for service in services for pair in _service_addresses(service, inner=True))
         return Details(addresses, facts, self._events(kube, events))
 
-    def log(self, ref: ObjectRef, source: str) -> LogTail:
+    def log(self, ref: ObjectRef, source: str, tail: int = LOG_LINES) -> LogTail:
         """The log of a container that `sources` lists, or else of the first one."""
         kube = self._adapters.kube(self._name)
         sources = dict(_containers(self._with_pods(kube, ref)[1]))
@@ -150,7 +150,7 @@ class ClusterReader:
         source = source if source in sources else next(iter(sources))
         pod, container = sources[source]
         lines = kube.pod_log(
-            ref.namespace, pod, container=container, tail=LOG_LINES, previous=source.endswith(_PREVIOUS)
+            ref.namespace, pod, container=container, tail=tail, previous=source.endswith(_PREVIOUS)
         )
         if (ref, lines) != self._last_log:
             self._learn_secrets(kube, [ref.namespace])

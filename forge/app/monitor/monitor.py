@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
@@ -20,7 +20,7 @@ from typing import Any, TypeVar
 from forge.app.adapters import Adapters
 from forge.app.lab import Lab, open_host
 from forge.app.monitor import timeline
-from forge.app.monitor.clusters import ClusterReader, Workload
+from forge.app.monitor.clusters import LOG_LINES, ClusterReader, Workload
 from forge.app.monitor.drift import Drift, dependencies, read_drift
 from forge.app.monitor.files import WatchedFiles
 from forge.app.monitor.items import Findings, host_addresses, items, workload_id
@@ -44,6 +44,8 @@ _HEALTH_AT_LEAST_EVERY_S = 10.0
 _PAUSE_PER_CLUSTER_S = 0.6
 _DRIFT_EVERY_S = 20.0
 _DRIFT_AT_LEAST_EVERY_S = 120.0
+_MERGED_LINES = 1000
+_SEARCHED_LINES = 2000
 _SECRETS_WAIT_S = 5.0
 _TIMELINE = 100
 _BUSY = "busy"
@@ -118,22 +120,48 @@ class Monitor:
             return replace(known, problem=self.mask(describe(error)))
         return replace(found, addresses=(*known.addresses, *found.addresses))
 
-    def log(self, item_id: str, source: str = "") -> LogTail:
-        """Return the last 200 lines of a service, or of one of a workload's `sources`."""
+    def log(self, item_id: str, source: str = "", search: str = "") -> LogTail:
+        """Return the last 200 lines of a service, or of one of a workload's `sources`.
+
+        With *search*, only lines that have all its words, in any case, among the last 2,000.
+        """
         item, session, state = self._find(item_id)
+        tail = _SEARCHED_LINES if search.strip() else LOG_LINES
+
+        def read() -> LogTail | None:
+            if item and session and item.kind == "service":
+                live = (session.services.result.value or {}).get(Key("service", item.name))
+                desired = partial(self._desired, session, state)
+                return session.service_reader.log(live.live, desired, tail) if live else None
+            reader, ref = self._reader(session, item) if item and session else (None, None)
+            return reader.log(ref, source, tail) if reader and ref else None
+
+        return self._searched(read, search, LOG_LINES)
+
+    def merged_log(self, search: str = "") -> LogTail:
+        """Return the last 1,000 lines of all services, in the order of time. *search* is as in `log`."""
+        _, session, state = self._find("")
+
+        def read() -> LogTail | None:
+            if session is None:
+                return None
+            services = [one.live for one in (session.services.result.value or {}).values()]
+            tail = _SEARCHED_LINES if search.strip() else _MERGED_LINES
+            return session.service_reader.merged_log(services, partial(self._desired, session, state), tail)
+
+        return self._searched(read, search, _MERGED_LINES)
+
+    def _searched(self, read: Callable[[], LogTail | None], search: str, most: int) -> LogTail:
+        """Search the masked text, so that a search cannot tell anything about a secret."""
         if self._files.config_error:
             return LogTail(problem=f"{self._lab.config.name} cannot be loaded. {_WITHHELD}")
         try:
-            if item and session and item.kind == "service":
-                if live := (session.services.result.value or {}).get(Key("service", item.name)):
-                    return session.service_reader.log(live.live, partial(self._desired, session, state))
-            elif item and session:
-                reader, ref = self._reader(session, item)
-                if reader and ref:
-                    return reader.log(ref, source)
+            found = read() or LogTail(problem="No log can be read now.")
         except (ForgeError, OSError) as error:
             return LogTail(problem=self.mask(describe(error)))
-        return LogTail(problem="No log can be read now.")
+        words = search.casefold().split()
+        lines = [line for line in found.text.split("\n") if all(word in line.casefold() for word in words)]
+        return replace(found, text="\n".join(lines[-most:]))
 
     def _find(self, item_id: str) -> tuple[Item | None, _Session | None, State]:
         """Also wait for each cluster's first reading, which learns its Secrets."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
@@ -16,6 +16,8 @@ from forge.plan.resources import ServiceResource
 from forge.plan.values import Desired, Key, Observed, Phase
 from forge.probes.result import ProbeResult
 from forge.state.model import State
+
+_UNKNOWN_SECRETS = "it was started with other settings or inputs, so its secrets cannot be masked"
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,16 +65,42 @@ class ServiceReader:
         with ThreadPoolExecutor(8) as pool:
             return {one.live.key: one for one in pool.map(probe, own)}
 
-    def log(self, live: Observed, desired: Callable[[], Mapping[Key, Desired]]) -> LogTail:
+    def log(
+        self, live: Observed, desired: Callable[[], Mapping[Key, Desired]], tail: int = LOG_LINES
+    ) -> LogTail:
         """The log, if forge.yaml and this process's inputs tell which secrets the service was given."""
+        if not self._knows_secrets(live, desired):
+            return LogTail(problem=f"The log is not shown: {_UNKNOWN_SECRETS}.")
+        return LogTail(self._masker.log(line.text for line in self._host.logs(live, tail=tail)))
+
+    def merged_log(
+        self, services: Sequence[Observed], desired: Callable[[], Mapping[Key, Desired]], tail: int
+    ) -> LogTail:
+        """The logs of several services in the order of time, each line after its time and service."""
+        shown = [live for live in services if self._knows_secrets(live, desired)]
+        width = max((len(live.key.name) for live in services), default=0)
+        with ThreadPoolExecutor(8) as pool:
+            logs = list(pool.map(lambda live: list(self._host.logs(live, tail=tail)), shown))
+        timed = []
+        for live, lines in zip(shown, logs, strict=True):
+            # A secret may span lines, so each log is masked by itself, and may get shorter.
+            masked = self._masker.log(line.text for line in lines).split("\n")
+            for line, text in zip(lines[-len(masked) :], masked, strict=False):
+                at = line.at or 0.0
+                clock = f"{time.strftime('%H:%M:%S', time.localtime(at))}.{int(at % 1 * 1000):03}"
+                timed.append((at, f"{clock} {live.key.name:<{width}} | {text}"))
+        timed.sort(key=lambda entry: entry[0])
+        notes = [f"{one.key.name} is not shown: {_UNKNOWN_SECRETS}." for one in services if one not in shown]
+        return LogTail("\n".join([*(text for _, text in timed), *notes]))
+
+    def _knows_secrets(self, live: Observed, desired: Callable[[], Mapping[Key, Desired]]) -> bool:
         if live.id not in self._with_known_secrets:
             resources = desired()
             if live.key not in resources or resources[live.key].fingerprint not in ("", live.fingerprint):
-                why = "it was started with other settings or inputs, so its secrets cannot be masked"
-                return LogTail(problem=f"The log is not shown: {why}.")
+                return False
             learn_environments(self._masker, resources)
             self._with_known_secrets.add(live.id)
-        return LogTail(self._masker.log(line.text for line in self._host.logs(live, tail=LOG_LINES)))
+        return True
 
 
 def learn_environments(masker: Masker, desired: Mapping[Key, Desired]) -> None:

@@ -11,13 +11,18 @@ export function drawInspector(view) {
   const isFollowing = !log || log.scrollHeight - log.scrollTop - log.clientHeight < 8;
   const isReading = !isFollowing || (log && !getSelection().isCollapsed && log.contains(getSelection().anchorNode));
   const held = isReading && log.dataset.key === logKey(view) ? log.textContent : null;
-  render(byId("inspector"), item ? itemPanel(view, item, held) : labPanel(view));
+  render(byId("inspector"), item ? itemPanel(view, item, held) : labPanel(view, held));
   if (held === null) byId("log")?.scrollTo({ top: byId("log").scrollHeight });
 }
 
-function labPanel(view) {
+function labPanel(view, heldLog) {
   const { items, drift } = view.lab;
   const troubled = items.filter((item) => item.health === "failing" || item.health === "faulted");
+  if (view.isMerged) {
+    const close = html("button", { class: "quiet", "data-select": "", "aria-label": "Close the logs" }, icon("close"));
+    const heading = [html("small", {}, view.lab.name), html("h2", {}, "All services"), close];
+    return [html("div", { class: "heading", "data-key": "merged" }, heading), logs(view, heldLog)];
+  }
   return [
     html("div", { class: "heading", "data-key": "lab" }, html("small", {}, "lab"), html("h2", {}, view.lab.name)),
     facts([["State", view.lab.phase], ["Runtime", view.lab.runtime], ["Network", view.lab.subnet]]),
@@ -26,7 +31,7 @@ function labPanel(view) {
     section("Drift", lines(drift)),
     section("Keys", facts([
       ["Tab", "next card or panel"], ["Arrows", "move on the map"], ["Enter", "select"],
-      ["d", "go to the details"], ["Esc", "back to the map"], ["/", "filter"],
+      ["d", "go to the details"], ["Esc", "back to the map"], ["/", "filter"], ["l", "logs of all services"],
     ])),
   ];
 }
@@ -99,27 +104,36 @@ function faults({ offers, choices, busy, failure }, group = 0) {
   );
 }
 
-const logKey = (view) => `log ${view.selected} ${view.log?.source}`;
+const logKey = (view) => `log ${view.selected} ${view.log?.source} ${view.answered}`;
 
 // held: the text to keep, while the reader has scrolled up or selected some.
 function logs(view, held) {
   const { sources = [], source, text, problem } = view.log ?? {};
-  const shown = held ?? (view.log ? text || "No output yet." : "Reading…");
+  const shown = held ?? (view.log ? text || (view.answered ? "No line matches." : "No output yet.") : "Reading…");
   const option = (name) => html("option", { value: name, "data-key": name, selected: name === source && "" }, name);
   return section(
     "Logs",
     [
       sources.length > 1 && html("select", { id: "source", "aria-label": "Container" }, sources.map(option)),
+      html("input", { id: "search", type: "search", placeholder: "Search", "aria-label": "Search the log", autocomplete: "off", "data-key": `search ${view.selected}` }),
       problem
         ? html("p", { class: "note" }, problem)
         : html(
             "pre",
             { id: "log", tabindex: 0, role: "region", "aria-label": "Log", "data-key": logKey(view) },
-            shown.split(/(?<=\n)/).map((line) => html("span", {}, line)),
+            shown.split(/(?<=\n)/).map((line) => html("span", {}, marked(line, view.answered))),
           ),
     ],
     !problem && (held === null ? "following" : "paused while you read"),
   );
+}
+
+function marked(line, search) {
+  const words = search.split(/\s+/).filter(Boolean);
+  if (words.length === 0) return line;
+  const literal = words.map((word) => word.replace(/[.*+?^${}()|[\]\\]/g, "\\$&"));
+  const parts = line.split(new RegExp(`(${literal.join("|")})`, "i"));
+  return parts.map((part, index) => (index % 2 ? html("mark", {}, part) : part));
 }
 
 const event = ({ at, text, warning }) =>

@@ -17,6 +17,9 @@ const view = {
   showSystem: false,
   details: null,
   log: null,
+  isMerged: false, // the logs of all services take the place of the lab's details
+  logQuery: {},
+  answered: "", // the search that `log` is the answer to
   offers: null,
   choices: {},
   busy: "", // the action that is running
@@ -30,7 +33,9 @@ const lab = new Poller("lab", 1000, (answer, error) => {
   if (answer) offers.refresh();
 });
 const details = new Poller("details", 4000, (answer) => show({ details: answer }));
-const log = new Poller("log", 1000, (answer, error) => show({ log: answer ?? { problem: error.message } }));
+const log = new Poller("log", 1000, (answer, error) =>
+  show({ log: answer ?? { problem: error.message }, answered: view.logQuery.search ?? "" }),
+);
 const offers = new Poller("offers", 60000, (answer) => show({ offers: answer }));
 
 function connectionNotice({ status, message }) {
@@ -75,6 +80,7 @@ function drawHeader({ name, items }) {
     number > 0 && html("span", { class: `pill is-${health}`, "data-key": health }, icon(health), `${number} ${health === "drift" ? "drifted" : health}`);
   document.title = `${name} · Forge`;
   byId("name").textContent = name;
+  byId("merge").hidden = !items.some((item) => item.kind === "service");
   byId("system-choice").hidden = !items.some((item) => item.system);
   render(
     byId("totals"),
@@ -83,11 +89,19 @@ function drawHeader({ name, items }) {
   );
 }
 
-function select(id) {
+function followLog(change) {
+  log.follow(Object.assign(view.logQuery, change));
+}
+
+function select(id, isMerged = false) {
   const kind = view.lab?.items.find((item) => item.id === id)?.kind;
   Object.assign(view, { selected: id, details: null, log: null, offers: null, choices: {}, failure: null });
   details.follow(id ? { id } : null);
-  log.follow(kind === "service" || kind === "workload" ? { id } : null);
+  view.logQuery = isMerged ? { merged: 1 } : { id };
+  if (byId("search")) byId("search").value = "";
+  view.isMerged = isMerged;
+  document.body.classList.toggle("merged", isMerged);
+  log.follow(isMerged || kind === "service" || kind === "workload" ? view.logQuery : null);
   offers.follow({ id });
   byId("inspector").scrollTo({ top: 0 });
   draw();
@@ -120,6 +134,12 @@ function goBack() {
   (onMap ?? byId("map").querySelector("button"))?.focus();
 }
 
+function showMergedLog() {
+  if (byId("merge").hidden) return;
+  select("", true);
+  byId("search")?.focus();
+}
+
 function setTheme(theme) {
   if (theme) document.documentElement.dataset.theme = theme;
 }
@@ -132,7 +152,8 @@ document.addEventListener("click", ({ target }) => {
 });
 
 document.addEventListener("input", ({ target }) => {
-  if (target.id === "source") log.follow({ id: view.selected, source: target.value });
+  if (target.id === "source") followLog({ source: target.value });
+  if (target.id === "search") followLog({ search: target.value });
   if (target.dataset.choice) {
     view.choices[target.dataset.choice] = target.value;
     offers.follow({ id: view.selected, ...view.choices });
@@ -150,14 +171,17 @@ document.addEventListener("keydown", (event) => {
   if (event.ctrlKey || event.metaKey || event.altKey) return;
   if (key === "Enter" && target.id === "filter") {
     (byId("map").querySelector(".tile:not(.dimmed)") ?? byId("map").querySelector(".card:not(.dimmed) button"))?.focus();
-  } else if (key === "Escape" && !(target.id === "filter" && target.value)) goBack();
+  } else if (key === "Escape" && !(target.type === "search" && target.value)) goBack();
   else if (isTyping) return;
   else if (key === "/") byId("filter").select();
+  else if (key === "l") showMergedLog();
   else if (key === "d") byId("inspector").focus();
   else if (key.startsWith("Arrow") && region) moveFocus(region, key);
   else return;
   event.preventDefault();
 });
+
+byId("merge").addEventListener("click", showMergedLog);
 
 byId("theme").addEventListener("click", () => {
   const isDark = getComputedStyle(document.documentElement).colorScheme === "dark";

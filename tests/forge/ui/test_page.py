@@ -144,6 +144,20 @@ def test_logs_follow_as_text_without_secrets(scene):
     tab.errors.clear()
 
 
+def test_the_merged_log_is_searched_after_masking(scene):
+    tab = scene.tab
+    tab.click("#merge")
+    tab.sees("#log", "web | a later line")
+    tab.press(*"later")
+    tab.sees("#log mark", "later")
+    assert MARKUP not in tab.text("#log")
+    tab.click("#merge")
+    tab.press(*"horse")
+    tab.sees("#log", "No line matches.")
+    tab.click('#inspector [data-select=""]')
+    tab.misses("#log")
+
+
 def test_a_failing_workload_with_markup_in_its_name_is_explained(scene):
     tab, apps, image = scene.tab, AppsV1Api(scene.lab.kube("east")), "<img/src=x/onerror=alert(1)>"
     apps.create_namespaced_deployment("default", deployment("odd", image=image))
