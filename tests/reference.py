@@ -66,6 +66,8 @@ VARIABLES = {
         "FORCE_COLOR": "Turns colour on without a terminal, unless empty or `NO_COLOR` is set.",
         "TERM": "`dumb` turns off colour and live progress.",
         "GITHUB_ACTIONS": "`true` also prints configuration problems as file annotations.",
+        "FORGE_SEED": "The seed of `lab.fault.random`, to replay a schedule.",
+        "FORGE_DIRECT_NETWORK": "`1` in the `env` of an embedded service exempts it from the relays between services.",
         "FORGE_CLUSTER": "Set by Forge for an `exec` step: the name of its cluster.",
         "FORGE_NODE": "Set by Forge for an `exec` step with `nodes`: the name of the node.",
         "FORGE_CAPTURED": "Set by Forge for the `unless` and `undo` of an `exec` step: what it captured.",

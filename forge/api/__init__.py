@@ -9,7 +9,9 @@ from forge.api.bounds import Duration, MeasuredTime, parse_bounds
 from forge.api.certificates import Certificate
 from forge.api.drawing import PAGE_STYLE, Lane, draw_timeline
 from forge.api.faults import Faults, Injection
+from forge.api.history import CompareAndSet, Finding, Read, Write, check_no_lost_writes, register_operations
 from forge.api.lab import Lab, open_lab
+from forge.api.linearizability import check_linearizable
 from forge.api.observations import FaultSpan, Request, TimelineEvent
 from forge.api.traffic import Traffic
 from forge.app.monitor.monitor import Monitor
@@ -24,11 +26,13 @@ __all__ = [
     "ActionEvent",
     "Address",
     "Certificate",
+    "CompareAndSet",
     "Details",
     "Duration",
     "Fault",
     "FaultSpan",
     "Faults",
+    "Finding",
     "Injection",
     "Item",
     "ItemHealth",
@@ -39,12 +43,17 @@ __all__ = [
     "LogTail",
     "MeasuredTime",
     "Monitor",
+    "Read",
     "Request",
     "ResourceStatus",
     "Snapshot",
     "TimelineEvent",
     "Traffic",
+    "Write",
+    "check_linearizable",
+    "check_no_lost_writes",
     "draw_timeline",
     "open_lab",
     "parse_bounds",
+    "register_operations",
 ]

@@ -6,13 +6,13 @@ import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from forge.api.observations import CRASH, NO_CALL, FaultSpan, Request, TimelineEvent
+from forge.api.observations import CRASH, NO_CALL, NO_INPUT, FaultSpan, Request, TimelineEvent
 
 NO_REQUESTS = "no request has finished, so there is nothing to judge"
 HOLD_LONGER = "hold the fault longer, for example with `wait`, or raise the rate"
 
 MISTAKES = frozenset(
-    {NO_CALL, "NameError", "UnboundLocalError", "AttributeError", "TypeError", "ImportError"}
+    {NO_CALL, NO_INPUT, "NameError", "UnboundLocalError", "AttributeError", "TypeError", "ImportError"}
     | {"ModuleNotFoundError", "SyntaxError", "NotImplementedError", "RecursionError", "UsageError", "Skipped"}
     | {"InvalidURL", "UnsupportedProtocol", "InvalidSchema", "MissingSchema"}
 )
@@ -34,6 +34,7 @@ class Recording:
     """The requests of one traffic, and what happened to the lab meanwhile.
 
     began, ended: of the traffic, in Unix seconds. rate: the calls a second that the test asked for.
+    late_successes: when calls that had timed out succeeded after all.
     """
 
     requests: Sequence[Request]
@@ -42,6 +43,7 @@ class Recording:
     rate: float = 0.0
     spans: Sequence[FaultSpan] = ()
     events: Sequence[TimelineEvent] = ()
+    late_successes: Sequence[float] = ()
 
     @property
     def faults(self) -> list[FaultSpan]:

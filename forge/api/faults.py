@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import os
+import re
+import secrets
+import sys
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -9,8 +13,9 @@ from dataclasses import dataclass, field
 from typing import Literal, Self
 
 from forge.api.bounds import Duration, invalid, seconds
-from forge.api.observations import FAULT, RESTORE, FaultSpan
+from forge.api.observations import FAULT, NOTE, RESTORE, FaultSpan, TimelineEvent
 from forge.api.runner import OnEvent, Runner, UseCase
+from forge.api.schedule import KINDS, draw
 from forge.api.timeline import Timeline
 from forge.app import fault as use_case
 from forge.app.log_bundle import workload_logs
@@ -82,9 +87,9 @@ class Faults:
         direction: Way = "both",
         duration: Duration | None = None,
     ) -> Injection:
-        """Cut each cluster off from the lab network, or clusters and services from *peers*.
+        """Cut each cluster or service off from all others, or from *peers*, open connections included.
 
-        This machine still reaches their API and forwards.
+        This machine still reaches their ports, APIs and forwards.
         """
         return self._inject(FaultMode.PARTITION, targets, duration, _traffic(peers, direction))
 
@@ -115,6 +120,36 @@ class Faults:
         except ValueError:
             raise invalid(f"percent={percent!r} is not a percentage", 'write 5 or "5%"') from None
         return self._inject(FaultMode.LOSS, targets, duration, _traffic(peers, direction, loss=loss))
+
+    def random(
+        self,
+        *targets: str,
+        rounds: int = 5,
+        kinds: Sequence[str] = ("kill", "pause", "partition"),
+        hold: Duration = "2s",
+        seed: int | None = None,
+    ) -> int:
+        """Inject and restore one random fault after another, and return the seed, which it prints first.
+
+        Each is held for *hold*, give or take half, and followed by a rest of up to *hold*. *kinds* may also
+        have `stop`, `delay` and `loss`. Without *seed*, `FORGE_SEED` replays a schedule.
+        """
+        __tracebackhide__ = True
+        if not targets or not kinds or rounds < 1 or not set(kinds) <= set(KINDS):
+            raise invalid(
+                "`random` has nothing to inject", f"name targets, rounds and kinds of {', '.join(KINDS)}"
+            )
+        seed = _seed(seed)
+        schedule = draw(seed, targets, kinds, rounds, seconds(hold, "hold"))
+        announcement = f"random faults with seed {seed}; replay them with FORGE_SEED={seed}"
+        sys.stdout.write(f"praxis-forge: {announcement}\n")
+        sys.stdout.flush()
+        self._timeline.events.append(TimelineEvent(time.time(), NOTE, announcement))
+        for one in schedule:
+            with getattr(self, one.kind)(one.target, **one.settings):
+                time.sleep(one.hold_s)
+            time.sleep(one.rest_s)
+        return seed
 
     def why_no_netem(self) -> str | None:
         """Return why `delay` and `loss` would be refused on this machine, as a reason to skip a test."""
@@ -239,6 +274,17 @@ class Faults:
             lab = self._runner.lab
             self._runner.change(lambda *run: use_case.reinstate(lab, replaced, *run))
         replaced.clear()
+
+
+def _seed(given: int | None) -> int:
+    written = os.environ.get("FORGE_SEED", "")
+    if given is not None:
+        return given
+    if written and not re.fullmatch("-?[0-9]{1,30}", written):
+        raise invalid(
+            f"FORGE_SEED={written!r} is not a seed", "write the number that the earlier run printed"
+        )
+    return int(written) if written else secrets.randbelow(10**9)
 
 
 def _names(target: str, fault: Fault) -> bool:

@@ -8,8 +8,8 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
@@ -315,8 +315,10 @@ class Lab:
 
     def traffic(
         self,
-        call: Callable[[], object],
+        call: Callable[..., object],
         *,
+        inputs: Iterable[object] | None = None,
+        no_effect: tuple[type[BaseException], ...] = (),
         rate: float = 10,
         timeout: Duration = "5s",
         concurrency: int = 256,
@@ -325,6 +327,8 @@ class Lab:
         """Return a context manager that calls a function *rate* times a second, up to 1000."""
         traffic = Traffic(
             call,
+            inputs=inputs,
+            no_effect=no_effect,
             rate=rate,
             timeout=timeout,
             concurrency=concurrency,
@@ -389,17 +393,20 @@ class Lab:
             return lambda _: _WITHHELD
 
     def save_report(self, directory: str | Path, *, title: str = "", failure: str = "") -> Path:
-        """Write the masked bundle of `export logs` to `logs/`, and `timeline.html`, whose path it returns."""
-        folder, end = Path(directory), time.time()
+        """Write `timeline.html`, whose path it returns, the histories, and a masked bundle in `logs/`."""
+        folder = Path(directory)
         removed = self._timeline.logs
         files = (
             log_bundle.export_logs(self._lab, folder / "logs", _BUNDLE_TAIL, removed)[0] if self.is_up else []
         )
-        links = [f"logs/{name}" for name in files]
-        page = render_page(
-            self._timeline, end, title or self.config.parent.name, failure, links, self.masker()
-        )
         folder.mkdir(parents=True, exist_ok=True)
+        links = []
+        for number, traffic in enumerate(self._timeline.traffic, 1):
+            links.append(traffic.save_history(folder / f"history-{number}.json").name)
+        links += [f"logs/{name}" for name in files]
+        with suppress(ForgeError):  # a report is needed most when the lab is broken
+            self._timeline.find_crashes()
+        page = render_page(self._timeline, title or self.config.parent.name, failure, links, self.masker())
         (folder / "timeline.html").write_text(page, encoding="utf-8", errors="replace")
         return folder / "timeline.html"
 

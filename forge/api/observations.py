@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 FAULT: Final = "fault"
 RESTORE: Final = "restore"
@@ -13,6 +13,8 @@ WAIT: Final = "wait"
 FAILED_WAIT: Final = "failed-wait"
 CRASH: Final = "crash"
 NOT_SENT: Final = "not sent"
+RETURNED_FALSE: Final = "returned False"
+NO_INPUT: Final = "the inputs raised an error"
 NO_CALL: Final = "returned something that it did not run"
 
 
@@ -22,6 +24,7 @@ class Request:
 
     at: when it began, in Unix seconds. error: empty for a success, else the exception's type, `timed out`,
     `returned False` or `not sent`. detail: the exception's text, not masked. value: what the call returned.
+    input: what it was given. no_effect: it raised an error that the test declared to have no effect.
     """
 
     at: float
@@ -29,6 +32,15 @@ class Request:
     error: str = ""
     detail: str = field(default="", repr=False)
     value: Any = field(default=None, repr=False, compare=False)
+    input: Any = field(default=None, repr=False, compare=False)
+    no_effect: bool = field(default=False, repr=False)
+
+    @property
+    def outcome(self) -> Literal["ok", "failed", "unknown"]:
+        """`ok`, `failed` if it surely had no effect, or else `unknown`, as after a timeout."""
+        if self.ok:
+            return "ok"
+        return "failed" if self.no_effect or self.error in (NOT_SENT, RETURNED_FALSE) else "unknown"
 
     @property
     def ok(self) -> bool:

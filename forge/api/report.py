@@ -2,67 +2,106 @@
 
 from __future__ import annotations
 
+import math
+import re
+import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from html import escape
 
 from forge.api import verdicts
-from forge.api.drawing import PAGE_STYLE, Lane, draw_timeline
-from forge.api.observations import FAULT, RESTORE, Request
+from forge.api.drawing import PAGE_STYLE
+from forge.api.latency_plot import PLOT_STYLE, Series, draw_plot
+from forge.api.observations import FAULT, RESTORE, FaultSpan, Request
 from forge.api.timeline import Timeline
 
-_FAILURES_SHOWN = 200
+_GROUPS_SHOWN = 30
+_FAILURE_LINES = 45
+_VARYING = re.compile(r"[0-9a-f-]{8,}|\d+")
+"""What differs between repeats of one error: ports, counts, addresses and ids."""
+
+_Cell = str | int | float
 
 
 def render_page(
-    timeline: Timeline, end: float, title: str, failure: str, files: Sequence[str], mask: verdicts.Mask
+    timeline: Timeline, title: str, failure: str, files: Sequence[str], mask: verdicts.Mask
 ) -> str:
     """Escape all text, and mask errors and notes. files: paths to link, relative to the page."""
+    spans = timeline.faults()
+    series = [Series(traffic.name, traffic.requests, dict(traffic._marks)) for traffic in timeline.traffic]
     start = timeline.started
-    sent = [(traffic.name, traffic.requests) for traffic in timeline.traffic]
-    lanes = [
-        Lane(name + ending, [r.at for r in requests if r.ok is ok], failed=not ok)
-        for name, requests in sent
-        for ok, ending in ((True, ""), (False, " failed"))
-    ]
     events = [e if e.lane in (FAULT, RESTORE) else replace(e, text=mask(e.text)) for e in timeline.events]
-    return "".join(
-        (
-            f'<!doctype html><html lang="en"><meta charset="utf-8"><title>{escape(title)}</title>',
-            f"<style>{PAGE_STYLE}</style><h1>{escape(title)}</h1>",
-            f'<pre class="bad">{escape(verdicts.summary(failure, mask))}</pre>' if failure else "",
-            draw_timeline(f"timeline of {title}", start, end, lanes, events),
-            *_table(
-                "Events",
-                ("At", "Took", "Event"),
-                [(e.at - start, e.took_s, e.text) for e in sorted(events, key=lambda e: e.at)],
-            ),
-            *_table(
-                "Waits",
-                ("Took", "Bound", "For"),
-                [(m.seconds, m.bound_s, m.name) for m in timeline.measured],
-            ),
-            *(part for name, requests in sent for part in _failures(name, requests, start, mask)),
-            "<h2>Logs</h2><ul>" if files else "",
-            *(f'<li><a href="{escape(name)}">{escape(name)}</a>' for name in files),
-            "</ul></html>" if files else "</html>",
-        )
+    events.sort(key=lambda event: event.at)
+    markers = [event for event in events if event.lane not in (FAULT, RESTORE)]
+    parts = [
+        f'<!doctype html><html lang="en"><meta charset="utf-8"><title>{escape(title)}</title>',
+        f"<style>{PAGE_STYLE}{PLOT_STYLE}</style><h1>{escape(title)}</h1>",
+    ]
+    if failure:
+        parts.append(f'<pre class="bad">{escape(_failure_text(failure, mask))}</pre>')
+    parts.append(draw_plot(f"timeline of {title}", start, time.time(), series, spans, markers))
+    for one in series:
+        parts += _failures(one, start, mask)
+    parts += _table(
+        "Faults", ("Began", "In effect for", "Fault", "Outcome"), [_fault(s, start) for s in spans]
     )
+    parts += _table("Events", ("At", "Took", "Event"), [(e.at - start, e.took_s, e.text) for e in events])
+    waits = [(wait.seconds, float(wait.bound_s), wait.name) for wait in timeline.measured]
+    parts += _table("Waits", ("Took", "Bound", "For"), waits)
+    if files:
+        links = "".join(f'<li><a href="{escape(name)}">{escape(name)}</a>' for name in files)
+        parts.append(f"<h2>Histories and logs</h2><ul>{links}</ul>")
+    return "".join((*parts, "</html>"))
 
 
-def _failures(name: str, requests: Sequence[Request], start: float, mask: verdicts.Mask) -> Iterator[str]:
-    failed = [request for request in requests if not request.ok]
-    title = f"{name}: {len(failed)} of {len(requests)} requests failed"
-    if len(failed) > _FAILURES_SHOWN:
-        title += f"; these are the first and last {_FAILURES_SHOWN // 2}"
-        del failed[_FAILURES_SHOWN // 2 : -_FAILURES_SHOWN // 2]
-    rows = [(r.at - start, r.took_s, verdicts.cause(r, mask)) for r in failed]
-    return _table(title, ("Sent at", "Took", "Cause"), rows)
+def _failure_text(failure: str, mask: verdicts.Mask) -> str:
+    """The first line, and the operations of a counter-example. pytest's own lines may split a secret."""
+    first, *others = mask(failure).strip().splitlines()[:_FAILURE_LINES] or [""]
+    operations = [line for line in others if re.match(r"\s+[\d.]+ to [\d.]+ s  ", line)]
+    return "\n".join(verdicts.summary(line, str) for line in (first, *operations))
 
 
-def _table(title: str, heads: Sequence[str], rows: Sequence[tuple[float, float, str]]) -> Iterator[str]:
+def _fault(span: FaultSpan, start: float) -> Sequence[_Cell]:
+    held_s = max(0.0, min(span.ending_at, time.time()) - span.in_effect_at)
+    outcome = f"ended at {span.ended_at - start:.3f} s" if span.ended_at < math.inf else "still active"
+    if span.lapse:
+        outcome = f"lost its effect: {span.lapse}; {outcome}"
+    return span.at - start, held_s, span.text, outcome
+
+
+def _failures(series: Series, start: float, mask: verdicts.Mask) -> Iterator[str]:
+    """One row for each kind of failure, with its first message."""
+    groups: dict[tuple[str, str, str], list[Request]] = {}
+    for request in series.requests:
+        if request.at in series.marks:
+            groups.setdefault((series.marks[request.at], "", ""), []).append(request)
+        elif not request.ok:
+            shape = _VARYING.sub("#", request.detail.partition("\n")[0][:500])
+            groups.setdefault((request.outcome, request.error, shape), []).append(request)
+    rows = []
+    for (outcome, error, _), same in sorted(groups.items(), key=lambda item: -len(item[1]))[:_GROUPS_SHOWN]:
+        first = same[0]
+        text = verdicts.cause(first, mask) if error else verdicts.summary(f"input {first.input!r}", mask)
+        rows.append((len(same), first.at - start, same[-1].at - start, outcome, text))
+    failed = sum(not request.ok for request in series.requests)
+    title = f"{series.name}: {failed} of {len(series.requests)} requests failed"
+    for mark in sorted(set(series.marks.values())):
+        title += f", {list(series.marks.values()).count(mark)} {mark}"
+    if len(groups) > _GROUPS_SHOWN:
+        title += f"; these are the commonest {_GROUPS_SHOWN} of {len(groups)} causes"
+    return _table(title, ("Count", "First", "Last", "Outcome", "First of them"), rows)
+
+
+def _table(title: str, heads: Sequence[str], rows: Sequence[Sequence[_Cell]]) -> Iterator[str]:
     if rows:
         yield f"<h2>{escape(title)}</h2><table><tr><th>{'<th>'.join(heads)}</tr>"
-        for first, second, text in rows:
-            yield f'<tr><td class="n">{first:.3f} s<td class="n">{second:.3f} s<td>{escape(text)}</tr>'
+        for row in rows:
+            yield f"<tr>{''.join(map(_cell, row))}</tr>"
         yield "</table>"
+
+
+def _cell(value: _Cell) -> str:
+    """A float is a number of seconds."""
+    if isinstance(value, str):
+        return f"<td>{escape(value)}"
+    return f'<td class="n">{value}' if isinstance(value, int) else f'<td class="n">{value:.3f} s'

@@ -33,7 +33,10 @@ def spans_from_log(log: Iterable[Activity]) -> list[FaultSpan]:
             ended.append(replace(span, ending_at=ending_at, ended_at=entry.at))
         if entry.type == "fault":
             run_began = math.inf  # a run that was killed has no end, and no longer holds the lock
-            active[entry.subject] = FaultSpan(entry.subject, entry.text.removeprefix("fault "), entry.at)
+            text = entry.text.removeprefix("fault ")
+            if text.startswith("partition"):
+                text = text.removesuffix(" (100% loss)")
+            active[entry.subject] = FaultSpan(entry.subject, text, entry.at)
     unfinished = [replace(span, ending_at=run_began) for span in active.values()]
     return sorted([*ended, *unfinished], key=lambda span: span.at)
 

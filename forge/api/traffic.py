@@ -8,20 +8,33 @@ import itertools
 import math
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from concurrent.futures import Future
+from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import Self
 
 from forge.api import verdicts
 from forge.api.bounds import Duration, invalid, seconds
 from forge.api.evidence import Recording
-from forge.api.observations import NO_CALL, NOT_SENT, FaultSpan, Request, TimelineEvent
+from forge.api.history import Finding, check_no_lost_writes, history_json
+from forge.api.linearizability import BUDGET, check_linearizable
+from forge.api.observations import (
+    NO_CALL,
+    NO_INPUT,
+    NOT_SENT,
+    RETURNED_FALSE,
+    FaultSpan,
+    Request,
+    TimelineEvent,
+)
 from forge.api.spans import spans_from_events
 
 MAX_RATE = 1000
 _TIMED_OUT = "timed out"
 _MAX_DETAIL = 20_000
+_CATCH_UP_S = 2.0
 _NEXT_CALL_S = 5.0
 _SETTLE_S = 2.0
 _SETTLE_CALLS = 10
@@ -35,15 +48,20 @@ class Traffic:
     Calls begin on schedule, however slow earlier ones are. A call fails if it raises, returns False or takes
     longer than *timeout*. One that is due while *concurrency* others still run fails as `not sent`.
 
+    With *inputs*, each call gets the next of them, and the traffic ends with the last. The outcome of a call
+    that fails is unknown, unless it returned False or raised one of the *no_effect* exceptions.
+
     No assertion passes without evidence. Each also fails if a fault during the traffic met no request or lost
     its effect, if a service crashed, or if the function has a mistake such as a NameError. Those about
     failures and latency also fail if less than 80% of the rate was sent.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - all but one are optional
         self,
-        call: Callable[[], object],
+        call: Callable[..., object],
         *,
+        inputs: Iterable[object] | None = None,
+        no_effect: tuple[type[BaseException], ...] = (),
         rate: float = 10,
         timeout: Duration = "5s",
         concurrency: int = 256,
@@ -60,18 +78,27 @@ class Traffic:
         self._call, self._pause_s, self._timeout_s = call, 1 / rate, seconds(timeout, "timeout")
         self._events, self._masker = events, masker
         self._faults = faults or (lambda: spans_from_events(self._events))
+        self._inputs = None if inputs is None else iter(inputs)
+        self._no_effect = no_effect
+        self._found: list[object] | None = None
+        self._marks: dict[float, str] = {}  # by the start of a request, what a checker found wrong with it
+        self._epoch = 0.0
         self._began = math.inf
         self._ended = math.inf
         self._slots = threading.Semaphore(concurrency)
         self._changed = threading.Condition()
         self._begun = 0
-        self._open: dict[int, tuple[float, float]] = {}  # number -> its start by both clocks, oldest first
+        self._late_successes: list[float] = []
+        self._is_open = False
+        self._open: dict[int, Request] = {}  # by number, oldest first
         self._finished: dict[int, Request] = {}
         self._stop = threading.Event()
         self._scheduler = threading.Thread(target=self._schedule, name=f"traffic {self.name}", daemon=True)
 
     def __enter__(self) -> Self:
-        self._began = time.time()
+        self._epoch = time.time() - time.monotonic()
+        self._began = self._now()
+        self._is_open = True
         self._send()
         self._scheduler.start()
         return self
@@ -79,7 +106,8 @@ class Traffic:
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         """Let open calls finish or time out, except after Ctrl-C."""
         self._stop.set()
-        self._ended = time.time()
+        self._ended = min(self._ended, self._now())
+        self._is_open = False
         self._scheduler.join()
         if kind is None or issubclass(kind, Exception):
             self._await(range(self._begun), math.inf)
@@ -87,7 +115,7 @@ class Traffic:
     @property
     def is_running(self) -> bool:
         """Whether the `with` block is open."""
-        return self._scheduler.is_alive()
+        return self._is_open
 
     @property
     def requests(self) -> tuple[Request, ...]:
@@ -125,7 +153,7 @@ class Traffic:
         )
 
     def assert_no_successes(self) -> None:
-        """Fail if a request succeeded. An error such as KeyError or ValueError counts as a mistake here."""
+        """Fail if a request succeeded, even after its timeout. A KeyError or ValueError is a mistake here."""
         __tracebackhide__ = True
         self._check(verdicts.successes(self._recording()))
 
@@ -139,19 +167,68 @@ class Traffic:
             raise invalid(f"percentile={percentile!r} is out of range", "write one such as 50, 99 or 100")
         self._check(verdicts.slowness(self._recording(), seconds(within, "within"), percentile))
 
+    def assert_no_lost_writes(self, found: Iterable[object], *others: Traffic) -> None:
+        """Fail unless the input of each call that succeeded, here and in *others*, is among *found*.
+
+        Read *found* from the system after the traffic has ended and the system has settled.
+        """
+        __tracebackhide__ = True
+        if any(traffic.is_running for traffic in (self, *others)):
+            raise invalid(f"the traffic {self.name} is still running", "read the writes back after its block")
+        self._found = list(found)
+        self._judge(others, partial(check_no_lost_writes, found=self._found), "lost")
+
+    def assert_linearizable(self, *others: Traffic, initial: object = None, budget: int = BUDGET) -> None:
+        """Fail unless each key behaved as one register for these calls and those of *others*.
+
+        The inputs must be Read, Write or CompareAndSet. It also fails if `check_linearizable` is undecided.
+        """
+        __tracebackhide__ = True
+        if others and any(traffic.is_running for traffic in (self, *others)):
+            raise invalid(f"the traffic {self.name} is still running", "check several after their blocks")
+        self._judge(others, partial(check_linearizable, initial=initial, budget=budget), "stale")
+
+    def save_history(self, path: str | Path, *others: Traffic, key: Hashable = None) -> Path:
+        """Write these calls and those of *others* as Jepsen's JSON, masked. *key* keeps one key's calls."""
+        requests = [request for traffic in (self, *others) for request in traffic.requests]
+        if key is not None:
+            requests = [request for request in requests if getattr(request.input, "key", None) == key]
+        Path(path).write_text(history_json(requests, self._found, self._masker()), encoding="utf-8")
+        return Path(path)
+
+    def _judge(
+        self, others: Sequence[Traffic], check: Callable[[Sequence[Request]], Finding], mark: str
+    ) -> None:
+        __tracebackhide__ = True
+        everyone = list(dict.fromkeys((self, *others)))
+        recordings = [traffic._recording() for traffic in everyone]
+        finding = check([request for recording in recordings for request in recording.requests])
+        culprits = {id(request) for request in finding.culprits}
+        for traffic, recording in zip(everyone, recordings, strict=True):
+            traffic._marks |= {request.at: mark for request in recording.requests if id(request) in culprits}
+        self._check(verdicts.of_history(finding, recordings, self._masker))
+
     def _recording(self) -> Recording:
         """Account for every call that has begun: inside the block, wait for those that are open."""
         with self._changed:
             numbers = range(self._begun)
-            ended = min(self._ended, time.time())
+            ended = min(self._ended, self._now())
         self._await(numbers, math.inf)
         with self._changed:
             requests = [self._finished[number] for number in numbers]
         spans = self._faults()
-        return Recording(requests, self._began, ended, 1 / self._pause_s, spans, tuple(self._events))
+        return Recording(
+            requests,
+            self._began,
+            ended,
+            1 / self._pause_s,
+            spans,
+            tuple(self._events),
+            tuple(self._late_successes),
+        )
 
     def _settle(self, since: float) -> None:
-        if not self.is_running:
+        if not self.is_running or self._stop.is_set():
             return
         with self._changed:
             following = self._begun
@@ -171,52 +248,81 @@ class Traffic:
             raise AssertionError(f"{self.name}: {problem}")
 
     def _schedule(self) -> None:
-        """A stall of this process delays the schedule, so that it does not end in a burst."""
+        """After a short stall of this process it catches up at twice the rate, so there is no burst."""
         due = time.monotonic() + self._pause_s
-        while not self._stop.wait(max(0.0, due - time.monotonic())):
-            due = max(due + self._pause_s, time.monotonic() - self._pause_s)
+        earliest = due
+        while not self._stop.wait(max(0.0, max(due, earliest) - time.monotonic())):
+            now = time.monotonic()
+            due = max(due + self._pause_s, now - _CATCH_UP_S)
+            earliest = now + self._pause_s / 2
             self._send()
 
+    def _now(self) -> float:
+        """Unix time by a steady clock, because a step must not reorder the calls."""
+        return self._epoch + time.monotonic()
+
     def _send(self) -> None:
-        with self._changed:
-            number = self._begun
-            self._begun += 1
-            self._open[number] = time.time(), time.monotonic()
-            self._changed.notify_all()
         if not self._slots.acquire(blocking=False):
-            self._finish(number, NOT_SENT, "too many earlier calls are still running")
+            self._finish(self._begin(), NOT_SENT, "too many earlier calls are still running")
             return
+        try:
+            arguments = () if self._inputs is None else (next(self._inputs),)
+        except Exception as raised:  # noqa: BLE001 - the assertions report it
+            if not isinstance(raised, StopIteration):
+                self._finish(self._begin(), NO_INPUT, repr(raised))
+            self._ended = min(self._ended, self._now())
+            self._stop.set()
+            return
+        number = self._begin(*arguments)
         try:  # a daemon, because a call that hangs cannot be stopped and must not keep the process alive
-            threading.Thread(target=self._run, args=(number,), name=self.name, daemon=True).start()
+            threading.Thread(target=self._run, args=(number, arguments), name=self.name, daemon=True).start()
         except RuntimeError as error:
             self._slots.release()
             self._finish(number, NOT_SENT, str(error))
 
-    def _run(self, number: int) -> None:
+    def _begin(self, given: object = None) -> int:
+        with self._changed:
+            number = self._begun
+            self._begun += 1
+            self._open[number] = Request(self._now(), 0.0, input=given)
+            self._changed.notify_all()
+        return number
+
+    def _run(self, number: int, arguments: tuple[object, ...]) -> None:
         value, error, detail = None, "", ""
+        no_effect = False
         try:
-            value = call_now(self._call)
+            value = call_now(partial(self._call, *arguments))
             if value is False:
-                error = "returned False"
+                error = RETURNED_FALSE
             elif is_not_run(value):
                 error = NO_CALL
         except BaseException as raised:  # noqa: BLE001 - pytest.fail raises no Exception
             error, detail = type(raised).__name__, str(raised)[:_MAX_DETAIL]
+            no_effect = isinstance(raised, self._no_effect)
         self._slots.release()
-        self._finish(number, error, detail, value)
+        self._finish(number, error, detail, value, no_effect=no_effect)
 
-    def _finish(self, number: int, error: str, detail: str, value: object = None) -> None:
+    def _finish(
+        self, number: int, error: str, detail: str, value: object = None, *, no_effect: bool = False
+    ) -> None:
         with self._changed:
             self._expire()
-            if begun := self._open.pop(number, None):
-                self._finished[number] = Request(begun[0], time.monotonic() - begun[1], error, detail, value)
+            begun = self._open.pop(number, None)
+            if begun is not None:
+                took_s = self._now() - begun.at
+                self._finished[number] = Request(
+                    begun.at, took_s, error, detail, value, begun.input, no_effect
+                )
+            elif not error:
+                self._late_successes.append(self._now())
             self._changed.notify_all()
 
     def _expire(self) -> None:
-        limit = time.monotonic() - self._timeout_s
-        for number, (at, _) in list(itertools.takewhile(lambda x: x[1][1] <= limit, self._open.items())):
+        limit = self._now() - self._timeout_s
+        for number, begun in list(itertools.takewhile(lambda item: item[1].at <= limit, self._open.items())):
             del self._open[number]
-            self._finished[number] = Request(at, self._timeout_s, _TIMED_OUT)
+            self._finished[number] = replace(begun, took_s=self._timeout_s, error=_TIMED_OUT)
 
     def _await(self, numbers: range, limit_s: float) -> None:
         deadline = time.monotonic() + limit_s
@@ -245,7 +351,7 @@ def is_not_run(value: object) -> bool:
     return is_lazy or inspect.isroutine(value) or isinstance(value, partial)
 
 
-def function_name(function: Callable[[], object], given: str) -> str:
+def function_name(function: Callable[..., object], given: str) -> str:
     """Never the repr, which shows a partial's arguments. Raises UsageError FG0930."""
     if not callable(function):
         raise invalid("a function is needed", "pass the function itself, without calling it")

@@ -13,9 +13,11 @@ from dataclasses import replace
 
 from forge.api.bounds import MeasuredTime
 from forge.api.evidence import HOLD_LONGER, LIKELY_MISTAKES, Recording, missed_rate, missing_evidence
+from forge.api.history import Finding
 from forge.api.observations import FaultSpan, Request
 
 _CAUSES_SHOWN = 5
+_OPERATIONS_SHOWN = 40
 _DETAIL_SHOWN = 500
 _SHORTENED = re.compile(r"(?<!\S)\S*\.\.\.\S*")
 _CONVINCING = 20
@@ -172,6 +174,10 @@ def successes(recording: Recording) -> str:
     count = sum(request.ok for request in recording.requests)
     if count:
         return f"{count} of {len(recording.requests)} requests succeeded"
+    first_restore = min((span.ending_at for span in recording.faults), default=math.inf)
+    late = sum(at < first_restore for at in recording.late_successes)
+    if late:
+        return f"{late} of {len(recording.requests)} requests timed out, but then succeeded; raise `timeout`"
     return missing_evidence(recording, LIKELY_MISTAKES) or missed_rate(recording)
 
 
@@ -195,6 +201,26 @@ def slowness(recording: Recording, bound_s: float, percentile: float) -> str:
                 f"no request that met `{span.text}` succeeded, so the latency says nothing about that fault"
             )
     return ""
+
+
+def of_history(finding: Finding, recordings: Sequence[Recording], masker: Callable[[], Mask]) -> str:
+    """Show a checker's counter-example. Without one, the history must still have its evidence."""
+    if finding.verdict != "violated":
+        missing = next(filter(None, map(missing_evidence, recordings)), "")
+        return missing or (f"undecided: {finding.reason}" if finding.reason else "")
+    mask = masker()
+    began = min(recording.began for recording in recordings)
+    lines = [
+        mask(finding.reason)
+        + _when(min(r.at for r in finding.culprits or finding.requests), recordings[0].spans)
+    ]
+    for request in finding.requests[:_OPERATIONS_SHOWN]:
+        result = f"returned {request.value!r}" if request.ok else f"{request.outcome}: {request.error}"
+        text = summary(f"{request.input!r} {result}", mask)
+        lines.append(f"  {request.at - began:.3f} to {request.ended_at - began:.3f} s  {text}")
+    if len(finding.requests) > _OPERATIONS_SHOWN:
+        lines.append(f"  and {len(finding.requests) - _OPERATIONS_SHOWN} more")
+    return "\n".join(lines)
 
 
 def _causes(failed: Sequence[Request], mask: Mask) -> str:

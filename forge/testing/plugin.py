@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Generator, Iterator
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import pytest
@@ -86,9 +87,19 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
     __tracebackhide__ = True
-    yield
-    if _RUN in item.config.stash:
-        item.config.stash[_RUN].check_crashes(item)
+    try:
+        yield
+    except (Exception, pytest.fail.Exception) as failure:
+        with suppress(Exception):  # the test's own failure matters more
+            if crashes := _crashes(item):
+                failure.add_note(crashes)
+        raise
+    if crashes := _crashes(item):
+        pytest.fail(crashes, pytrace=False)
+
+
+def _crashes(item: pytest.Item) -> str:
+    return item.config.stash[_RUN].crashes(item) if _RUN in item.config.stash else ""
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)

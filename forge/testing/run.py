@@ -79,18 +79,20 @@ class Run:
             self._say(f"starting {', '.join(dead)} again after a crash")
             lab.start(*dead)
 
-    def check_crashes(self, item: pytest.Item) -> None:
-        """Fail a test during which a service crashed."""
-        __tracebackhide__ = True
+    def crashes(self, item: pytest.Item) -> str:
+        """Describe the services that crashed during a test. In a module's turn, also start them again."""
         labs = [node.stash[_LAB] for node in item.listchain() if _LAB in node.stash]
-        if not labs:
-            return
-        try:
-            labs[-1].assert_no_crashes()
-        except AssertionError:
-            with suppress(ForgeError):  # a module's next test takes no turn of its own
+        found = ""
+        for lab in labs:  # only the innermost knows what the test expected
+            found = ""
+            try:
+                lab.assert_no_crashes()
+            except AssertionError as crashed:
+                found = str(crashed)
+        if found and _LAB not in item.stash:
+            with suppress(ForgeError):
                 self._revive(labs[-1])
-            raise
+        return found
 
     def _open(self, test_file: Path) -> Lab:
         option, here = self._config.option, self._config.invocation_params.dir

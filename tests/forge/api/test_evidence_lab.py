@@ -121,3 +121,13 @@ def test_a_crash_fails_its_own_test_and_not_the_next(lab):
     crashed, following = map(failure, cases.values())
     assert "service db exited with 137 without a fault" in crashed, output
     assert not following, output
+
+
+def test_a_random_schedule_is_replayed_from_the_seed_that_it_printed(lab, capsys, monkeypatch):
+    settings = {"rounds": 2, "kinds": ("kill", "pause", "partition", "delay"), "hold": 0}
+    monkeypatch.delenv("FORGE_SEED", raising=False)
+    lab.fault.random("db", "cache", **settings)
+    monkeypatch.setenv("FORGE_SEED", capsys.readouterr().out.partition("FORGE_SEED=")[2].strip())
+    lab.fault.random("db", "cache", **settings)
+    texts = [span.text for span in lab.fault.spans()]
+    assert (len(texts), texts[:2], lab.fault.active()) == (4, texts[2:], ())

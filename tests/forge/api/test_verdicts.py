@@ -55,6 +55,13 @@ def test_no_successes(requests, holds):
     assert (verdicts.successes(Recording(requests)) == "") is holds
 
 
+@pytest.mark.parametrize(("succeeded_at", "holds"), [(19, False), (21, True)])
+def test_a_success_after_its_timeout_counts_unless_the_restore_brought_it(succeeded_at, holds):
+    spans = spans_from_events([KILL, RESTORE])
+    recording = Recording([Request(12, 5, "timed out")], spans=spans, late_successes=[succeeded_at])
+    assert (verdicts.successes(recording) == "") is holds
+
+
 @pytest.mark.parametrize(("percentile", "holds"), [(1, True), (90, True), (91, False), (100, False)])
 def test_latency_is_the_nearest_rank_of_the_successes(percentile, holds):
     requests = [bad(0), *(ok(0, took_s) for took_s in range(1, 11))]

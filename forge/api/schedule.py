@@ -1,0 +1,41 @@
+"""Draw a sequence of faults from a seed. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from random import Random
+from typing import Any, Final
+
+KINDS: Final = ("stop", "kill", "pause", "partition", "delay", "loss")
+
+
+@dataclass(frozen=True, slots=True)
+class Round:
+    """One fault of a schedule, with the seconds for which it is held and for which the lab then rests.
+
+    settings: keyword arguments of the method of `Faults` that *kind* names.
+    """
+
+    kind: str
+    target: str
+    settings: dict[str, Any]
+    hold_s: float
+    rest_s: float
+
+
+def draw(seed: int, targets: Sequence[str], kinds: Sequence[str], rounds: int, hold_s: float) -> list[Round]:
+    """Use only `random()`, the one method whose results Python keeps the same across versions."""
+    random = Random(seed).random  # noqa: S311 - it must repeat
+    schedule = []
+    for _ in range(rounds):
+        kind = kinds[int(random() * len(kinds))]
+        target = targets[int(random() * len(targets))]
+        strength = random()
+        settings: dict[str, Any] = {}
+        if kind == "delay":
+            settings["by"] = round(0.02 + 0.48 * strength, 3)
+        elif kind == "loss":
+            settings["percent"] = round(5 + 45 * strength)
+        schedule.append(Round(kind, target, settings, hold_s * (0.5 + random()), hold_s * random()))
+    return schedule
