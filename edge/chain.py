@@ -6,6 +6,7 @@ from the first two ends the request. Each Exchange field has one writer and is N
 
     on_head     before the body is read: identity, limits
     on_body     once the body is complete: model, route
+    on_recheck  before a request that has waited is sent, in the chain then in force: identity, grants
     on_reply    before any response head is written, local or upstream; last filter first
     on_stream   when the first server-sent event arrives
     on_end      once per request, even if the filter was never reached: release, count, log
@@ -68,9 +69,11 @@ class Chain(Hooks):
     """Ordered steps with their hooks resolved once. Reply and end hooks run in reverse order."""
 
     def __init__(self, steps: Iterable[Step] = ()) -> None:
+        super().__init__()
         self.steps = tuple(steps)
         self.head = self._phase("on_head")
         self.body = self._phase("on_body")
+        self.recheck = self._phase("on_recheck")
         self.reply = self._phase("on_reply")[::-1]
         self.stream = self._phase("on_stream")
         self.end = self._phase("on_end")[::-1]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from typing import Final
 
 from edge.routing.load import ActiveAttempt
 from edge.routing.mcp_message import McpMessage
@@ -16,8 +17,11 @@ from edge.wire.handler import WAIT, Handler, Peer
 from edge.wire.load_balancing import KeyFrom
 from edge.wire.messages import Reply, Request, Response
 from edge.wire.pool import Cluster
+from edge.wire.sse import is_event_stream
 
 log = logging.getLogger("edge.chain")
+
+_READ_STATUSES: Final = (404, 429, 503, 529)
 
 NextUpstream = Callable[[RemoteFault], Response | Cluster | None]
 
@@ -66,11 +70,13 @@ class Exchange(Handler):
         "active_attempt",
         "allowed_models",
         "allowed_origin",
+        "api_key",
         "attempts",
         "candidate",
         "client_address",
         "clock",
         "cluster",
+        "configuration",
         "credential",
         "decision",
         "end",
@@ -79,31 +85,40 @@ class Exchange(Handler):
         "first_byte_s",
         "first_event_at",
         "identity",
+        "is_external",
+        "is_unjudged",
+        "key_models",
         "listed_at",
         "logical_model",
         "mcp",
         "model",
         "next_upstream",
         "peer",
+        "probe_path",
         "record",
         "refusal",
         "reply_at",
         "request",
         "request_id",
+        "sent_at",
         "sent_bytes",
         "session",
         "started_at",
         "status",
+        "take_back",
         "tenant",
+        "token",
         "tokens",
         "trusts_unsent",
         "unsent",
         "upstream",
         "usage",
+        "was_shed",
     )
 
-    def __init__(self, chain: Hooks, request: Request, peer: Peer, clock: Callable[[], float]) -> None:
+    def __init__(self, chain: Hooks, request: Request, peer: Peer, clock: Callable[[], float]) -> None:  # noqa: PLR0915
         self._chain = chain
+        self.configuration = chain  # routes the request: its own chain, or a later one after `follow`
         self._checkpoint: _Checkpoint | None = None
         self._skip_cause: Cause | None = None
         self._proceed: Callable[[Response | Cluster], None] | None = None
@@ -118,6 +133,9 @@ class Exchange(Handler):
         self.identity: str | None = None  # peer_identity_trust: the name of the rule that matched
         self.allowed_origin: bytes | None = None  # cors: the Origin header, if it is allowed
         self.tenant: str | None = None  # api_key_auth
+        self.api_key: bytes | None = None  # api_key_auth: the digest of the client's key
+        self.key_models: frozenset[str] | None = None  # api_key_auth: the models that this key is limited to
+        self.token: bytes | None = None  # jwt_auth
         self.allowed_models: frozenset[str] | None = None  # api_key_auth or model_authorization
         self.mcp: McpMessage | None = None  # mcp
         self.model: str | None = None  # json_body_field
@@ -133,6 +151,12 @@ class Exchange(Handler):
         self.next_upstream: NextUpstream | None = None  # grid_route: picks the failover candidate
         self.trusts_unsent = False  # grid_route: the chosen cluster is a provider hop over mTLS
         self.listed_at = 0.0  # grid_route: since when Grid has reported the chosen cluster as up
+        self.sent_at = 0.0  # grid_route: when the current attempt began
+        self.is_external = False  # grid_route: the candidate is a third party's API
+        self.is_unjudged = False  # grid_route: the attempt's outcome is not on the health board yet
+        self.was_shed = False  # grid_route: the attempt's 503 came from a server that is only busy
+        self.probe_path = b""  # grid_route: the path as the client sent it, if the candidate may be probed
+        self.take_back: Callable[[Exchange, Reply], bool] | None = None  # grid_route: see `takes_back`
         self.record: Callable[[], str] | None = None  # grid_route, jwt_auth: further JSON log fields
         self.rewriter = None  # grid_route: replaces Responses API IDs
         self.usage: UsageReader | None = None  # quota; otherwise set when a model's response begins
@@ -141,6 +165,7 @@ class Exchange(Handler):
         self.body_limit = 10 * 1024 * 1024
         self.is_forwarded = False
         self.connect_s = 0.0
+        self.excerpt = b""
         self.observer = None
         self.reply_at: float | None = None
         self.status: int | None = None
@@ -211,6 +236,47 @@ class Exchange(Handler):
             outcome = refuse(self, 500, "internal_error")
         proceed(outcome)
 
+    def is_waiting(self) -> bool:
+        return self._proceed is not None
+
+    def withdraw(self) -> None:
+        self._proceed = None
+
+    def follow(self, configuration: Hooks, per_attempt: Hooks) -> None:
+        """Continue in a later *configuration*, whose body filters end with those of *per_attempt*.
+
+        The filters that admitted the request still see its response and its end.
+        """
+        own, joined = self._chain, Hooks()
+        joined.head, joined.stream, joined.refused = own.head, own.stream, own.refused
+        joined.body = per_attempt.body
+        joined.reply = per_attempt.reply + own.reply
+        joined.end = per_attempt.end + own.end
+        self._chain = joined
+        self.configuration = configuration
+        self._resume_at = 0
+        if self._checkpoint is not None:
+            self._checkpoint.start = 0
+
+    def recheck(self, configuration: Hooks) -> Response | None:
+        """Check the client's identity and grants again, and return the refusal if they no longer hold."""
+        admitted_as = self._take_tenant()
+        try:
+            for on_recheck in configuration.recheck:
+                refusal = on_recheck(self)
+                if refusal is not None:
+                    return refusal
+            if self.tenant is not None and self.tenant != admitted_as:  # another tenant's limits apply
+                return refuse(self, 503, "configuration_changed", retry_after_s=1)
+        finally:
+            self.tenant = admitted_as
+        return None
+
+    def _take_tenant(self) -> str | None:
+        tenant = self.tenant
+        self.tenant = None
+        return tenant
+
     def retry_head(self) -> None:
         """Run the head filter that returned WAIT again, then the later ones, unless the client left."""
         proceed, self._proceed = self._proceed, None
@@ -226,7 +292,8 @@ class Exchange(Handler):
         if self._checkpoint is not None:
             self._checkpoint.restore(self.request)
         self._checkpoint = self.next_upstream = self.upstream = self.candidate = self.credential = None
-        self.trusts_unsent, self.rewriter = False, None
+        self.trusts_unsent, self.rewriter, self.take_back = False, None, None
+        self.is_external = self.is_unjudged = False
         self._end_attempt()
 
     def _end_attempt(self) -> None:
@@ -238,11 +305,14 @@ class Exchange(Handler):
 
     def _run_body(self, start: int) -> Response | Cluster:
         """Run the body filters from index *start*, saving the request once a route offers failover."""
-        filters = self._chain.body
+        chain = self._chain
+        filters = chain.body
         for index in range(start, len(filters)):
             if self.next_upstream is not None and self._checkpoint is None:
                 self._checkpoint = _Checkpoint(self.request, index)
             response = filters[index](self)
+            if self._chain is not chain:  # the router has called `follow`
+                return response or self._run_body(0)
             if response is not None:
                 cause, self._skip_cause = self._skip_cause, None
                 if cause is None:
@@ -255,6 +325,7 @@ class Exchange(Handler):
         """Restore the request and run the per-attempt filters for the next candidate, if there is one."""
         if self.next_upstream is None:
             return None
+        self.excerpt = b""
         failed, checkpoint = Attempt(self.cluster, self.candidate, fault.cause), self._checkpoint
         if checkpoint is not None:
             checkpoint.restore(self.request)
@@ -304,6 +375,16 @@ class Exchange(Handler):
     def says_unsent(self, reply: Reply) -> bool:
         """Return whether a trusted provider gateway reports that its backend saw no byte."""
         return self.trusts_unsent and reply.get(b"x-ai-provider-unsent") == b"1"
+
+    def holds(self, reply: Reply) -> bool:
+        """Hold the responses whose meaning depends on their text, and those that may be taken back."""
+        status = reply.status
+        if status == 200:
+            return self.take_back is not None and is_event_stream(reply.get(b"content-type"))
+        return self.is_unjudged and status in _READ_STATUSES
+
+    def takes_back(self, reply: Reply) -> bool:
+        return self.take_back is not None and self.take_back(self, reply)
 
     def on_reply(self, reply: Reply) -> None:
         """Run the reply filters in reverse order."""
@@ -356,14 +437,30 @@ class Exchange(Handler):
 
 
 class Hooks:
-    """A chain's hooks for each phase, in the order in which they run."""
+    """A chain's hooks for each phase, in the order in which they run.
+
+    successor: the chain that a reload has put in its place.
+    is_retired: a reload has replaced it or removed its listener.
+    """
 
     head: tuple[Callable[[Exchange], Response | None], ...]
     body: tuple[Callable[[Exchange], Response | None], ...]
+    recheck: tuple[Callable[[Exchange], Response | None], ...]
     reply: tuple[Callable[[Exchange, Reply], None], ...]
     stream: tuple[Callable[[Exchange], None], ...]
     end: tuple[Callable[[Exchange], None], ...]
     refused: tuple[Callable[[Exchange], None], ...]
+
+    def __init__(self) -> None:
+        self.successor: Hooks | None = None
+        self.is_retired = False
+
+    def in_force(self) -> Hooks | None:
+        """Return the chain that serves this one's listener now; None if the listener is gone."""
+        chain: Hooks | None = self
+        while chain is not None and chain.is_retired:
+            chain = chain.successor
+        return chain
 
 
 def refuse(

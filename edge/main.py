@@ -39,6 +39,7 @@ from edge.server.config_dump import dump, dump_expansion
 from edge.server.config_reload import ConfigReloader
 from edge.server.jwks_refresh import refresh_signing_keys
 from edge.server.lifecycle import Server, reload_certificates
+from edge.server.overload import raise_descriptor_limit
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
 from edge.server.span_export import export_spans
 from edge.shared_memory import SharedMemory
@@ -150,6 +151,7 @@ def _serve(
     # longer adds 0.5 ms to tail latency.
     sys.setswitchinterval(_SWITCH_INTERVAL_S)
     gc.set_threshold(50_000, 20, 50)
+    raise_descriptor_limit()
     _warn(config)
     if process.state.shared is None:
         error = _run_server(file, config, process, log_writer, None)

@@ -230,9 +230,13 @@ def _timeouts(model: Model) -> Timeouts:
         return otherwise if millis is None else millis / 1000
 
     connect = model.total_connection_timeout_ms or model.connection_timeout_ms
+    first_byte_s = seconds(model.first_byte_timeout_ms, default.first_byte_s)
+    # vLLM sends a stream's headers before it queues the request.
+    first_event_s = max(first_byte_s, default.idle_s) if model.read_timeout_ms is None else 0.0
     return Timeouts(
         connect_s=seconds(connect, default.connect_s),
-        first_byte_s=seconds(model.first_byte_timeout_ms, default.first_byte_s),
+        first_byte_s=first_byte_s,
+        first_event_s=first_event_s,
         idle_s=seconds(model.read_timeout_ms, default.idle_s),
         total_s=None if model.total_timeout_ms is None else model.total_timeout_ms / 1000,
     )

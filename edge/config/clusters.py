@@ -172,7 +172,8 @@ class Cluster(StrictModel):
     connection_timeout_ms: milliseconds for DNS, TCP and TLS; 5000 if unset.
     total_connection_timeout_ms: overrides `connection_timeout_ms`, and must be at least as long.
     first_byte_timeout_ms: milliseconds from sending a request to the response head; 300000 if unset.
-    read_timeout_ms: milliseconds between reads of the response; 120000 if unset.
+    read_timeout_ms: milliseconds between reads of the response. If unset 120000, and a stream has at
+        least `first_byte_timeout_ms` for its first event.
     write_timeout_ms: ignored.
     total_timeout_ms: milliseconds for the whole request; unlimited if unset.
     dns_refresh_ms: the age in milliseconds at which a connection to a DNS name stops being reused.

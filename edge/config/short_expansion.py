@@ -30,8 +30,7 @@ _HEALTH_CHECK = {
     "healthy_threshold": 1,
     "unhealthy_threshold": 2,
 }
-# An answer that is not streamed takes long, so an unfinished probe holds up the next only briefly.
-_BREAKER = {"consecutive_failures": 5, "recovery_window_secs": 5, "half_open_timeout_secs": 1}
+_MAX_QUEUED = 4096
 # Other paths would lend the upstream's key for fine-tuning, batches or loading adapters.
 _INFERENCE_PATHS = (
     "/v1/chat/completions",
@@ -88,6 +87,7 @@ class _Upstream:
 
     models: the server's name for each model.
     has_backup: a model can do without it, so it is worth taking out of service when it fails.
+    is_retried: an entry for it has `retry_when_busy`.
     """
 
     name: str
@@ -95,6 +95,7 @@ class _Upstream:
     source: Path
     models: dict[str, str] = field(default_factory=dict)
     has_backup: bool = False
+    is_retried: bool = False
 
 
 def expand_short_form(short: ShortForm, document: YamlDocument) -> ExpandedDocument:
@@ -108,7 +109,7 @@ def expand_short_form(short: ShortForm, document: YamlDocument) -> ExpandedDocum
     listener: Plain = {"name": "main", "address": _From(("listen",), short.listen), "filter_chains": ["main"]}
     if "tls" in copied:
         listener["tls"] = copied.pop("tls")
-    filters = [*_admission(short), _route(short, candidates), *_forwarding(upstreams)]
+    filters = [*_admission(short), _route(short, upstreams, candidates), *_forwarding(upstreams)]
     full = {
         "listeners": [listener],
         "filter_chains": [{"name": "main", "filters": filters}],
@@ -141,6 +142,7 @@ def _upstreams(short: ShortForm) -> tuple[list[_Upstream], list[Plain]]:
             upstream, is_fallback = found[key], server is model.fallback
             upstream.models[model.name] = model.name_at(server)
             upstream.has_backup |= not is_fallback and (model.fallback is not None or len(model.servers) > 1)
+            upstream.is_retried |= server.retry_when_busy
             candidates.append(
                 {
                     "name": model.name,
@@ -176,7 +178,7 @@ def _admission(short: ShortForm) -> Iterator[Plain]:
             yield quota | {"default": tenants.pop("default")} | ({"tenants": tenants} if tenants else {})
 
 
-def _route(short: ShortForm, candidates: list[Plain]) -> Plain:
+def _route(short: ShortForm, upstreams: list[_Upstream], candidates: list[Plain]) -> Plain:
     route = {
         "filter": "grid_route",
         "local_site": _SITE,
@@ -188,14 +190,15 @@ def _route(short: ShortForm, candidates: list[Plain]) -> Plain:
         "attempts_secs": _ATTEMPTS_S,
     }
     if any("max_concurrency" in candidate for candidate in candidates):
-        route["queue"] = {"timeout_secs": short.timeout_secs}
+        route["queue"] = {"timeout_secs": short.timeout_secs, "max_requests": _MAX_QUEUED}
+    retried = [each.name for each in upstreams if each.is_retried]
+    if retried:
+        route["retry_when_busy"] = retried
     return route | {"candidates": candidates}
 
 
 def _forwarding(upstreams: list[_Upstream]) -> Iterator[Plain]:
     """Yield the filters that run for each attempt."""
-    if breakers := [{"name": each.name, **_BREAKER} for each in upstreams if each.has_backup]:
-        yield {"filter": "circuit_breaker", "clusters": breakers}
     keyed = [each for each in upstreams if each.server.api_key_file or each.server.api_key_env]
     if keyed:
         yield {"filter": "credential_inject", "credentials": [_credential(each) for each in keyed]}

@@ -43,6 +43,8 @@ class Server(StrictModel):
     ca_file: the CA for `https://`; the system's CAs if unset.
     weight: its share of the requests, relative to the other servers.
     max_concurrency: the requests that it runs at once. More go to another server, or wait.
+    retry_when_busy: its refusals for load, or while it loads the model, prove that it did no work, so such a
+        request goes to another server.
     """
 
     url: Address
@@ -53,6 +55,7 @@ class Server(StrictModel):
     ca_file: FilePath | None = None
     weight: Annotated[int, Field(ge=1, le=MAX_WEIGHT)] = 1
     max_concurrency: Annotated[int, Field(ge=1, le=MAX_CONCURRENCY)] | None = None
+    retry_when_busy: bool = False
 
     @model_validator(mode="before")
     @classmethod

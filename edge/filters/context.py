@@ -14,11 +14,13 @@ from typing import Any, Protocol, TypeVar
 from pydantic import BaseModel
 
 from edge.chain import Filter
+from edge.routing.health_board import HealthBoard
 from edge.shared_memory import SharedMemory
 from edge.store.client import Store
 from edge.store.settings import StorePlan
 from edge.telemetry.log_writer import AccessLogSink
 from edge.telemetry.metrics import EdgeMetrics
+from edge.wire.own_request import Outbound
 from edge.wire.pool import Cluster
 from grid.contract.topology import Topology, Upstream
 
@@ -40,9 +42,12 @@ class FilterStateStore:
     """Filter state that survives reloads. `end` drops the entries that were not used since `begin`.
 
     shared: memory for limits that hold across workers; None in a single process.
+    health, outbound: the servers' states, and the means to probe them. All filters share these.
     """
 
     shared: SharedMemory | None = None
+    health: HealthBoard = field(default_factory=HealthBoard)
+    outbound: Outbound = field(default_factory=Outbound)
     _state: dict[tuple[str, type], object] = field(default_factory=dict)
     _used: set[tuple[str, type]] = field(default_factory=set)
 

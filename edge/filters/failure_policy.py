@@ -1,7 +1,7 @@
-"""What each upstream failure means for later requests. docs/reference/gateway.md shows the same table.
+"""What each attempt's outcome shows about its server. docs/reference/gateway.md has the same table.
 
-The failed request itself moves to another candidate only if the engine knows that no backend saw it
-(`RemoteFault.unsent`).
+`edge.routing.health` and the circuit breaker both read these signs. The failed request itself moves to
+another candidate only if no backend has worked on it (`RemoteFault.unsent`).
 """
 
 from __future__ import annotations
@@ -10,8 +10,10 @@ from dataclasses import dataclass
 from email.utils import mktime_tz, parsedate_tz
 from typing import Final, Literal
 
-from edge.routing.ejection import EJECTION_S
-from edge.wire.faults import Cause
+from edge.chain import Exchange
+from edge.routing.error_text import error_event, event_sign, status_sign
+from edge.routing.health import BRIEFLY_S, Sign
+from edge.wire.faults import Cause, End
 
 _MAX_RETRY_AFTER_S: Final = 300.0
 
@@ -20,59 +22,67 @@ _MAX_RETRY_AFTER_S: Final = 300.0
 class FailurePolicy:
     """The reaction to one kind of failure.
 
-    eject, eject_s: what later requests avoid while they have an alternative, and for how long.
+    sign: what it shows about the server, if anything.
     breaker: whose circuit the failure counts towards. It is the tenant's if a request could have caused it.
     is_local: no upstream was contacted, so failing over costs no retry budget.
-    is_busy: the backend works but has too much load, which is no reason to leave the grid.
     """
 
-    eject: Literal["cluster", "candidate"] | None = None
-    eject_s: float = EJECTION_S
+    sign: Sign | None = None
     breaker: Literal["cluster", "tenant"] | None = None
     is_local: bool = False
-    is_busy: bool = False
 
 
-_UNREACHABLE: Final = FailurePolicy("cluster", breaker="cluster")
-_HANG: Final = FailurePolicy("candidate", 10.0, breaker="tenant")
-_ERROR: Final = FailurePolicy(breaker="tenant")
+_UNREACHABLE: Final = FailurePolicy(Sign.UNREACHABLE, "cluster")
+_SILENCE: Final = FailurePolicy(Sign.SILENCE, "tenant")
+_ERROR: Final = FailurePolicy(Sign.ERROR, "tenant")
 
 BY_CAUSE: Final = {
     Cause.REFUSED: _UNREACHABLE,
     Cause.CONNECT_TIMEOUT: _UNREACHABLE,
     Cause.TLS: _UNREACHABLE,
-    Cause.NO_ENDPOINT: FailurePolicy("cluster", breaker="cluster", is_local=True),
+    Cause.NO_ENDPOINT: FailurePolicy(Sign.UNREACHABLE, "cluster", is_local=True),
     Cause.FULL: FailurePolicy(is_local=True),
     Cause.BUSY: FailurePolicy(is_local=True),
+    Cause.DECLINED: FailurePolicy(),  # judged by the refusal itself
+    Cause.SPENDING_CAP: FailurePolicy(is_local=True),
     Cause.TENANT_CIRCUIT_OPEN: FailurePolicy(is_local=True),
     Cause.UNSENT: FailurePolicy(breaker="cluster"),
-    Cause.REJECTED: FailurePolicy("candidate"),
-    Cause.FIRST_BYTE_TIMEOUT: _HANG,
-    Cause.TOTAL_TIMEOUT: _HANG,
-    Cause.IDLE_TIMEOUT: _ERROR,
+    Cause.REJECTED: FailurePolicy(Sign.NOT_READY),
+    Cause.FIRST_BYTE_TIMEOUT: _SILENCE,
+    Cause.TOTAL_TIMEOUT: _SILENCE,
+    Cause.IDLE_TIMEOUT: _SILENCE,
     Cause.RESET: _ERROR,
     Cause.PROTOCOL: _ERROR,
     Cause.TOO_LARGE: FailurePolicy(),
 }
 
-_BY_STATUS: Final = {
-    401: FailurePolicy("candidate", 10.0),
-    429: FailurePolicy("candidate", is_busy=True),
-    503: FailurePolicy("candidate", breaker="tenant"),
-    504: _HANG,
-}
+
+def final_sign(exchange: Exchange) -> Sign | None:
+    """Return what the request's last attempt shows, or None if it shows nothing."""
+    fault, status = exchange.fault, exchange.status
+    has_begun = exchange.sent_bytes > 0 and status is not None and status < 300
+    if fault is not None:
+        sign = BY_CAUSE[fault.cause].sign
+        if sign is Sign.SILENCE and has_begun:
+            return None if fault.cause is Cause.TOTAL_TIMEOUT else Sign.ERROR
+        return sign
+    if exchange.refusal is not None:
+        return None
+    if status is not None and status >= 300:
+        return status_sign(status, exchange.excerpt)
+    event = error_event(exchange.excerpt)
+    if event:
+        return event_sign(event)
+    if exchange.end is End.CLIENT_GONE and not has_begun:
+        return Sign.ABANDONED if exchange.is_forwarded else None
+    return None if status is None else Sign.SUCCESS
 
 
-def policy_for_status(status: int) -> FailurePolicy | None:
-    """Return the policy for an upstream response, or None if the provider did not fail."""
-    return _BY_STATUS.get(status, _ERROR if status >= 500 else None)
-
-
-def parse_retry_after(value: bytes, now: float) -> float | None:
-    """Convert Retry-After to 1-300 seconds, or None if it is invalid. *now* is Unix seconds."""
+def parse_retry_after(value: bytes, now: float, longest_s: float = _MAX_RETRY_AFTER_S) -> float | None:
+    """Convert Retry-After to between 1 s and *longest_s*, or None if it is invalid. *now* is Unix seconds."""
     try:
         date = parsedate_tz(value.decode())
         seconds = float(value) if date is None else mktime_tz(date) - now
     except (ValueError, OverflowError):
         return None
-    return min(seconds, _MAX_RETRY_AFTER_S) if seconds > EJECTION_S else EJECTION_S
+    return min(seconds, longest_s) if seconds > BRIEFLY_S else BRIEFLY_S

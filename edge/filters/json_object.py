@@ -42,12 +42,12 @@ def encoded(value: object) -> msgspec.Raw:
 
 def read_value(members: Members, name: str) -> object:
     """Decode one member; None if absent. Raises ValueError if a lenient parser could read another key."""
-    folded = _fold(name)
-    if any(key != name and _fold(key) == folded for key in members):
+    folded = fold_key(name)
+    if any(key != name and fold_key(key) == folded for key in members):
         raise ValueError(f"'{name}' must appear in exactly this spelling")
     return json.loads(bytes(members[name])) if name in members else None
 
 
-def _fold(key: str) -> str:
+def fold_key(key: str) -> str:
     """Drop what some parsers ignore: case, `-`, `_` and anything after a NUL."""
     return key.partition("\0")[0].replace("\u0130", "i").upper().casefold().replace("_", "").replace("-", "")

@@ -22,6 +22,21 @@ CLIENT_HEADERS: Final = frozenset(
         b"x-goog-api-key",
         b"x-goog-user-project",
         b"x-amz-security-token",
+        # Tokens that a sign-in proxy in front of the gateway adds.
+        b"cf-access-client-secret",
+        b"cf-access-jwt-assertion",
+        b"x-amzn-oidc-accesstoken",
+        b"x-amzn-oidc-data",
+        b"x-auth-request-access-token",
+        b"x-forwarded-access-token",
+        b"x-goog-iap-jwt-assertion",
+        # Headers by which an API gateway's clients choose the account or the model.
+        b"azureml-model-deployment",
+        b"ocp-apim-subscription-key",
+        b"x-litellm-api-key",
+        b"x-portkey-config",
+        b"x-portkey-provider",
+        b"x-portkey-virtual-key",
     )
 )
 """Request headers that carry a client's credential or would select one of the provider's accounts."""

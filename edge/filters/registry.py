@@ -31,6 +31,7 @@ from edge.filters.load_balancer.filter import LoadBalancer
 from edge.filters.mcp.filter import Mcp
 from edge.filters.model_authorization.filter import ModelAuthorization
 from edge.filters.order import PlaceholderFilter, check_order
+from edge.filters.origin_guard import OriginGuard
 from edge.filters.peer_identity_trust.filter import PeerIdentityTrust
 from edge.filters.provider_boundary import CLIENT_HEADERS, ProviderResponseSanitizer
 from edge.filters.provider_route.filter import ProviderRoute
@@ -179,7 +180,7 @@ class ConditionalReplyFilter:
 
     def __init__(self, filter_: Filter, test: Callable[[int, Callable[[bytes], bytes | None]], bool]) -> None:
         self.traits = filter_.traits
-        for phase in ("on_head", "on_body", "on_end"):
+        for phase in ("on_head", "on_body", "on_recheck", "on_stream", "on_end"):
             if hasattr(filter_, phase):
                 setattr(self, phase, getattr(filter_, phase))
         on_reply = getattr(filter_, "on_reply", None)
@@ -202,12 +203,21 @@ def _chain(listener: Listener, steps: list[Step], context: FilterContext) -> Cha
         for step in steps:
             if isinstance(step.filter, ApiKeyAuth):  # it reads and then strips its own header
                 stripped -= {b"x-api-key" if step.filter.is_bearer else step.filter.header}
+        if not for_peers and _admits_without_credential(steps):
+            steps = [Step("origin_guard", OriginGuard()), *steps]
         steps = [*steps, Step("provider_boundary", ProviderResponseSanitizer())]
     own = [
         Step("request_metrics", RequestMetrics(listener.name, context.metrics)),
         Step("header_sanitizer", HeaderSanitizer(for_peers, stripped)),
     ]
     return Chain([*own, *steps])
+
+
+def _admits_without_credential(steps: list[Step]) -> bool:
+    for step in steps:
+        if isinstance(step.filter, ApiKeyAuth):
+            return step.filter.demo_tenant is not None
+    return not any(step.name == "jwt_auth" for step in steps)
 
 
 def _listener_steps(listener: Listener, located: Mapping[str, list[LocatedStep]]) -> list[LocatedStep]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -27,6 +28,11 @@ class AttemptBudget:
     def failed(self, stable_id: str) -> AttemptBudget:
         """Return the budget after one more failure."""
         return replace(self, tried=(*self.tried, stable_id))
+
+    def renewed(self, forgiven: Collection[str], until: float) -> AttemptBudget:
+        """Return the budget after a wait in the queue, during which the *forgiven* may have recovered."""
+        still_failed = tuple([each for each in self.tried if each not in forgiven])
+        return replace(self, tried=still_failed, until=until)
 
     def may_try(self, now: float) -> bool:
         """Return whether another attempt is allowed."""

@@ -1,6 +1,6 @@
 """Choose by load: the first group of equal candidates that has room, and the least busy candidate in it.
 
-    full       at its declared ceiling                          gets nothing
+    full       at its declared ceiling, or being probed         gets nothing
     crowded    at its learned ceiling, backed up or swamped     gets work only if no candidate has room
     room       otherwise
 
@@ -40,6 +40,7 @@ class LoadView:
     hops: the clusters that are provider gateways. Each has several backends, told apart by candidate.
     refused: the stable IDs that a provider gateway has just refused to this request.
     draw: returns a random number from 0 to 1.
+    suspects: the stable IDs that take no work until a probe has been answered.
     """
 
     load: Load
@@ -47,25 +48,38 @@ class LoadView:
     now: float
     refused: Collection[str]
     draw: Callable[[], float]
+    suspects: Collection[str] = ()
 
     def backend(self, candidate: Candidate) -> Backend:
         return self.load.backend(candidate.stable_id if candidate.cluster in self.hops else candidate.cluster)
 
     def is_full(self, candidate: Candidate) -> bool:
+        if candidate.stable_id in self.suspects:
+            return True
         return self._reached(candidate, self.backend(candidate), candidate.max_concurrency)
 
     def has_room(self, candidate: Candidate, slow_after_s: float) -> bool:
-        backend, ceiling = self.backend(candidate), candidate.max_concurrency or candidate.learned_concurrency
-        return not (
-            candidate.load_percent < _SWAMPED_PERCENT
-            or self._reached(candidate, backend, ceiling)
-            or backend.is_backed_up(self.now, slow_after_s)
+        backend = self.backend(candidate)
+        return self._is_below_limits(candidate, backend) and not backend.is_backed_up(self.now, slow_after_s)
+
+    def may_have_room(self, candidate: Candidate, slow_after_s: float) -> bool:
+        """Like `has_room`, but one late stream is not enough to deny it."""
+        backend = self.backend(candidate)
+        return self._is_below_limits(candidate, backend) and not backend.has_proven_queue(
+            self.now, slow_after_s
         )
 
     def pressure(self, candidate: Candidate) -> float:
         """Return its requests per unit of weight. Load that only Grid sees counts as further requests."""
         in_flight = self.load.in_flight(self.backend(candidate))
         return ((in_flight + 1) * FULL_PERCENT / candidate.load_percent - 1) / candidate.weight
+
+    def _is_below_limits(self, candidate: Candidate, backend: Backend) -> bool:
+        if candidate.load_percent < _SWAMPED_PERCENT or candidate.stable_id in self.suspects:
+            return False
+        return not self._reached(
+            candidate, backend, candidate.max_concurrency or candidate.learned_concurrency
+        )
 
     def _reached(self, candidate: Candidate, backend: Backend, ceiling: int) -> bool:
         return ceiling > 0 and (
@@ -84,6 +98,10 @@ def least_request(groups: Groups, view: LoadView, key: bytes | None, reason: Rea
             available = _with_idle_overflow(
                 available, view, 0 if reason is Reason.PREFIX else _OVERFLOW_MARGIN
             )
+        if available and reason is Reason.SPILL and available[0].may_be_external:
+            own = _own_that_may_have_room(groups, view, slow_after_s)
+            if own:
+                return Decision(_least_busy(own, view), Reason.CROWDED, len(own))
         if available:
             chosen = _least_busy(available, view) if key is None else _keyed(available, view, key)
             return Decision(chosen, reason, len(available))
@@ -92,6 +110,16 @@ def least_request(groups: Groups, view: LoadView, key: bytes | None, reason: Rea
     if not crowded:
         return Decision(None, Reason.FULL, sum(len(group) for group in groups))
     return Decision(_least_busy(crowded, view), Reason.CROWDED, len(crowded))
+
+
+def _own_that_may_have_room(groups: Groups, view: LoadView, slow_after_s: float) -> list[Candidate]:
+    """Return the candidates inside the grid that deserve a request before a third party is paid."""
+    found: list[Candidate] = []
+    for group in groups:
+        found += [
+            each for each in group if not each.may_be_external and view.may_have_room(each, slow_after_s)
+        ]
+    return found
 
 
 def _with_idle_overflow(available: list[Candidate], view: LoadView, margin: int) -> list[Candidate]:

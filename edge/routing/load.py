@@ -15,6 +15,8 @@ _SLOW_FACTOR: Final = 2.0
 _NEW_SAMPLE_SHARE: Final = 0.1
 # How long a provider gateway's refusal is believed, unless one of this gateway's requests ends there.
 _FULL_S: Final = 0.05
+_SCOUT_AFTER_S: Final = 0.5
+_SCOUT_VALID_S: Final = 3.0
 MAX_BACKENDS: Final = 2 * MAX_CANDIDATES
 
 
@@ -23,9 +25,11 @@ class Backend:
 
     unanswered: the streams without a first event, oldest first.
     usual_s: the mean wait for a first event of streams that had none ahead of them; 0 before the first.
+    open: all attempts, oldest first.
+    scout: a stream that was sent while an earlier one was late, and so shows whether there is a queue.
     """
 
-    __slots__ = ("full_until", "in_flight", "key", "unanswered", "usual_s")
+    __slots__ = ("full_until", "in_flight", "key", "open", "scout", "unanswered", "usual_s")
 
     def __init__(self, key: str) -> None:
         self.key = key
@@ -33,6 +37,8 @@ class Backend:
         self.unanswered: dict[ActiveAttempt, None] = {}
         self.usual_s = 0.0
         self.full_until = 0.0
+        self.open: dict[ActiveAttempt, None] = {}
+        self.scout: ActiveAttempt | None = None
 
     def is_backed_up(self, now: float, slow_after_s: float) -> bool:
         """Return whether a stream has waited for its first event unusually long, and over *slow_after_s*."""
@@ -40,6 +46,19 @@ class Backend:
             return False
         waited_s = now - next(iter(self.unanswered)).sent_at
         return waited_s > slow_after_s and waited_s > _SLOW_FACTOR * self.usual_s
+
+    def has_proven_queue(self, now: float, slow_after_s: float) -> bool:
+        """Return whether the scout is late too. One late stream may only have a long prompt."""
+        scout = self.current_scout(now)
+        return scout is not None and now - scout.sent_at > slow_after_s
+
+    def current_scout(self, now: float) -> ActiveAttempt | None:
+        """Return the waiting scout. It expires, ever more slowly, since its prompt may be long as well."""
+        scout = self.scout
+        if scout is None or scout not in self.unanswered:
+            return None
+        lag_s = scout.sent_at - next(iter(self.unanswered)).sent_at
+        return scout if now - scout.sent_at < max(_SCOUT_VALID_S, lag_s) else None
 
 
 class Load:
@@ -63,6 +82,12 @@ class Load:
     def count(self, backend: Backend, change: int) -> None:
         backend.in_flight += change
 
+    def has_work_from_before(self, backend: Backend, moment: float) -> bool:
+        """Return whether a request that was sent before *moment* may still be open, in any worker."""
+        if self.in_flight(backend) > backend.in_flight:
+            return True
+        return bool(backend.open) and next(iter(backend.open)).sent_at <= moment
+
 
 class ActiveAttempt:
     """One attempt at a backend, counted from its creation until `end` or `back_off`."""
@@ -73,8 +98,15 @@ class ActiveAttempt:
         self._load, self._backend, self.sent_at = load, backend, now
         self._is_first = not backend.unanswered
         load.count(backend, 1)
+        backend.open[self] = None
         if is_stream:
+            if backend.is_backed_up(now, _SCOUT_AFTER_S) and backend.current_scout(now) is None:
+                backend.scout = self
             backend.unanswered[self] = None
+
+    def has_company(self) -> bool:
+        """Return whether other requests are open at the backend."""
+        return self._load.in_flight(self._backend) > 1
 
     def answered(self, now: float) -> None:
         """Note the first event. Streams that it overtook are slow for their own reasons, not queued."""
@@ -97,4 +129,7 @@ class ActiveAttempt:
     def _leave(self, full_until: float) -> None:
         self._load.count(self._backend, -1)
         self._backend.unanswered.pop(self, None)
+        self._backend.open.pop(self, None)
+        if self._backend.scout is self:
+            self._backend.scout = None
         self._backend.full_until = full_until

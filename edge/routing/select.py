@@ -75,6 +75,7 @@ class RouteQuery:
     turn, spread_key: inputs of round-robin and rendezvous spreading. A ramp uses `turn` too.
     load, prefix: inputs of least-request spreading.
     may_rebind: this request made the session's binding, and no provider has served it yet.
+    declined: those of `tried` that refused the request without working on it.
     """
 
     kind: str
@@ -86,6 +87,7 @@ class RouteQuery:
     load: LoadView | None = None
     prefix: bytes | None = None
     may_rebind: bool = False
+    declined: Collection[str] = ()
 
 
 ANYWHERE: Final = SelectionPolicy()

@@ -22,6 +22,7 @@ from edge.config.model import Listener as ListenerModel
 from edge.config.networks import CidrSet
 from edge.config.values import split_address
 from edge.server import overload
+from edge.server.health_report import HealthReport
 from edge.server.lapsed_trust import retire_clients, retire_upstreams
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
 from edge.server.service import ChainService, OverloadState
@@ -30,8 +31,6 @@ from edge.tls import ListenerTls, TlsConfigError
 from edge.wire.engine import Engine
 from edge.wire.limits import Limits
 from edge.wire.listener import Listener
-from edge.wire.load_balancing import panics
-from edge.wire.pool import Cluster, Endpoint
 
 log = logging.getLogger("edge.server")
 
@@ -69,6 +68,11 @@ class Server:
     _watch: asyncio.Task[None] | None = None
     _trust_checked_at: float = 0.0
 
+    @property
+    def _health_report(self) -> HealthReport:
+        process = self.process
+        return HealthReport(process.state.health, process.metrics, self.engine.connector, process.now)
+
     async def start(self, config: RuntimeConfig) -> None:
         """Open all listeners. If an address cannot be bound, close them and raise OSError."""
         await self._group.__aenter__()
@@ -77,6 +81,9 @@ class Server:
             lambda: self._endpoints(healthy_only=True),
             self._panicking,
         )
+        self.process.state.health.on_change = self._health_report.on_state_change
+        self.process.metrics.server_states = self._health_report.states
+        self.process.state.outbound.connector = self.engine.connector
         self._watch = self._group.create_task(self._measure())
         try:
             await self.apply(config)
@@ -102,6 +109,7 @@ class Server:
             self._retire(self.open.pop(name))
         while self.inherited:  # those of listeners that stayed open
             self.inherited.popitem()[1].close()
+        self._retire_chains(config)
         self._swap_clusters(config)
         self.process.store.activate(config.store[1] if config.store else None, self._group)
         self.engine.busy_polling = config.loaded.gateway.runtime.busy_polling
@@ -135,6 +143,7 @@ class Server:
         if self.open:
             log.info("drained", extra={"count": cut})
         self.open.clear()
+        self.process.state.outbound.connector = None
         await self.process.store.stop()
         for task in (*self._checks.values(), self._watch):
             task.cancel()
@@ -230,6 +239,13 @@ class Server:
         within_s = self.config.loaded.gateway.shutdown_timeout_secs if self.config else 0
         self._group.create_task(_drain(old.listener, within_s))
 
+    def _retire_chains(self, config: RuntimeConfig) -> None:
+        """Let the requests that have not been sent yet find the new configuration."""
+        for name, chain in (self.config.chains if self.config else {}).items():
+            if chain is not config.chains.get(name):
+                chain.successor = config.chains.get(name)
+                chain.is_retired = True
+
     def _swap_clusters(self, config: RuntimeConfig) -> None:
         before = self.config.clusters if self.config else {}
         for name, live in config.clusters.items():
@@ -239,7 +255,8 @@ class Server:
                 continue
             self._stop_check(name)
             if live.model.health_check is not None:
-                check = HealthCheck(live.cluster, _check_settings(live.model.health_check), _log_health)
+                settings = _check_settings(live.model.health_check)
+                check = HealthCheck(live.cluster, settings, self._health_report.on_endpoint_change)
                 self._checks[name] = self._group.create_task(check.run())
         for name, live in before.items():
             if name not in config.clusters:
@@ -261,6 +278,7 @@ class Server:
         check = self._checks.pop(name, None)
         if check is not None:
             check.cancel()
+            self.process.state.health.restore(name, "reconfigured")
 
     def _close_idle(self, descriptors: int) -> None:
         """Free descriptors by closing idle connections, which must not lock out clients and probes."""
@@ -339,16 +357,3 @@ def _check_settings(model: CheckModel) -> HealthCheckSettings:
         HealthThresholds(model.unhealthy_threshold, model.healthy_threshold),
         HealthThresholds(model.passive_unhealthy_threshold, model.passive_healthy_threshold),
     )
-
-
-def _log_health(cluster: Cluster, endpoint: Endpoint) -> None:
-    state = "healthy" if endpoint.healthy else "unhealthy"
-    facts = {"cluster": cluster.name, "upstream": str(endpoint), "state": state}
-    if endpoint.last_error:
-        facts["reason"] = endpoint.last_error
-    log.warning("endpoint health", extra=facts)
-    healthy = sum(e.healthy for e in cluster.endpoints)
-    before = healthy - 1 if endpoint.healthy else healthy + 1
-    if panics(before, len(cluster.endpoints), cluster.panic_percent) != cluster.panicking:
-        state = "on" if cluster.panicking else "off"
-        log.warning("panic mode", extra={"cluster": cluster.name, "state": state})

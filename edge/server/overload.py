@@ -9,6 +9,7 @@ from __future__ import annotations
 import errno
 import os
 import resource
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -16,6 +17,8 @@ from edge.config.model import Runtime
 
 _FD_DIR = "/proc/self/fd"
 _FD_RESERVE = 32  # kept free for key files, the admin server and the log
+
+_WANTED_DESCRIPTORS = 65_536
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,3 +81,12 @@ def _descriptors() -> int:
     """
     counted = os.stat(_FD_DIR).st_size  # noqa: PTH116 - called four times a second
     return counted or len(os.listdir(_FD_DIR))  # noqa: PTH208 - half the cost of iterdir
+
+
+def raise_descriptor_limit() -> None:
+    """Lift the soft limit of open files, whose usual 1024 a batch of 500 requests would use up."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = _WANTED_DESCRIPTORS if hard == resource.RLIM_INFINITY else min(hard, _WANTED_DESCRIPTORS)
+    if soft != resource.RLIM_INFINITY and soft < wanted:
+        with suppress(ValueError, OSError):  # macOS has a lower limit of its own
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))

@@ -11,6 +11,7 @@ from collections.abc import Callable
 
 from edge.routing.bindings import BindingOutcome as Binding
 from edge.routing.decision import Reason
+from edge.routing.health import State
 from edge.routing.overlay_store import ReloadOutcome as Reload
 from edge.telemetry.jwt_refusals import JwtRefusal
 from edge.telemetry.usage_ledger import UsageLedger
@@ -35,6 +36,7 @@ REFUSALS = (
     "site_not_allowed",
     "circuit_open",
     "concurrency_limit_exceeded",
+    "configuration_changed",
     "credential_unavailable",
     "draining",
     "expectation_failed",
@@ -79,7 +81,7 @@ REFUSALS = (
 class EdgeMetrics:
     """Process-wide metrics that survive reloads. `active` counts requests in flight per listener."""
 
-    def __init__(self) -> None:
+    def __init__(self) -> None:  # noqa: PLR0915 - one statement for each metric
         self.metrics = registry = Metrics()
         self.usage = UsageLedger()  # by tenant, so not in the registry
         self.cluster = Label("cluster", {"none"})
@@ -201,6 +203,21 @@ class EdgeMetrics:
             "Circuit breaker state changes, by new state.",
             self.cluster,
             Label("state", {"closed", "open", "open_for_tenant", "half_open"}),
+        )
+        server_state = Label("state", set(map(str, State)))
+        self.server_changes = registry.counter(
+            "praxis_server_state_changes_total",
+            "Changes of a server's state, by new state.",
+            self.cluster,
+            server_state,
+        )
+        self.server_states: Reading = dict
+        registry.gauge(
+            "praxis_server_state",
+            "A cluster's models that are busy or failing, or 1 while it is down; absent while it serves.",
+            self.cluster,
+            server_state,
+            read=lambda: self.server_states(),  # noqa: PLW0108 - the server replaces the attribute
         )
         self.affinity = registry.counter(
             "praxis_affinity_outcomes_total",

@@ -19,6 +19,7 @@ from edge.wire.response_writer import ResponseWriter
 from edge.wire.timer_wheel import NEVER
 
 TOO_LARGE: Final = LocalFault(413, "request_too_large", "The request body is larger than allowed.")
+STOPPING: Final = LocalFault(503, "draining", "The gateway is stopping. Try again.", retry_after_s=1)
 
 
 class ActiveRequest(ResponseWriter):
@@ -63,6 +64,17 @@ class ActiveRequest(ResponseWriter):
     def refuse(self, fault: LocalFault) -> None:
         """Reject the request while its body is being read."""
         self.respond(self.handler.refuse(fault))
+
+    def refuse_if_unsent(self, *, only_waiting: bool) -> bool:
+        """Answer 503 unless a backend may have the request, and return whether it was answered."""
+        handler = self.handler
+        if handler.is_forwarded or (only_waiting and not handler.is_waiting()):
+            return False
+        handler.withdraw()
+        if self._forwarder is not None:
+            self._forwarder.cancel()
+        self.respond(handler.refuse(STOPPING))
+        return True
 
     def _proceed(self, outcome: Response | Cluster) -> None:
         if isinstance(outcome, Response):

@@ -17,7 +17,7 @@ from edge.wire.dns import DnsResolver, connect_first
 from edge.wire.faults import Cause
 from edge.wire.pool import Cluster, Endpoint, UpstreamTls
 from edge.wire.tls_transport import TlsTransport, as_protocol
-from edge.wire.transports import describe_error
+from edge.wire.transports import describe_error, notice_vanished_peer
 from edge.wire.upstream import UpstreamConnection
 
 log = logging.getLogger("edge.wire.engine")
@@ -61,6 +61,12 @@ class Connector:
             upstream.close()
         for dial in self._dials:
             dial.cancel()
+
+    def doubt(self, endpoint: Endpoint) -> None:
+        """Find out soon whether the connections to an unhealthy endpoint are still alive."""
+        for upstream in self.upstreams:
+            if upstream.endpoint is endpoint and upstream.transport is not None:
+                notice_vanished_peer(upstream.transport, is_doubted=True)
 
     def dial(self, cluster: Cluster, endpoint: Endpoint, callbacks: ConnectCallbacks) -> asyncio.Task[None]:
         """Start connecting. *callbacks* receives the outcome unless the task is cancelled."""
@@ -110,6 +116,8 @@ class Connector:
         except BaseException:
             upstream.abandon()
             raise
+        if upstream.transport is not None:
+            notice_vanished_peer(upstream.transport)
         if cluster.connected is not None:
             cluster.connected(time.monotonic() - began_at)
         return upstream

@@ -259,6 +259,10 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
         if self._active is None and not self._closing:
             self._close(linger=False)
 
+    def refuse_if_unsent(self, *, only_waiting: bool) -> bool:
+        """Answer a request that no backend has seen with 503, and return whether there was one."""
+        return self._active is not None and self._active.refuse_if_unsent(only_waiting=only_waiting)
+
     def abort(self) -> None:
         """Abort the connection and its request."""
         if self._active is not None:

@@ -43,6 +43,10 @@ class Cause(StrEnum):
     UNSENT = "unsent"  # a trusted provider gateway reports that it forwarded nothing
     REJECTED = "rejected"  # the same, because it is full or does not accept this edge or candidate
     BUSY = "busy"  # the same, because its backend is at the ceiling that the request stated
+    DECLINED = (
+        "declined"  # the server refused without doing any work, and the operator allows another attempt
+    )
+    SPENDING_CAP = "spending_cap"  # the money for this third party is used up
     TENANT_CIRCUIT_OPEN = "tenant_circuit_open"  # the breaker is open for this tenant only
     TOO_LARGE = "response_too_large"
 
@@ -51,7 +55,16 @@ TIMEOUTS = frozenset(
     (Cause.CONNECT_TIMEOUT, Cause.FIRST_BYTE_TIMEOUT, Cause.IDLE_TIMEOUT, Cause.TOTAL_TIMEOUT)
 )
 UNAVAILABLE = frozenset(
-    (Cause.NO_ENDPOINT, Cause.FULL, Cause.UNSENT, Cause.REJECTED, Cause.BUSY, Cause.TENANT_CIRCUIT_OPEN)
+    (
+        Cause.NO_ENDPOINT,
+        Cause.FULL,
+        Cause.UNSENT,
+        Cause.REJECTED,
+        Cause.BUSY,
+        Cause.DECLINED,
+        Cause.SPENDING_CAP,
+        Cause.TENANT_CIRCUIT_OPEN,
+    )
 )
 
 
@@ -59,13 +72,15 @@ UNAVAILABLE = frozenset(
 class RemoteFault:
     """An upstream failure.
 
-    unsent: certainly no byte of the request reached the upstream, so failover is safe.
+    unsent: certainly no backend has worked on the request, so failover is safe.
     endpoint: "host:port" if one was chosen; for logs, never for clients.
+    is_limited: a provider gateway rejected the request because of a rate or concurrency limit.
     """
 
     cause: Cause
     unsent: bool
     endpoint: str | None = None
+    is_limited: bool = False
 
     @property
     def status(self) -> int:

@@ -22,10 +22,13 @@ from edge.wire.messages import Reply, Response
 from edge.wire.pool import Cluster, Endpoint
 from edge.wire.response_parser import ResponseParser
 from edge.wire.response_writer import ResponseWriter
+from edge.wire.sse import has_whole_event, is_event_stream
 from edge.wire.timer_wheel import TimerWheel
 from edge.wire.upstream import UpstreamConnection, UpstreamRequest
 
 _SAFE: Final = frozenset((b"GET", b"HEAD", b"OPTIONS"))
+
+_EXCERPT_BYTES: Final = 4096
 
 _MAX_ATTEMPTS: Final = 16
 """The limit across all clusters, so that a route with many candidates cannot cause a retry storm."""
@@ -136,6 +139,8 @@ class Forwarder(UpstreamRequest):
         if upstream is None:
             return
         reader = upstream.reader
+        if not self._replying and self._holds_reply(reader):
+            return
         if self._max_response_bytes and self._exceeds_size_limit(reader):
             self._fail(Cause.TOO_LARGE)
             return
@@ -162,7 +167,9 @@ class Forwarder(UpstreamRequest):
         if reader.faulty:
             self._fail(Cause.PROTOCOL)
         elif not writer.paused:
-            self._arm(upstream, self._cluster.timeouts.idle_s)
+            timeouts = self._cluster.timeouts
+            is_first = timeouts.first_event_s > 0 and writer.awaits_first_event
+            self._arm(upstream, timeouts.first_event_s if is_first else timeouts.idle_s)
 
     def on_lost(self, cause: Cause) -> None:
         """Retry a safe request that hit a stale pooled connection; otherwise fail."""
@@ -195,6 +202,25 @@ class Forwarder(UpstreamRequest):
             self._fail(Cause.TOTAL_TIMEOUT)
         else:
             self._fail(Cause.IDLE_TIMEOUT if self._replying else Cause.FIRST_BYTE_TIMEOUT)
+
+    def _holds_reply(self, reader: ResponseParser) -> bool:
+        """Keep a response back while the handler needs more of its body, or drop one that it takes back."""
+        reply, handler = reader.reply, self._writer.handler
+        if reply is None or not handler.holds(reply):
+            return False
+        body = reader.collect()
+        is_stream = is_event_stream(reply.get(b"content-type"))
+        is_enough = len(body) >= _EXCERPT_BYTES or (is_stream and has_whole_event(body))
+        if not (reader.complete or reader.faulty or is_enough):
+            return True
+        handler.excerpt = body[:_EXCERPT_BYTES]
+        if not handler.takes_back(reply):
+            return False
+        fault = RemoteFault(Cause.DECLINED, unsent=True, endpoint=self._name())
+        handler.is_forwarded = False
+        self._end_refused(reader)
+        self._start_over(handler.on_unsent(fault))
+        return True
 
     def _begin_reply(self, reader: ResponseParser) -> bool:
         """Pass the response head on. Return False if it is incomplete or ends this attempt."""
@@ -249,10 +275,10 @@ class Forwarder(UpstreamRequest):
         else:
             self._give_up(cause)
 
-    def _give_up(self, cause: Cause) -> None:
+    def _give_up(self, cause: Cause, *, is_limited: bool = False) -> None:
         """Leave this cluster: fail over if nothing was sent, otherwise respond with an error."""
         handler = self._writer.handler
-        fault = RemoteFault(cause, unsent=not handler.is_forwarded, endpoint=self._name())
+        fault = RemoteFault(cause, not handler.is_forwarded, self._name(), is_limited)
         if handler.is_forwarded or self._is_exhausted():
             self._writer.respond(handler.on_failed(fault))
             return
@@ -274,19 +300,24 @@ class Forwarder(UpstreamRequest):
 
     def _fail_over_unsent(self, reader: ResponseParser, reply: Reply) -> None:
         """Fail over after a trusted provider gateway reported that it forwarded nothing."""
-        handler, upstream, endpoint = self._writer.handler, self._upstream, self._name()
+        handler, endpoint = self._writer.handler, self._name()
         handler.is_forwarded = False
         self._response_bytes = 0
         if reply.get(b"x-ai-provider-full") != b"1":
             self._end_upstream(ok=None)
-            self._give_up(Cause.UNSENT if reply.status == 503 else Cause.REJECTED)
+            cause = Cause.UNSENT if reply.status == 503 else Cause.REJECTED
+            self._give_up(cause, is_limited=reply.status == 429)
             return
-        if upstream is not None and reader.complete:  # this is routine, so save the next handshake
+        self._end_refused(reader)
+        self._start_over(handler.on_unsent(RemoteFault(Cause.BUSY, unsent=True, endpoint=endpoint)))
+
+    def _end_refused(self, reader: ResponseParser) -> None:
+        """End an attempt that was refused for load. That is routine, so keep the connection if possible."""
+        if self._upstream is not None and reader.complete:
             reader.raw, reader.pieces = None, []
-            self._complete(upstream)
+            self._complete(self._upstream)
         else:
             self._end_upstream(ok=None)
-        self._start_over(handler.on_unsent(RemoteFault(Cause.BUSY, unsent=True, endpoint=endpoint)))
 
     def _fail(self, cause: Cause) -> None:
         """Fail without retrying: send an error, or truncate a response that has started."""

@@ -60,12 +60,15 @@ class Handler:
     body_limit: after `on_head` the engine lowers it to the listener's limit; a larger body gets 413.
     connect_s: the engine adds the time of each attempt to open an upstream connection.
     is_forwarded: set by the engine while a backend may have received the request.
+    excerpt: set by the engine to the start of a held body, a stream's first piece, and at last the end of a
+        stream or of an error's body.
     """
 
-    __slots__ = ("body_limit", "connect_s", "is_forwarded", "observer", "rewriter")
+    __slots__ = ("body_limit", "connect_s", "excerpt", "is_forwarded", "observer", "rewriter")
 
     body_limit: int
     connect_s: float
+    excerpt: bytes
     is_forwarded: bool
     observer: BodyObserver | None
     rewriter: BodyRewriter | None
@@ -99,6 +102,22 @@ class Handler:
 
     def says_unsent(self, reply: Reply) -> bool:
         """Return whether this error is a trusted report that nothing was forwarded."""
+        raise NotImplementedError
+
+    def holds(self, reply: Reply) -> bool:
+        """Return whether the response head should wait for the start of the body, to be judged with it."""
+        raise NotImplementedError
+
+    def takes_back(self, reply: Reply) -> bool:
+        """Return whether a held response is a refusal after which the request may go elsewhere."""
+        raise NotImplementedError
+
+    def is_waiting(self) -> bool:
+        """Return whether the outcome after a WAIT is still to come."""
+        raise NotImplementedError
+
+    def withdraw(self) -> None:
+        """Forget the callback of `on_wait`, because the engine answers the request itself."""
         raise NotImplementedError
 
     def on_reply(self, reply: Reply) -> None:

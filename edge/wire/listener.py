@@ -23,6 +23,9 @@ from edge.wire.transports import close_and_accept_backlog
 log = logging.getLogger(__name__)
 
 _WARNING_INTERVAL_S: Final = 60.0
+_QUEUE_GRACE_S: Final = 5.0
+"""How long queued requests may still get a slot during a drain, before they are sent to another gateway."""
+_FLUSH_S: Final = 0.05
 _MAX_EXCESS_CONNECTIONS: Final = 64
 """Connections over max_connections that still get a 503. Further ones are closed, to save memory."""
 
@@ -141,14 +144,31 @@ class Listener(ListenerContext):
         self._drained.clear()
         # A client in its handshake may already have sent a request (RFC 8446, 2).
         if self.connections or self._handshaking:
-            try:
-                async with asyncio.timeout(within_s):
-                    await self._drained.wait()
-            except TimeoutError:
-                pass
+            await self._wait_until_drained(within_s)
+        if self._refuse_unsent(only_waiting=False):
+            await asyncio.sleep(_FLUSH_S)  # aborting would discard the refusals
         cut = sum(connection.is_busy for connection in self.connections)
         self.close()
         return cut
+
+    async def _wait_until_drained(self, within_s: float) -> None:
+        left_s = within_s
+        while True:
+            step_s = min(left_s, _QUEUE_GRACE_S)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(step_s):
+                    await self._drained.wait()
+            left_s -= step_s
+            if left_s <= 0 or self._drained.is_set():
+                return
+            self._refuse_unsent(only_waiting=True)
+
+    def _refuse_unsent(self, *, only_waiting: bool) -> bool:
+        has_refused = False
+        for connection in tuple(self.connections):
+            if connection.refuse_if_unsent(only_waiting=only_waiting):
+                has_refused = True
+        return has_refused
 
     def close_idle(self, count: int) -> int:
         """Close up to *count* idle connections, nearest to expiry first, and return how many."""

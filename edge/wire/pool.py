@@ -29,6 +29,7 @@ class Timeouts:
     idle_s: between response reads, while the client keeps up.
     total_s: from the first attempt to the end; None by default, since a completion may stream for hours.
     attempts_s: no new attempt starts after this long.
+    first_event_s: in place of `idle_s` until a stream's first event; 0 for the same.
     """
 
     connect_s: float = 5.0
@@ -36,6 +37,7 @@ class Timeouts:
     idle_s: float = 120.0
     total_s: float | None = None
     attempts_s: float = 10.0
+    first_event_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)

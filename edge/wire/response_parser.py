@@ -13,7 +13,7 @@ from typing import Final
 
 import httptools
 
-from edge.wire.chunks import scan_chunks
+from edge.wire.chunks import chunk_payloads, scan_chunks
 from edge.wire.framing import BodyFraming, body_framing
 from edge.wire.header_names import HOP_BY_HOP, connection_options, normalise
 from edge.wire.messages import Reply
@@ -107,6 +107,13 @@ class ResponseParser:
     def close(self) -> None:
         """Stop parsing and break the reference cycle with httptools."""
         self._parser = None
+
+    def collect(self) -> bytes:
+        """Return the body data that nobody has taken, and keep it in `pieces` across further reads."""
+        if self.raw is not None:
+            self.pieces += chunk_payloads(self.raw)
+            self.raw = None
+        return b"".join(self.pieces)
 
     def feed(self, data: bytes) -> None:
         """Parse *data*, setting `faulty` or `excess` if it is invalid."""

@@ -37,6 +37,7 @@ class ResponseWriter:
         "_ends_by_close",
         "_forwarder",
         "_is_encoded",
+        "_is_error",
         "_keep_alive",
         "_last",
         "_last_framed",
@@ -62,11 +63,16 @@ class ResponseWriter:
         self._previous = self._last = b""
         self._previous_framed = self._last_framed = False
         self._sent = self._limit = 0
+        self._is_error = False
 
     @property
     def paused(self) -> bool:
         """Whether the client is reading too slowly."""
         return self._downstream.paused
+
+    @property
+    def awaits_first_event(self) -> bool:
+        return self._streams_events and not self._sent
 
     def respond(self, response: Response) -> None:
         """Write a complete local response."""
@@ -113,6 +119,7 @@ class ResponseWriter:
         """Run the reply filters and queue the response head for the next write."""
         self.handler.on_reply(reply)
         request = self.request
+        self._is_error = reply.status >= 400
         self._keep_alive = self._downstream.can_keep_alive(request)
         if until is _LENGTH or (until is _HEAD and length is not None and reply.status != 204):
             framing = b"content-length: %b\r\n" % (length or b"0")
@@ -168,6 +175,7 @@ class ResponseWriter:
     def _track(self, piece: bytes) -> None:
         """Count a piece of the body and keep its tail."""
         if self._streams_events and not self._sent:
+            self.handler.excerpt = piece[:_TAIL_BYTES]
             self.handler.on_first_event()
         self._sent += len(piece)
         self._previous, self._previous_framed = self._last, self._last_framed
@@ -179,6 +187,7 @@ class ResponseWriter:
             self._track(b"".join(chunk_payloads(chunks)))
             return
         if self._streams_events and not self._sent:
+            self.handler.excerpt = chunks  # the framing has lines of its own, which do no harm
             self.handler.on_first_event()
         self._sent += data_bytes
         self._previous, self._previous_framed = self._last, self._last_framed
@@ -188,18 +197,16 @@ class ResponseWriter:
         """End a response whose upstream failed midway, so that the client sees it as incomplete."""
         response = self.handler.on_failed(fault)
         event = (
-            error_event(
-                response.body,
-                _payload(self._previous, self._previous_framed) + _payload(self._last, self._last_framed),
-            )
-            if self._streams_events and not self._is_encoded
-            else b""
+            error_event(response.body, self._tail()) if self._streams_events and not self._is_encoded else b""
         )
         if event and self.request.method != b"HEAD":
             self._out.append(chunk(event) if self._chunked else event)
         self._flush()
         self._keep_alive = False
         self._finish(End.UPSTREAM_BROKE, reset=self._ends_by_close and not event)
+
+    def _tail(self) -> bytes:
+        return _payload(self._previous, self._previous_framed) + _payload(self._last, self._last_framed)
 
     def _flush(self) -> None:
         """Write the queued output with one system call."""
@@ -226,6 +233,8 @@ class ResponseWriter:
             return
         self._ended = True
         self._forwarder = None
+        if self._streams_events or self._is_error:
+            self.handler.excerpt = self._tail()
         self.handler.on_end(end, self._sent)
         self._downstream.on_request_done(keep=self._keep_alive, reset=reset)
 

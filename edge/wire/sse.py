@@ -15,6 +15,11 @@ def is_event_stream(content_type: bytes | None) -> bool:
     return content_type is not None and content_type.lstrip().lower().startswith(b"text/event-stream")
 
 
+def has_whole_event(body: bytes) -> bool:
+    """Whether *body* has the blank line that ends an event."""
+    return b"\n\n" in body or b"\r\n\r\n" in body or b"\r\r" in body
+
+
 def error_event(data: bytes, last_piece: bytes) -> bytes:
     """Encode an error event with the single line *data*; empty if *last_piece* contained [DONE].
 

@@ -115,6 +115,9 @@ class UpstreamConnection(asyncio.Protocol, Timer):
             transport.write(body)
         self.reader.expect(method)  # safe after the write: nothing is read before this returns
 
+    def expire_in(self, seconds: float) -> None:
+        self._dispatcher.wheel.arm(self, seconds)
+
     def release(self) -> bool:
         """Pool the connection after a complete response, and return whether it was kept.
 

@@ -100,7 +100,7 @@ OTHERS = {
     "route-dropped": Sabotage("operator_restart", "The new leader renews", "changed gateway-provider-west", before=("The new leader renews", drop_west)),
     "stale-overlay-refused": Sabotage("control_plane_outage", TRAFFIC, r"\d+ x 503", (EDGE_CONFIG, r"( +)hard_expiry: serve", r"\1hard_expiry: reject\n\1expires_after_seconds: 12")),
     "ready-too-long": Sabotage("control_plane_outage", TIMES, "unready took", ("manifests/network-control.yaml", r"maxAge: \w+", "maxAge: 22s"), ("Start streaming", ignore_overlay_age)),
-    "streams-cut": Sabotage("control_plane_outage", "No stream", "a stream was cut", (EDGE_CONFIG, " read_timeout_ms: 60000", " total_timeout_ms: 2000")),
+    "streams-cut": Sabotage("control_plane_outage", "No stream", "a stream was cut", (EDGE_CONFIG, " read_timeout_ms: 120000", " total_timeout_ms: 2000")),
     "peer-never-heard": Sabotage("control_plane_outage", "Start edge-control", "state of gateway-provider-west", before=("Start edge-control", stop_operator(WEST)), bounds={"rejoin": 25}),
     "unknown-model-forbidden": Sabotage("boundary", "A request for an unknown", "status 403", (EDGE_CONFIG, r'demo: \["\*"\]', "demo: [shared-model]")),
     "model-published": Sabotage("boundary", "Model servers are not", "LoadBalancer Service sim", ("manifests/sim.yaml", r"  selector: \{app", r"  type: LoadBalancer\n\g<0>")),

@@ -6,7 +6,7 @@ import asyncio
 import itertools
 import textwrap
 import time
-from collections.abc import AsyncIterator, Coroutine, Mapping
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -58,10 +58,10 @@ def write(folder: Path, text: str) -> Path:
     return file
 
 
-def outside(lines: list[bytes]) -> ProcessContext:
+def outside(lines: list[bytes], now: Callable[[], float] = time.monotonic) -> ProcessContext:
     ids = itertools.count(1)
     return ProcessContext(
-        time.monotonic, time.time, lambda: f"id-{next(ids)}", lambda row: lines.append(row.line().encode())
+        now, time.time, lambda: f"id-{next(ids)}", lambda row: lines.append(row.line().encode())
     )
 
 
@@ -71,7 +71,9 @@ def built(file: Path, environ: Mapping[str, str] | None = None) -> RuntimeConfig
 
 
 @asynccontextmanager
-async def edge(folder: Path, text: str | None, *, follow: bool = False) -> AsyncIterator[Edge]:
+async def edge(
+    folder: Path, text: str | None, *, follow: bool = False, now: Callable[[], float] = time.monotonic
+) -> AsyncIterator[Edge]:
     """Run a gateway for the duration of the block.
 
     text: None to use the existing file. follow: watch files and overlays; if false, the test calls
@@ -79,7 +81,7 @@ async def edge(folder: Path, text: str | None, *, follow: bool = False) -> Async
     """
     file = folder / "praxis.yaml" if text is None else write(folder, text)
     lines: list[bytes] = []
-    everything = outside(lines)
+    everything = outside(lines, now)
     first = build(load_partial(file, {}), everything)
     async with Engine() as engine, AsyncExitStack() as stack:
         server = Server(engine, everything)

@@ -50,6 +50,11 @@ class RawClient:
                 if interim or reply.status >= 200:
                     return reply
 
+    async def patient_reply(self) -> RawReply:
+        """Read the response to a POST or GET for up to an hour, which suits virtual time. Raises Closed."""
+        async with asyncio.timeout(3600):
+            return await self._one(b"POST")
+
     async def exchange(self, data: bytes) -> RawReply:
         """Send and read one reply."""
         await self.send(data)

@@ -50,7 +50,7 @@ class ApiKeyAuth(_FilterMetadata):
     is_bearer: the key is sent as `Authorization: Bearer`.
     filter_id: identifies the filter across reloads.
     file_digests: the keys that came from the key file.
-    known: bounded cache of (tenant, key) by valid header value, dropped on reload.
+    known: bounded cache of (tenant, key, digest) by valid header value, dropped on reload.
     """
 
     tenants: dict[bytes, str]
@@ -62,7 +62,7 @@ class ApiKeyAuth(_FilterMetadata):
     failure_limit: FailureLimit
     blocks_addresses: bool
     failures: TokenBuckets
-    known: dict[bytes, tuple[str, bytes]] = field(default_factory=dict)
+    known: dict[bytes, tuple[str, bytes, bytes]] = field(default_factory=dict)
 
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> ApiKeyAuth:
@@ -96,17 +96,30 @@ class ApiKeyAuth(_FilterMetadata):
         if sent is None and other is not None and self.is_bearer:
             sent = _BEARER + other
         if sent is None:
-            if exchange.tenant is not None:  # jwt_auth has accepted a token
-                return None
-            if self.demo_tenant is None or not _is_loopback(exchange.peer.address):
-                return refuse(exchange, 401, "unauthorized", fields=_CHALLENGE)
-            exchange.tenant = self.demo_tenant
-            return None
+            return self._without_key(exchange)
         match = self.known.get(sent) or self._look_up(sent)
         if match is None or (self.blocks_addresses and self._is_blocked(exchange)):
             return self._reject(exchange)
         exchange.tenant = match[0]
+        exchange.api_key = match[2]
         _strip_key(fields, match[1])
+        return None
+
+    def on_recheck(self, exchange: Exchange) -> Response | None:
+        digest = exchange.api_key
+        if digest is None:
+            return self._without_key(exchange)
+        exchange.tenant = self.tenants.get(digest)
+        if exchange.tenant is None:
+            return refuse(exchange, 401, "unauthorized", fields=_CHALLENGE)
+        return None
+
+    def _without_key(self, exchange: Exchange) -> Response | None:
+        if exchange.tenant is not None:  # jwt_auth has accepted a token
+            return None
+        if self.demo_tenant is None or not _is_loopback(exchange.peer.address):
+            return refuse(exchange, 401, "unauthorized", fields=_CHALLENGE)
+        exchange.tenant = self.demo_tenant
         return None
 
     def _is_blocked(self, exchange: Exchange) -> bool:
@@ -121,8 +134,8 @@ class ApiKeyAuth(_FilterMetadata):
         message = "Too many incorrect API keys from this address."
         return refuse(exchange, 429, "rate_limit_exceeded", message, retry_after_s=math.ceil(1 / limit.rate))
 
-    def _look_up(self, sent: bytes) -> tuple[str, bytes] | None:
-        """Return (tenant, key) for a header value, or None if the key is unknown."""
+    def _look_up(self, sent: bytes) -> tuple[str, bytes, bytes] | None:
+        """Return (tenant, key, digest) for a header value, or None if the key is unknown."""
         key = sent
         if self.is_bearer:
             if not sent.startswith(_BEARER) and sent[:7].lower() != b"bearer ":
@@ -131,13 +144,14 @@ class ApiKeyAuth(_FilterMetadata):
         key = key.strip()
         if not key or len(key) > _MAX_KEY:
             return None
-        tenant = self.tenants.get(_sha256(key).digest())
+        digest = _sha256(key).digest()
+        tenant = self.tenants.get(digest)
         if tenant is None:
             return None
         if len(self.known) >= _CACHE_SIZE:
             self.known.clear()
-        self.known[sent] = tenant, key
-        return tenant, key
+        self.known[sent] = tenant, key, digest
+        return tenant, key, digest
 
 
 def _strip_key(fields: dict[bytes, bytes], key: bytes) -> None:

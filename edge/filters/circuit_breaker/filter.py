@@ -15,13 +15,16 @@ from edge.chain import Exchange, Reply, Response, Traits, refuse
 from edge.filters.circuit_breaker.options import Options
 from edge.filters.circuit_breaker.state import BreakerSettings, BreakerState, admit, forget_probe, record
 from edge.filters.context import FilterConfigError, FilterContext
-from edge.filters.failure_policy import BY_CAUSE, policy_for_status
+from edge.filters.failure_policy import BY_CAUSE, final_sign
+from edge.routing.health import Sign
 from edge.wire.faults import Cause
+from edge.wire.sse import is_event_stream
 from grid.telemetry.metrics import Counter
 
 log = logging.getLogger("edge.circuit_breaker")
 
 _STATE: Final = ((b"x-circuit-state", b"open"),)
+_FAILURES: Final = (Sign.ERROR, Sign.SILENCE, Sign.UNAVAILABLE, Sign.NOT_READY)
 _IDLE_WINDOWS: Final = 3  # recovery windows without a request, after which an open circuit is out of date
 
 
@@ -136,8 +139,13 @@ class CircuitBreaker(_FilterMetadata):
             self._update(rule, BreakerState(rule.settings.failures - 1), rule.circuit.tenant)
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
-        """Count a probe at its response head, since its body may stream for minutes."""
-        if self.probes and not reply.local and exchange in self.probes:
+        """Count a probe at its response head or its first event, since it may stream for minutes."""
+        is_probe = bool(self.probes) and not reply.local and exchange in self.probes
+        if is_probe and not is_event_stream(reply.get(b"content-type")):
+            self.on_end(exchange)
+
+    def on_stream(self, exchange: Exchange) -> None:
+        if self.probes and exchange in self.probes:
             self.on_end(exchange)
 
     def on_end(self, exchange: Exchange) -> None:
@@ -184,7 +192,9 @@ def _outcome(exchange: Exchange, attempt: int) -> str | None:
         return BY_CAUSE[exchange.attempts[attempt].cause].breaker
     if exchange.fault is not None:
         return BY_CAUSE[exchange.fault.cause].breaker
-    if exchange.refusal is not None or exchange.status is None:
+    if exchange.refusal is not None or exchange.status is None or exchange.was_shed:
         return None
-    policy = policy_for_status(exchange.status) if exchange.status >= 500 else None
-    return "ok" if policy is None else policy.breaker
+    sign = final_sign(exchange)
+    if sign is Sign.ABANDONED or (sign is Sign.SHED and exchange.status != 429):
+        return None
+    return "tenant" if sign in _FAILURES else "ok"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Hashable
-from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -23,6 +22,7 @@ from edge.routing.select import RouteQuery
 from edge.routing.snapshot import Snapshot
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.pool import Cluster
+from grid.contract.names import INFERENCE_MODEL
 
 _FULL: Final = Reason.FULL
 _BOUND: Final = Reason.BOUND
@@ -43,9 +43,9 @@ def start_failover(
 
 
 class BalancedFailover(RequestFailover):
-    """A refusal for lack of room is no failure: it ejects nobody and spends no attempt.
+    """A refusal for lack of room is no failure: it spends no attempt.
 
-    It is also the queue's `Waiter`. A request that has waited is placed by the overlay of that moment.
+    It is also the queue's `Waiter`. A request that has waited is decided by what holds when it leaves.
     """
 
     def __init__(
@@ -67,19 +67,18 @@ class BalancedFailover(RequestFailover):
         self._reason: Reason | None = None
         self._error: Exception | None = None
         self._queued_s = -1.0
-        self._is_pinned = True
+        self._refusal: Response | None = None
         self._sent_ceiling = False
         self._just_bound = False
 
     def begin(self) -> Reason | None:
         routing, exchange, now = self._routing, self._exchange, self._began_at
-        self._is_pinned = False
         if routing.retry_budget is not None:
             routing.retry_budget.count_request()
         if self._balancing.by_prefix and self._session is None:
             secret, body = routing.rules.secrets[0], exchange.request.body
             self._prefix = prefix_key(secret, exchange.tenant or "", self._model, body)
-        if self._model in self._balancing.scheduler.queue.models:  # do not overtake those that wait
+        if self._balancing.scheduler.queue.length and self._would_overtake():
             return self._enqueue(now)
         reason = self._place(now)
         return self._enqueue(now) if reason is _FULL else reason
@@ -109,12 +108,15 @@ class BalancedFailover(RequestFailover):
         return self._exchange.end is not None
 
     def claim(self, now: float) -> bool:
-        self._snapshot = self._balancing.snapshot_for(self._exchange.tenant, self._model) or self._snapshot
         self._refused = ()
-        if self._attempts is not None:  # time in the queue is not time spent on attempts
-            self._attempts = replace(self._attempts, until=now + self._routing.within_s)
         self._began_at = now
         try:
+            self._refusal = self._catch_up()
+            if self._refusal is not None:
+                return True
+            if self._attempts is not None:  # time in the queue is not time spent on attempts
+                self._attempts = self._attempts.renewed(self._unreached, now + self._routing.within_s)
+                self._unreached = ()
             self._reason = self._place(now)
         except Exception as error:  # noqa: BLE001 - raised in `_answer`, so that only this request fails
             self._error = error
@@ -132,9 +134,32 @@ class BalancedFailover(RequestFailover):
     def _answer(self, reason: Reason | None) -> Response | None:
         if self._error is not None:
             raise self._error
-        if reason is None:
-            return None
+        if reason is None or self._refusal is not None:
+            return self._refusal
         return refusal(self._exchange, Reason.CLOSED if reason is Reason.UNKNOWN else reason)
+
+    def _adopt(self, routing: RoutingState) -> bool:
+        if routing.balancing is None:
+            return False
+        self._routing = routing
+        self._balancing = routing.balancing
+        return True
+
+    def _would_overtake(self) -> bool:
+        """Return whether requests wait for this model, or for another one at the same servers."""
+        waiting = self._balancing.scheduler.queue.models
+        if self._model in waiting:
+            return True
+        own = self._limited_clusters(self._model)
+        return bool(own) and any(own & self._limited_clusters(model) for model in waiting)
+
+    def _limited_clusters(self, model: str) -> set[str]:
+        """Return the model's servers that have a ceiling. A provider gateway counts its own backends."""
+        route = self._snapshot.routes.get((INFERENCE_MODEL, model))
+        if route is None:
+            return set()
+        clusters = {each.cluster for each in route.candidates if each.max_concurrency}
+        return clusters - self._routing.hops
 
     def _without_candidate(self, reason: Reason, now: float) -> Response | None:
         return refusal(self._exchange, self._enqueue(now)) if reason is _FULL else None
@@ -143,6 +168,7 @@ class BalancedFailover(RequestFailover):
         """Queue the request and return QUEUED, or return FULL if it may not wait."""
         routing, exchange, scheduler = self._routing, self._exchange, self._balancing.scheduler
         self._target = exchange.cluster = exchange.candidate = exchange.upstream = None
+        exchange.is_external = exchange.is_unjudged = False
         line = Line(exchange.tenant or "", self._model, self._join_lane(now))
         if self._queued_s >= 0:
             scheduler.queue.put(line, self)
@@ -169,7 +195,7 @@ class BalancedFailover(RequestFailover):
 
     def _bound_to(self, kind: str, now: float) -> str:
         rules, session = self._routing.rules, self._session
-        if session is None or self._just_bound:
+        if session is None or self._just_bound or not rules.secrets:
             return ""
         found = self._routing.bindings.find(session.affinity_key(rules, kind, self._model), rules.limits, now)
         return "" if found is None else found.stable_id
@@ -191,6 +217,7 @@ class BalancedFailover(RequestFailover):
         exchange.active_attempt = ActiveAttempt(
             self._balancing.load, backend, now, _asks_for_stream(request.body)
         )
+        exchange.probe_path = request.path if self._may_probe(target) else b""
         has_choice = exchange.decision is not _BOUND and exchange.decision is not _CROWDED
         ceiling = candidate.max_concurrency or (candidate.learned_concurrency if has_choice else 0)
         self._sent_ceiling = ceiling > 0 and target.trusts_unsent and not self._is_pinned
@@ -198,6 +225,19 @@ class BalancedFailover(RequestFailover):
             request.fields[CEILING] = b"%d" % ceiling
         else:
             request.fields.pop(CEILING, None)
+
+    def _may_probe(self, target: RouteTarget) -> bool:
+        """Only an own server with an alternative is probed. Grid checks the providers of an overlay."""
+        is_static = self._routing.age is None
+        if (
+            not is_static
+            or target.is_hop
+            or target.candidate.may_be_external
+            or self._exchange.mcp is not None
+        ):
+            return False
+        route = self._snapshot.routes.get((INFERENCE_MODEL, self._model))
+        return route is not None and len(route.candidates) > 1
 
 
 def _asks_for_stream(body: bytes | bytearray) -> bool:

@@ -5,18 +5,29 @@ from __future__ import annotations
 import json
 from typing import Final
 
-from edge.chain import Exchange, Response
+from edge.chain import Exchange, Response, refuse
 from edge.filters.failure_policy import BY_CAUSE
+from edge.filters.grid_route.in_force import catch_up
+from edge.filters.grid_route.refusals import over_budget
 from edge.filters.grid_route.state import RoutingState
-from edge.filters.grid_route.targets import CANDIDATE, GRID, REQUEST_ID, REVISION, ModelTargets, RouteTarget
+from edge.filters.grid_route.targets import (
+    CANDIDATE,
+    CLIENT_DETAILS,
+    GRID,
+    REQUEST_ID,
+    REVISION,
+    ModelTargets,
+    RouteTarget,
+)
 from edge.filters.model_field import replace_model
 from edge.routing.attempts import AttemptBudget
 from edge.routing.bindings import BindingOutcome
 from edge.routing.decision import Reason
+from edge.routing.health import Sign
 from edge.routing.placement import Session
 from edge.routing.select import RouteQuery
 from edge.routing.snapshot import Snapshot
-from edge.wire.faults import RemoteFault
+from edge.wire.faults import Cause, RemoteFault
 from edge.wire.pool import Cluster
 from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
 from grid.contract.overlay import Candidate
@@ -28,12 +39,14 @@ _FULL: Final = Reason.FULL
 
 
 class RequestFailover:
-    """One request's attempts. All of them use the same snapshot, even if the overlay is reloaded."""
+    """One request's attempts. They use one snapshot, unless it waits or the configuration changes."""
 
     __slots__ = (
         "_attempts",
         "_began_at",
+        "_declined",
         "_exchange",
+        "_is_pinned",
         "_is_renamed",
         "_is_retry",
         "_model",
@@ -43,6 +56,7 @@ class RequestFailover:
         "_snapshot",
         "_target",
         "_turn",
+        "_unreached",
     )
 
     def __init__(
@@ -64,6 +78,9 @@ class RequestFailover:
         self._outcome = _NO_SESSION
         self._turn = -1
         self._is_renamed = self._is_retry = False
+        self._is_pinned = False
+        self._declined: tuple[str, ...] = ()
+        self._unreached: tuple[str, ...] = ()
 
     def begin(self) -> Reason | None:
         """Route to the first candidate, or return the reason why there is none."""
@@ -86,6 +103,7 @@ class RequestFailover:
         """Route to *candidate* and never fail over, because no other has the request's state."""
         routing = self._routing
         self._attempts = AttemptBudget(max_attempts=1)
+        self._is_pinned = True
         self._exchange.decision = _BOUND
         routing.decision_counts[_BOUND].value += 1
         self._send_to(routing.target(self._snapshot, candidate), self._began_at)
@@ -121,7 +139,11 @@ class RequestFailover:
             return None
         failed, now = self._target.candidate, routing.now()
         policy, budget = BY_CAUSE[fault.cause], routing.retry_budget
-        routing.eject(self._exchange, policy)
+        routing.judge.on_unsent(self._exchange, fault)
+        if fault.cause is Cause.DECLINED:
+            self._declined += (failed.stable_id,)
+        elif policy.sign is Sign.UNREACHABLE:
+            self._unreached += (failed.stable_id,)
         before = self._attempts or AttemptBudget(
             max_attempts=routing.max_attempts, until=self._began_at + routing.within_s
         )
@@ -131,11 +153,36 @@ class RequestFailover:
         if budget is not None and not policy.is_local and not budget.take(now):
             routing.metrics.retries_denied.add()
             return None
+        if self._exchange.configuration.is_retired:
+            refusal = self._catch_up()
+            if refusal is not None:
+                return refusal
         reason = self._place(now)
         if reason is not None:
             return self._without_candidate(reason, now)
         routing.metrics.failovers.add(failed.name, failed.site, fault.cause)
-        return routing.clusters.get(self._target.cluster)
+        return self._routing.clusters.get(self._target.cluster)
+
+    def _catch_up(self) -> Response | None:
+        """Take the identity, configuration and overlay that hold now. Return any refusal by them."""
+        exchange = self._exchange
+        outcome = catch_up(exchange, self._routing)
+        if isinstance(outcome, Response):
+            return outcome
+        if not self._adopt(outcome):
+            return refuse(exchange, 503, "configuration_changed", retry_after_s=1)
+        snapshot = outcome.snapshot_for(exchange.tenant, self._model)
+        if snapshot is None:
+            return refuse(exchange, 503, "no_overlay", "No routes are loaded yet.", retry_after_s=1)
+        self._snapshot = snapshot
+        return over_budget(exchange, snapshot)
+
+    def _adopt(self, routing: RoutingState) -> bool:
+        """Route by *routing* from now on. Return False if it needs another kind of failover."""
+        if (routing.balancing is None) != (self._routing.balancing is None):
+            return False
+        self._routing = routing
+        return True
 
     def _without_candidate(self, reason: Reason, now: float) -> Response | None:  # noqa: ARG002
         """Return the response when no candidate takes over; None reports the last failure."""
@@ -176,6 +223,7 @@ class RequestFailover:
         query = RouteQuery(INFERENCE_MODEL if self._exchange.mcp is None else MCP_TOOL, model)
         if self._attempts is not None:
             query.tried = self._attempts.tried
+            query.declined = self._declined
         route = self._snapshot.routes.get((query.kind, model))
         if route is not None and (routing.is_round_robin or route.ramping):
             if self._turn < 0:
@@ -201,10 +249,11 @@ class RequestFailover:
             routing.metrics.selections.add(target.candidate.name, target.candidate.site)
         else:
             target.selected.value += 1
-        if routing.ejections.until:
-            routing.ejections.start_probe(target.cluster, now)
-            routing.ejections.start_probe(target.stable_id, now)
-        if self._snapshot.is_derived and exchange.model is not None:
+        board = routing.judge.board
+        if board.troubled:
+            board.start_trial(target.cluster, now)
+            board.start_trial(target.stable_id, now)
+        if (self._snapshot.is_derived or self._is_renamed) and exchange.model is not None:
             self._name_model(target.candidate.name)
         self._target = target
         exchange.cluster = target.cluster
@@ -212,6 +261,15 @@ class RequestFailover:
         exchange.trusts_unsent = target.trusts_unsent
         exchange.listed_at = routing.overlays.listed_at.get(target.cluster, 0.0)
         exchange.credential = target.credential
+        exchange.sent_at = now
+        exchange.is_unjudged = True
+        exchange.is_external = target.candidate.external is True
+        if routing.retried_clusters or exchange.take_back is not None:
+            may_retry = target.cluster in routing.retried_clusters and not self._is_pinned
+            exchange.take_back = routing.judge.did_no_work if may_retry else None
+        if exchange.is_external and not target.is_hop:
+            for name in CLIENT_DETAILS:
+                exchange.request.fields.pop(name, None)
         if target.is_hop:
             fields = exchange.request.fields
             fields[CANDIDATE] = target.candidate_header

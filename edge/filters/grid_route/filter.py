@@ -13,16 +13,18 @@ from functools import partial
 from typing import ClassVar, Final
 from urllib.parse import unquote_to_bytes
 
-from edge.chain import WAIT, Exchange, Reply, Response, Traits, refuse
+from edge.chain import WAIT, Chain, Exchange, Reply, Response, Traits, refuse
 from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.grid_route.balanced import start_failover
 from edge.filters.grid_route.decision_log import DecisionFormatter
+from edge.filters.grid_route.in_force import catch_up
+from edge.filters.grid_route.judge import Judge, ProbeMemory
 from edge.filters.grid_route.mcp_catalog import ToolCatalog
 from edge.filters.grid_route.mcp_endpoint import McpEndpoint
 from edge.filters.grid_route.models_endpoint import AllowedModels, list_response, model_response
 from edge.filters.grid_route.options import AffinityOptions, Options, StoredResponseOptions
 from edge.filters.grid_route.queue_scheduler import QueueScheduler
-from edge.filters.grid_route.refusals import refusal
+from edge.filters.grid_route.refusals import over_budget, refusal
 from edge.filters.grid_route.shared_bindings import BindingBacklog, SharedBindings
 from edge.filters.grid_route.sources import overlay_file, read_secrets, static_snapshot
 from edge.filters.grid_route.state import Balancing, RoutingState
@@ -35,8 +37,7 @@ from edge.routing.attempts import RetryBudget
 from edge.routing.bindings import BindingLimits, SessionBindings
 from edge.routing.coverage import routable
 from edge.routing.decision import Reason
-from edge.routing.ejection import Ejections
-from edge.routing.overlay_store import OverlayView
+from edge.routing.overlay_store import OverlayStore, OverlayView
 from edge.routing.placement import PlacementRules, Session
 from edge.routing.response_ids import ResponseIdCodec
 from edge.routing.restrictions import Restrictions
@@ -88,6 +89,9 @@ class GridRoute(_FilterMetadata):
         for at, name in enumerate(options.provider_hop_clusters):
             if not context.may_have_cluster(name):
                 raise FilterConfigError(f"no cluster {name!r}", "provider_hop_clusters", at)
+        for at, name in enumerate(options.retry_when_busy):
+            if not context.may_have_cluster(name):
+                raise FilterConfigError(f"no cluster {name!r}", "retry_when_busy", at)
         file = overlay_file(options, context)
         view = (
             file.view(context.clusters, context.topology.sites() if context.topology else None)
@@ -102,14 +106,15 @@ class GridRoute(_FilterMetadata):
             writes=frozenset({"cluster", "candidate", "session", "decision", "credential"}),
         )
         header = affinity.session_header.lower().encode() if affinity else b""
-        routing = _build_state(options, affinity, context)
-        if file is not None:
-            routing.overlays = file.accepted
+        restrictions = options.restrictions()
+        routing = _build_state(
+            options, view, file.accepted if file else OverlayStore(), restrictions, context
+        )
         if affinity and affinity.shared:
             routing.shared = _share_bindings(routing, context)
-        restrictions = options.restrictions()
         if options.spread == "least_request":
-            routing.balancing = _build_balancing(options, view, restrictions, context)
+            routing.balancing = _build_balancing(options, context)
+            routing.judge.load = routing.balancing.load
         stored, responses = options.stored_responses or StoredResponseOptions(), None
         if stored.enabled and affinity and affinity.secret_file:
             responses = StoredResponses(
@@ -150,13 +155,15 @@ class GridRoute(_FilterMetadata):
         return keys is not None
 
     def _route(self, exchange: Exchange, session: Session | None) -> Response | None:
+        if exchange.configuration.is_retired:  # during a slow upload, or a wait for the store
+            return self._hand_over(exchange, session)
         snapshot = self.view.snapshot
         if snapshot is None:
             return refuse(exchange, 503, "no_overlay", "No routes are loaded yet.", retry_after_s=1)
-        exhausted = snapshot.overlay.exhausted_tenants
-        if exhausted and exchange.model is not None and exchange.tenant in exhausted:
-            why = "Your budget is used up. Ask the operator of this service to raise it."
-            return refuse(exchange, 429, "budget_exhausted", why, fields=((b"x-should-retry", b"false"),))
+        if snapshot.overlay.exhausted_tenants:
+            refused = over_budget(exchange, snapshot)
+            if refused is not None:
+                return refused
         if self.restrictions is not None:
             model = exchange.model
             snapshot = self.restrictions.snapshot_for(snapshot, exchange.tenant, model)
@@ -178,10 +185,27 @@ class GridRoute(_FilterMetadata):
         reason = start_failover(self.routing, exchange, exchange.model, snapshot, session).begin()
         return None if reason is None else refusal(exchange, self._classify(reason, exchange.model))
 
+    def _hand_over(self, exchange: Exchange, session: Session | None) -> Response | None:
+        """Let the filter of the configuration in force route the request."""
+        routing = catch_up(exchange, self.routing)
+        if isinstance(routing, Response):
+            return routing
+        chain = exchange.configuration
+        for step in chain.steps if isinstance(chain, Chain) else ():
+            successor = step.filter
+            if isinstance(successor, GridRoute) and successor.routing is routing:
+                return successor._route(exchange, session if successor.affinity else None)
+        return refuse(exchange, 503, "configuration_changed", retry_after_s=1)
+
+    def on_stream(self, exchange: Exchange) -> None:
+        self.routing.judge.on_first_event(exchange)
+
+    def on_end(self, exchange: Exchange) -> None:
+        self.routing.judge.on_end(exchange)
+
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
-        """Update the ejections. If no provider was reached, ask the client to retry."""
-        if reply.status > 400 or self.routing.ejections.until:
-            self.routing.record_reply(exchange, reply)
+        """Judge the server. If no provider was reached, ask the client to retry."""
+        self.routing.judge.on_reply(exchange, reply)
         if exchange.unsent and reply.local:
             reply.status = exchange.status = 503
             reply.set(b"retry-after", b"1")
@@ -238,8 +262,15 @@ class GridRoute(_FilterMetadata):
         return model_response(name) if name in names else refusal(exchange, Reason.UNKNOWN)
 
 
-def _build_state(options: Options, affinity: AffinityOptions | None, context: FilterContext) -> RoutingState:
-    """Build the routing state, keeping bindings and ejections across reloads. Raises FilterConfigError."""
+def _build_state(
+    options: Options,
+    view: OverlayView,
+    overlays: OverlayStore,
+    restrictions: Restrictions | None,
+    context: FilterContext,
+) -> RoutingState:
+    """Build the routing state, keeping bindings and health across reloads. Raises FilterConfigError."""
+    affinity = options.enabled_affinity
     sites = None if options.sites is None else frozenset(options.sites)
     # Grid can drain an API to bring its sessions back. Nothing does that for static candidates.
     holds_outside = options.overlay_file is not None
@@ -247,10 +278,13 @@ def _build_state(options: Options, affinity: AffinityOptions | None, context: Fi
     limits = affinity.limits if affinity else BindingLimits()
     budget = options.retry_budget
     state, filter_id = context.state, context.filter_id
+    memory = state.get_or_create(filter_id, ProbeMemory, ProbeMemory)
     return RoutingState(
         PlacementRules(policy, read_secrets(affinity, context), limits),
         state.get_or_create(filter_id, SessionBindings, SessionBindings),
-        state.get_or_create(filter_id, Ejections, Ejections),
+        Judge(state.health, overlays, memory, state.outbound, context.now, context.wall),
+        view,
+        restrictions,
         frozenset(options.provider_hop_clusters).union(
             context.topology.provider_hops() if context.topology else ()
         ),
@@ -266,19 +300,17 @@ def _build_state(options: Options, affinity: AffinityOptions | None, context: Fi
         options.overlay_file is not None and options.overlay_age.hard_expiry == "reject",
         RetryBudget(budget.percent, budget.min_retries_per_second) if budget else None,
         options.model_header.lower().encode(),
+        frozenset(options.retry_when_busy),
+        overlays=overlays,
     )
 
 
-def _build_balancing(
-    options: Options, view: OverlayView, restrictions: Restrictions | None, context: FilterContext
-) -> Balancing:
+def _build_balancing(options: Options, context: FilterContext) -> Balancing:
     load, queue = load_of(context), options.queue
     make_scheduler = partial(QueueScheduler, load, context.now, random.random)
     scheduler = context.state.get_or_create(context.filter_id, QueueScheduler, make_scheduler)
     by_prefix = options.prefix_affinity
-    return Balancing(
-        load, scheduler, queue.max_requests, queue.timeout_secs, by_prefix, view, restrictions, random.random
-    )
+    return Balancing(load, scheduler, queue.max_requests, queue.timeout_secs, by_prefix, random.random)
 
 
 def _share_bindings(routing: RoutingState, context: FilterContext) -> SharedBindings:

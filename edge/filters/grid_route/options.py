@@ -167,7 +167,7 @@ class QueueOptions(StrictModel):
     timeout_secs: the longest wait, in seconds.
     """
 
-    max_requests: Annotated[int, Field(ge=0, le=4096)] = 256
+    max_requests: Annotated[int, Field(ge=0, le=4096)] = 1024
     timeout_secs: Annotated[float, Field(gt=0, le=3600)] = 30
 
 
@@ -227,6 +227,8 @@ class Options(StrictModel):
     prefix_affinity: send requests that open with the same messages to the same provider.
     max_attempts: candidates tried for one request.
     attempts_secs: seconds after which a request no longer fails over.
+    retry_when_busy: the clusters whose refusal, such as "queue full", proves that they did no work. The
+        request then goes to another candidate.
     tenant_regions: the regions that may serve each tenant.
     default_regions: the regions for all other tenants; any if unset.
     tenant_external_egress: whether providers outside the grid may serve each tenant.
@@ -255,6 +257,7 @@ class Options(StrictModel):
     queue: QueueOptions = Field(default_factory=QueueOptions)
     max_attempts: Annotated[int, Field(ge=1, le=16)] = MAX_ATTEMPTS
     attempts_secs: Seconds = 10
+    retry_when_busy: list[Text] = Field(default_factory=list, max_length=10_000)
     retry_budget: RetryBudgetOptions | None = None
     stored_responses: StoredResponseOptions | None = None
     tenant_regions: dict[Text, list[Text]] = Field(default_factory=dict)

@@ -5,23 +5,22 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 
-from edge.chain import Exchange, Reply
-from edge.filters.failure_policy import BY_CAUSE, FailurePolicy, parse_retry_after, policy_for_status
 from edge.filters.grid_route.decision_log import DecisionFormatter
+from edge.filters.grid_route.judge import Judge
 from edge.filters.grid_route.queue_scheduler import QueueScheduler
 from edge.filters.grid_route.shared_bindings import SharedBindings
 from edge.filters.grid_route.targets import ModelTargets, RouteTarget, TargetCache, build_target
 from edge.routing.attempts import RetryBudget
+from edge.routing.avoidance import exclusions, suspects
 from edge.routing.bindings import BindingOutcome, SessionBindings
 from edge.routing.decision import Reason
-from edge.routing.ejection import Ejections
 from edge.routing.freshness import AgePolicy, may_serve
 from edge.routing.load import Load
 from edge.routing.overlay_store import OverlayStore, OverlayView
 from edge.routing.placement import Placement, PlacementRules, Session, place
 from edge.routing.restrictions import Restrictions
-from edge.routing.select import RouteQuery, Spread, has_own
-from edge.routing.snapshot import Route, Snapshot
+from edge.routing.select import RouteQuery, Spread
+from edge.routing.snapshot import Snapshot
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.pool import Cluster
 from grid.contract.names import INFERENCE_MODEL
@@ -38,20 +37,12 @@ class Balancing:
     max_queued: int
     timeout_s: float
     by_prefix: bool
-    view: OverlayView
-    restrictions: Restrictions | None
     draw: Callable[[], float]
-
-    def snapshot_for(self, tenant: str | None, model: str) -> Snapshot | None:
-        snapshot = self.view.snapshot
-        if snapshot is None or self.restrictions is None:
-            return snapshot
-        return self.restrictions.snapshot_for(snapshot, tenant, model)
 
 
 @dataclass(slots=True, repr=False)
 class RoutingState:
-    """Routing rules, session bindings, ejections and cached decisions.
+    """Routing rules, session bindings, the servers' health and cached decisions.
 
     hops: the clusters that are provider gateways.
     age: None for static candidates.
@@ -62,11 +53,14 @@ class RoutingState:
     shared: set if bindings are shared through a store.
     overlays: has never accepted one if the candidates are static.
     turns: the round-robin counter per model.
+    retried_clusters: those after whose refusal a request may go elsewhere.
     """
 
     rules: PlacementRules
     bindings: SessionBindings
-    ejections: Ejections
+    judge: Judge
+    view: OverlayView
+    restrictions: Restrictions | None
     hops: frozenset[str]
     clusters: Mapping[str, Cluster]
     age: AgePolicy | None
@@ -80,6 +74,7 @@ class RoutingState:
     rejects: bool = False
     retry_budget: RetryBudget | None = None
     model_header: bytes = b"x-model"
+    retried_clusters: frozenset[str] = frozenset()
     shared: SharedBindings | None = None
     balancing: Balancing | None = None
     overlays: OverlayStore = field(default_factory=OverlayStore)
@@ -103,49 +98,41 @@ class RoutingState:
         turn = self.turns[model] = self.turns.get(model, -1) + 1
         return turn
 
+    def snapshot_for(self, tenant: str | None, model: str) -> Snapshot | None:
+        """Return the current snapshot, as narrowed for this tenant and model."""
+        snapshot = self.view.snapshot
+        if snapshot is None or self.restrictions is None:
+            return snapshot
+        return self.restrictions.snapshot_for(snapshot, tenant, model)
+
     def serves(self, snapshot: Snapshot) -> bool:
         """Return whether the overlay is fresh enough to route by."""
         return not self.rejects or (self.age is not None and may_serve(snapshot, self.age, self.wall()))
 
     def place(self, snapshot: Snapshot, query: RouteQuery, session: Session | None, now: float) -> Placement:
-        """Select a candidate, avoiding ejected clusters if another is eligible. *now* is monotonic."""
+        """Select a candidate, avoiding troubled servers if another is eligible. *now* is monotonic."""
         usable = not self.rejects or self.serves(snapshot)
-        if self.ejections.until:
-            self.ejections.restore_relisted(self.overlays.listed_at)
-            ejected = self._ejected_candidates(snapshot, query, now)
-            if ejected:
-                narrower = replace(query, tried=(*query.tried, *ejected))
-                placed = place(snapshot, narrower, session, self.rules, self.bindings, now, usable=usable)
-                if placed.decision.candidate is not None or placed.decision.reason is Reason.FULL:
-                    return placed
-        return place(snapshot, query, session, self.rules, self.bindings, now, usable=usable)
-
-    def eject(self, exchange: Exchange, policy: FailurePolicy, seconds: float | None = None) -> None:
-        """Apply *policy* to the cluster or candidate of the current attempt."""
-        target = exchange.cluster if policy.eject == "cluster" else exchange.candidate
-        if policy.eject is not None and target is not None:
-            listed_at = self.overlays.listed_at.get(target, 0.0)
-            self.ejections.eject(
-                target, self.now(), seconds or policy.eject_s, listed_at, is_busy=policy.is_busy
-            )
-
-    def record_reply(self, exchange: Exchange, reply: Reply) -> None:
-        """Eject or restore the last attempt's target according to the response."""
-        if reply.local:
-            if exchange.fault is not None:
-                self.eject(exchange, BY_CAUSE[exchange.fault.cause])
-            return
-        self.ejections.restore(exchange.cluster or "")
-        policy = policy_for_status(reply.status)
-        if policy is None:
-            self.ejections.restore(exchange.candidate or "", exchange.started_at)
-        else:
-            self.eject(exchange, policy, parse_retry_after(reply.get(b"retry-after") or b"", self.wall()))
+        board = self.judge.board
+        if board.troubled:
+            board.expire(self.overlays.listed_at, now)
+        route = snapshot.routes.get((query.kind, query.name)) if board.troubled or query.declined else None
+        if route is None:
+            return place(snapshot, query, session, self.rules, self.bindings, now, usable=usable)
+        if query.load is not None:
+            query.load.suspects = suspects(route, board)
+        *stricter, loosest = exclusions(route, query, self.rules.policy, board, now)
+        for avoided in stricter:
+            narrower = replace(query, tried=(*query.tried, *avoided))
+            placed = place(snapshot, narrower, session, self.rules, self.bindings, now, usable=usable)
+            if placed.decision.candidate is not None or placed.decision.reason is Reason.FULL:
+                return placed
+        widest = replace(query, tried=(*query.tried, *loosest))
+        return place(snapshot, widest, session, self.rules, self.bindings, now, usable=usable)
 
     def cached_targets(self, snapshot: Snapshot, model: str) -> ModelTargets | None:
-        """Return the model's cached decisions, or None if ejections or expiry could change them."""
+        """Return the model's cached decisions, or None if health or expiry could change them."""
         cache = self._cache
-        if cache.snapshot is not snapshot or self.ejections.until or self.rejects:
+        if cache.snapshot is not snapshot or self.judge.board.troubled or self.rejects:
             return None
         return cache.by_model.get(model)
 
@@ -156,12 +143,12 @@ class RoutingState:
         return found or build_target(snapshot, candidate, self.hops, self.clusters, self.metrics)
 
     def remember(self, snapshot: Snapshot, query: RouteQuery, chosen: RouteTarget, reason: Reason) -> None:
-        """Cache a first attempt's decision, unless a cluster is ejected or the choice varies per request."""
+        """Cache a first attempt's decision, unless a server is troubled or the choice varies per request."""
         if snapshot.is_derived:
             return
         if self._cache.snapshot is not snapshot:
             self._cache = TargetCache(snapshot)
-        if chosen.selected is None or self.ejections.until or query.kind != INFERENCE_MODEL:
+        if chosen.selected is None or self.judge.board.troubled or query.kind != INFERENCE_MODEL:
             return
         cache = self._cache
         cache.by_id[chosen.stable_id] = chosen
@@ -170,25 +157,3 @@ class RoutingState:
             cached_targets.bound[chosen.stable_id] = chosen
         elif reason is Reason.RANK and not self.is_round_robin and not self.spreads_by_key:
             cached_targets.first = None if snapshot.routes[query.kind, query.name].ramping else chosen
-
-    def _ejected_candidates(self, snapshot: Snapshot, query: RouteQuery, now: float) -> tuple[str, ...]:
-        """Return the stable IDs of the candidates that are ejected, alone or with their cluster.
-
-        Those that are only busy are left out if avoiding them would send the request outside the grid.
-        """
-        ejected, route = self.ejections.ejected(now), snapshot.routes.get((query.kind, query.name))
-        if not ejected or route is None:
-            return ()
-        avoided = _stable_ids(route, ejected)
-        busy, policy = self.ejections.busy, self.rules.policy
-        keeps_load = query.load is not None and not policy.spills_outside
-        if busy and keeps_load and not has_own(route, (*query.tried, *avoided), policy):
-            external = {each.stable_id for each in route.candidates if each.may_be_external}
-            return _stable_ids(route, ejected - (busy - external))
-        return avoided
-
-
-def _stable_ids(route: Route, targets: frozenset[str]) -> tuple[str, ...]:
-    return tuple(
-        each.stable_id for each in route.candidates if each.cluster in targets or each.stable_id in targets
-    )

@@ -21,6 +21,17 @@ CEILING: Final = _HOP + b"ceiling"
 GRID: Final = _HOP + b"grid"
 REQUEST_ID: Final = _HOP + b"request-id"
 REVISION: Final = _HOP + b"revision"
+CLIENT_DETAILS: Final = (
+    b"forwarded",
+    b"origin",
+    b"referer",
+    b"x-forwarded-for",
+    b"x-forwarded-host",
+    b"x-forwarded-port",
+    b"x-forwarded-proto",
+    b"x-real-ip",
+)
+"""Headers that tell where a client is, which is no business of a third party's API."""
 
 
 @dataclass(slots=True, eq=False)

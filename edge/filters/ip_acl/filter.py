@@ -29,6 +29,9 @@ class IpAcl(_FilterMetadata):
     def build(cls, options: Options, _: FilterContext) -> IpAcl:
         return cls(CidrSet(options.allow), CidrSet(options.deny))
 
+    def on_recheck(self, exchange: Exchange) -> Response | None:
+        return self.on_head(exchange)
+
     def on_head(self, exchange: Exchange) -> Response | None:
         allowed = self._is_allowed(exchange.address)
         return None if allowed else refuse(exchange, 403, "address_not_allowed")

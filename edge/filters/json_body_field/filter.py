@@ -19,6 +19,7 @@ from edge.chain import Exchange, Request, Response, Traits, refuse
 from edge.config.paths import normalise
 from edge.filters.context import FilterContext
 from edge.filters.json_body_field.options import Options
+from edge.filters.json_body_field.other_models import FORM_FIELDS, chooses_model, without_other_models
 from edge.filters.multipart import find_field, is_multipart
 from edge.routing.response_ids import match_path
 
@@ -42,9 +43,15 @@ _BODILESS: Final = frozenset((b"GET", b"HEAD", b"DELETE", b"OPTIONS"))
 
 
 class JsonFieldReader:
-    """Extract one field from a JSON body without decoding the rest."""
+    """Extract one field from a JSON body without decoding the rest.
 
-    def __init__(self, name: str, header: str) -> None:
+    guards_model: look out for the fields that choose another model.
+    found_other_models: the last body had such a field.
+    """
+
+    def __init__(self, name: str, header: str, *, guards_model: bool = False) -> None:
+        self.guards_model = guards_model
+        self.found_other_models = False
         self.name, self.header = name, header.lower().encode()
         self._is_alias = _alias_pattern(name).match
         self._safe_keys = {name}
@@ -62,6 +69,7 @@ class JsonFieldReader:
             body, members = _top_level(body)
         except msgspec.DecodeError:
             body, members = self._parse_with_lone_surrogates(body)
+        self.found_other_models = False
         if not self._safe_keys.issuperset(members):
             self._refuse_aliases(members)
         raw = members.get(self.name)
@@ -76,6 +84,11 @@ class JsonFieldReader:
 
     def find_in_form(self, content_type: bytes, body: bytes | bytearray) -> str | None:
         """Like `find`, for a multipart form."""
+        self.found_other_models = False
+        if self.guards_model:
+            for other in FORM_FIELDS:
+                if find_field(content_type, body, other) is not None:
+                    raise ValueError(f"only '{self.name}' may choose the model: remove '{other}'")
         position = find_field(content_type, body, self.name)
         if position is None:
             return None
@@ -102,7 +115,9 @@ class JsonFieldReader:
         for key in members:
             if key != self.name and self._is_alias(key):
                 raise ValueError(f"'{self.name}' must appear once, in exactly this spelling")
-            if len(self._safe_keys) < _CACHE_SIZE and len(key) <= _MAX_CACHED_KEY:
+            if self.guards_model and chooses_model(key):
+                self.found_other_models = True
+            elif len(self._safe_keys) < _CACHE_SIZE and len(key) <= _MAX_CACHED_KEY:
                 self._safe_keys.add(key)
 
     def _has_room_for_duplicate(self, body: bytes | bytearray, members: dict[str, msgspec.Raw]) -> bool:
@@ -152,7 +167,11 @@ class JsonBodyField(_FilterMetadata):
 
     @classmethod
     def build(cls, options: Options, _: FilterContext) -> JsonBodyField:
-        readers = tuple(JsonFieldReader(pair.field, pair.header) for pair in options.pairs)
+        guards = not options.allow_other_models
+        readers = tuple(
+            JsonFieldReader(pair.field, pair.header, guards_model=guards and pair.field == "model")
+            for pair in options.pairs
+        )
         writes = frozenset({"model"} if any(f.name == "model" for f in readers) else ())
         return cls(
             readers,
@@ -184,7 +203,7 @@ class JsonBodyField(_FilterMetadata):
         is_form = content_type != _JSON and is_multipart(content_type)
         for reader in self.readers:
             try:
-                value = reader.find_in_form(content_type, body) if is_form else reader.find(body)
+                value = reader.find_in_form(content_type, body) if is_form else _find(reader, request)
             except (ValueError, RecursionError) as error:
                 return _error_response(exchange, reader.name, error)
             if value is not None:
@@ -196,6 +215,14 @@ class JsonBodyField(_FilterMetadata):
                     exchange, 400, "model_required", f"'{reader.name}' is required.", param=reader.name
                 )
         return None
+
+
+def _find(reader: JsonFieldReader, request: Request) -> str | None:
+    """Read the field, and drop those that would choose another model. Raises as `JsonFieldReader.find`."""
+    value = reader.find(request.body)
+    if reader.found_other_models:
+        request.body = without_other_models(request.body)
+    return value
 
 
 def _needs_no_body(request: Request) -> bool:

@@ -29,6 +29,8 @@ class Options(StrictModel):
     fields: several fields, each with its header.
     required: a request with a body must contain the field.
     max_body_bytes: a tighter body limit in bytes, since the whole body is buffered to find the field.
+    allow_other_models: with `field: model`, forward fields such as `models` and `fallbacks`, by which a
+        client can make some APIs run another model. By default they are dropped.
     """
 
     field: Annotated[str, Field(pattern=r"^[A-Za-z_][A-Za-z0-9_]{0,63}$")] | None = None
@@ -36,6 +38,7 @@ class Options(StrictModel):
     fields: list[FieldMapping] = Field(default_factory=list)
     required: bool = True
     max_body_bytes: Annotated[int, Field(ge=1, le=1 << 30)] = 10 * 1024 * 1024
+    allow_other_models: bool = False
 
     @model_validator(mode="after")
     def _one_form(self) -> Options:

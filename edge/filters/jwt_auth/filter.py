@@ -93,10 +93,26 @@ class JwtAuth(_FilterMetadata):
             accepted = result
             self.verified[token] = result
         exchange.tenant = accepted.tenant
+        exchange.token = token
         for name in [
             name for name, value in fields.items() if name == b"x-api-key" or value.find(token) >= 0
         ]:
             del fields[name]
+        return None
+
+    def on_recheck(self, exchange: Exchange) -> Response | None:
+        token = exchange.token
+        if token is None:
+            if self.options.allow_api_keys:
+                return None
+            return refuse(exchange, 401, "unauthorized", "A bearer JWT is required.", fields=_CHALLENGE)
+        accepted = self.verified.get(token)
+        if accepted is None or not self._is_current(accepted):
+            result = self.verifier.verify(token, self.now(), self.wall())
+            if isinstance(result, Refused):
+                return self._refusal(exchange, result.reason, result.issuer)
+            accepted = result
+        exchange.tenant = accepted.tenant
         return None
 
     def _is_current(self, accepted: Accepted) -> bool:
@@ -115,6 +131,9 @@ class JwtAuth(_FilterMetadata):
                 return WAIT
             if not self.retried.get(exchange, False):
                 reason = JwtRefusal.KEYS_UNAVAILABLE
+        return self._refusal(exchange, reason, issuer)
+
+    def _refusal(self, exchange: Exchange, reason: JwtRefusal, issuer: Issuer | None) -> Response:
         self._record(exchange, reason, issuer)
         if reason is JwtRefusal.KEYS_UNAVAILABLE:
             why = "Tokens cannot be verified now."

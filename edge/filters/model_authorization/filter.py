@@ -65,7 +65,7 @@ class ModelAuthorization(_FilterMetadata):
             return self._authorize_tool(exchange, exchange.mcp)
         grant = self.grants.get(exchange.tenant or "", self.default)
         exchange.allowed_models = grant.patterns
-        model = exchange.model
+        model = exchange.logical_model or exchange.model
         if model is None:
             allowed = not exchange.request.body or _ALL_MODELS in grant.patterns
         else:
@@ -73,6 +73,9 @@ class ModelAuthorization(_FilterMetadata):
         if allowed:
             return None
         return refuse(exchange, 403, "model_not_allowed", param="model")
+
+    def on_recheck(self, exchange: Exchange) -> Response | None:
+        return self.on_body(exchange)
 
     def _authorize_tool(self, exchange: Exchange, message: McpMessage) -> Response | None:
         grant = self.tools.get(exchange.tenant or "")

@@ -80,7 +80,7 @@ topology:
   cluster_defaults:
     connection_timeout_ms: 3000
     first_byte_timeout_ms: 120000
-    read_timeout_ms: 60000
+    read_timeout_ms: 120000
     max_connections: 512
 
 # 9901 is for administrators, 9902 for Grid operators, which pin the certificate, and 9903 for a traffic

@@ -51,7 +51,7 @@ topology:
   cluster_defaults:
     connection_timeout_ms: 1500
     first_byte_timeout_ms: 120000
-    read_timeout_ms: 60000
+    read_timeout_ms: 120000
     max_connections: 512
 
 admin:

@@ -5,7 +5,7 @@ from pydantic import ValidationError
 
 from edge.filters.grid_route.options import Options
 from tests.edge.filters.grid_route.test_filter import CLUSTERS, REFUSED, lab
-from tests.kit.filter_bench import run_reply
+from tests.kit.filter_bench import run_end, run_reply
 
 __all__ = ["lab"]
 
@@ -28,6 +28,7 @@ def static(*own, ceiling=None, **options):
 def answer(lab, route, status):
     exchange, _ = lab.ask(route)
     run_reply(exchange, status, {"Retry-After": "60"})
+    run_end(exchange)
     return exchange.cluster
 
 

@@ -10,7 +10,7 @@ import pytest
 from edge.chain import Reply, Response
 from edge.filters.circuit_breaker.filter import CircuitBreaker
 from edge.routing.decision import Reason
-from edge.routing.ejection import EJECTION_S
+from edge.routing.health import BRIEFLY_S
 from edge.wire.faults import Cause, RemoteFault
 from tests.edge.filters.grid_route.test_filter import CLUSTERS, REFUSED, Lab, lab
 from tests.kit.filter_bench import field_of
@@ -43,7 +43,7 @@ def test_the_next_request_does_not_try_the_dead_one_first(lab: Lab) -> None:
     assert exchange.next_upstream is not None
     exchange.next_upstream(REFUSED)
     assert lab.ask(route)[0].cluster == "gateway-near-b"
-    lab.bench.clock.at += EJECTION_S
+    lab.bench.clock.at += BRIEFLY_S
     assert [lab.ask(route)[0].cluster for _ in range(2)] == ["gateway-near-a", "gateway-near-b"]
     exchange.cluster = "gateway-near-a"
     route.on_reply(exchange, Reply(200, []))

@@ -1,0 +1,74 @@
+"""The smallest request that makes a server run a model, built as a client's would be forwarded."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+from edge.chain import Chain, Exchange, Request
+from edge.filters.grid_route.options import Options
+from edge.wire.handler import Peer
+from edge.wire.pool import Cluster
+
+_CHAT: Final = b"/chat/completions"
+_EMBEDDINGS: Final = b"/embeddings"
+_ONE_TOKEN: Final = {"messages": [{"role": "user", "content": "hi"}], "max_tokens": 1}
+_BODIES: Final[dict[bytes, dict[str, object]]] = {
+    _CHAT: _ONE_TOKEN,
+    b"/completions": {"prompt": "hi", "max_tokens": 1},
+    b"/messages": _ONE_TOKEN,
+    b"/responses": {"input": "hi", "max_output_tokens": 16, "store": False},
+    _EMBEDDINGS: {"input": "hi"},
+    b"/rerank": {"query": "hi", "documents": ["hi"]},
+}
+_FORWARDING_FILTERS: Final = ("credential_inject", "upstream_rewrite", "load_balancer")
+
+
+@dataclass(frozen=True, slots=True)
+class ProbeTarget:
+    """A model at a cluster, with the chain that forwards to it and the path that clients use."""
+
+    chain: Chain
+    cluster: str
+    model: str
+    path: bytes
+
+    def is_configured(self) -> bool:
+        """Return whether the chain still routes the model to the cluster."""
+        for step in self.chain.steps:
+            options = getattr(step.filter, "options", None)
+            candidates = options.candidates if isinstance(options, Options) else []
+            if any(each.name == self.model and each.cluster == self.cluster for each in candidates):
+                return True
+        return False
+
+    def paths(self) -> list[bytes]:
+        """Return `path`, then the paths to try if the server does not have that one."""
+        base = self.path.removesuffix(api_of(self.path))
+        return list(dict.fromkeys((self.path, base + _CHAT, base + _EMBEDDINGS)))
+
+
+def api_of(path: bytes) -> bytes:
+    """Return the end of *path* that names its API; empty if there is no probe for that API."""
+    for api in _BODIES:
+        if path.endswith(api):
+            return api
+    return b""
+
+
+def build_probe(target: ProbeTarget, path: bytes, now: Callable[[], float]) -> tuple[Cluster, Request] | None:
+    """Return the probe with the server's credential, path and model name; None if the chain refuses it."""
+    request = Request(path)
+    request.method = b"POST"
+    request.fields = {b"content-type": b"application/json", b"user-agent": b"praxis-edge-probe"}
+    request.body = json.dumps({"model": target.model, **_BODIES[api_of(path)]}).encode()
+    exchange = Exchange(target.chain, request, Peer(""), now)
+    exchange.cluster = target.cluster
+    exchange.model = target.model
+    forwarding = Chain(step for step in target.chain.steps if step.name in _FORWARDING_FILTERS)
+    for on_body in forwarding.body:
+        if on_body(exchange) is not None:
+            return None
+    return None if exchange.upstream is None else (exchange.upstream, request)

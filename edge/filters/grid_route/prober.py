@@ -1,0 +1,166 @@
+"""Probe a suspect server, and keep probing a failing one, so that no client's request has to find out."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from edge.chain import Chain
+from edge.filters.failure_policy import BY_CAUSE
+from edge.filters.grid_route.probe_request import ProbeTarget, build_probe
+from edge.routing.error_text import status_sign
+from edge.routing.health import BRIEFLY_S, Evidence, ServerHealth, Sign, State
+from edge.routing.health_board import HealthBoard
+from edge.routing.load import Load
+from edge.wire.faults import Cause
+from edge.wire.own_request import Outbound, OwnRequest
+
+_PATIENCE_S: Final = 10.0
+_PATIENCE_AFTER_ABANDONED_S: Final = 30.0  # no request has waited for its whole timeout
+_NO_SUCH_PATH: Final = (404, 405, 501)
+
+
+class Prober:
+    """The probes of one model at one server. It is idle while the server is neither suspect nor failing."""
+
+    def __init__(
+        self,
+        key: str,
+        target: ProbeTarget,
+        board: HealthBoard,
+        load: Load,
+        outbound: Outbound,
+        now: Callable[[], float],
+    ) -> None:
+        self.target = target
+        self._key = key
+        self._board = board
+        self._load = load
+        self._outbound = outbound
+        self._now = now
+        self._timer: asyncio.TimerHandle | None = None
+        self._current: OwnRequest | None = None
+        # A late probe stays open, because Ollama stops loading a model when its client leaves.
+        self._late: OwnRequest | None = None
+        self._sent_at = 0.0
+        self._count = 0
+
+    @property
+    def _server(self) -> ServerHealth:
+        return self._board.server(self._key, self.target.cluster, self.target.model)
+
+    def wake(self) -> None:
+        """Start probing if the server needs it, and no probe is running or planned."""
+        if self._timer is not None:
+            return
+        if self._server.suspicion is not None:
+            self._timer = asyncio.get_running_loop().call_later(0, self._begin)
+        elif self._server.state is State.FAILING:
+            self._timer = asyncio.get_running_loop().call_later(BRIEFLY_S, self._begin)
+
+    def _begin(self) -> None:
+        server = self._server
+        self._timer = None
+        if server.suspicion is None and server.state is not State.FAILING:
+            return
+        chain = self.target.chain.in_force()
+        if isinstance(chain, Chain):
+            self.target = replace(self.target, chain=chain)
+        if chain is None or not self.target.is_configured():
+            self._conclude(None, "reconfigured")
+            return
+        patience_s = _PATIENCE_AFTER_ABANDONED_S if server.suspicion is Sign.ABANDONED else _PATIENCE_S
+        self._sent_at = self._now()
+        self._count += 1
+        if server.state is State.FAILING:
+            server.avoid_until = max(server.avoid_until, self._sent_at + patience_s + BRIEFLY_S)
+        self._timer = asyncio.get_running_loop().call_later(patience_s, self._on_late)
+        self._send(self.target.paths(), None)
+
+    def _send(self, paths: list[bytes], first_failure: Evidence | None) -> None:
+        connector = self._outbound.connector
+        built = build_probe(self.target, paths[0], self._now)
+        if connector is None or built is None:
+            self._conclude(None, "could not be probed")
+            return
+        on_outcome = partial(self._on_outcome, self._count, paths[1:], first_failure)
+        self._current = OwnRequest(connector, built[0], built[1], on_outcome)
+        self._current.start()
+
+    def _on_outcome(
+        self,
+        count: int,
+        other_paths: list[bytes],
+        first_failure: Evidence | None,
+        outcome: int | Cause,
+        body: bytes,
+    ) -> None:
+        is_answered = isinstance(outcome, int) and outcome < 300
+        if count != self._count:  # a late probe
+            self._late = None
+            if is_answered:
+                self._conclude(None)
+            return
+        self._current = None
+        if is_answered:
+            self._conclude(None)
+        elif isinstance(outcome, Cause):
+            self._on_fault(outcome)
+        elif outcome in _NO_SUCH_PATH or first_failure is not None:
+            failure = first_failure or self._failure(Sign.ERROR, f"status {outcome}")
+            if other_paths:
+                self._send(other_paths, failure)
+            else:
+                self._conclude(failure)
+        else:
+            sign = status_sign(outcome, body)
+            self._conclude(None if sign is None else self._failure(sign, f"status {outcome}"))
+
+    def _on_fault(self, cause: Cause) -> None:
+        sign = BY_CAUSE[cause].sign
+        if sign is Sign.SILENCE:
+            self._conclude_silence()
+        elif sign is Sign.ERROR:
+            self._conclude(self._failure(sign, cause.value))
+        else:  # a client's request finds out without harm whether the server can be reached
+            self._conclude(None, "could not be probed")
+
+    def _on_late(self) -> None:
+        if self._late is None:
+            self._late, self._current = self._current, None
+        self._conclude_silence()
+
+    def _conclude_silence(self) -> None:
+        """An unanswered probe proves nothing while it may be queued behind work that goes on."""
+        server = self._server
+        has_older_work = self._load.has_work_from_before(self._load.backend(server.cluster), self._sent_at)
+        has_timed_out = server.suspicion is Sign.SILENCE or server.state is State.FAILING
+        if server.progress_at > self._sent_at or (has_older_work and not has_timed_out):
+            self._conclude(None)
+        else:
+            self._conclude(self._failure(Sign.SILENCE, "no answer"))
+
+    def _failure(self, sign: Sign, cause: str) -> Evidence:
+        return Evidence(sign, f"{cause} to a probe", self._sent_at)
+
+    def _conclude(self, failure: Evidence | None, cause: str = "passed a probe") -> None:
+        self._count += 1
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        if self._current is not None:
+            self._current.cancel()
+            self._current = None
+        if failure is None and self._late is not None:
+            self._late.cancel()
+            self._late = None
+        server = self._server
+        if failure is None:
+            server.clear(cause)
+        else:
+            server.convict(failure, self._now())
+        self._board.publish(self._key, server)
+        self.wake()

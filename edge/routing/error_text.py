@@ -1,0 +1,64 @@
+"""Read what a model server's error says about the server.
+
+vLLM, SGLang   503 with "queue is full" or a prefill backlog, or an error event in a 200 stream
+Ollama         503 "server busy, please try again.  maximum pending requests exceeded"
+llama.cpp      503 "Loading model" or "no slot available"; older versions stream an `error:` line
+Anthropic      529 or an error event, with the type `overloaded_error`
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from edge.routing.health import Sign
+
+_LOAD: Final = re.compile(
+    rb"queue.{0,40}(?:full|exceed|limit)|busy|overloaded|backlog|too many|pending requests|no slot"
+    rb"|at capacity|rate.?limit",
+    re.IGNORECASE,
+)
+_LOADING: Final = re.compile(rb"loading model|model is (?:currently |still )?loading", re.IGNORECASE)
+# Generated text is inside JSON strings, where line breaks and quotes are escaped, so it cannot match.
+_ERROR_EVENT: Final = re.compile(
+    rb"^(?:event: ?(?:error|response\.failed)\s|error: ?\{"
+    rb'|data: ?\{\s*"(?:error"\s*:\s*[{"]|(?:object|type)"\s*:\s*"(?:error|response\.failed)"))',
+    re.MULTILINE,
+)
+_CODE: Final = re.compile(rb'"code"\s*:\s*"?([45][0-9][0-9])\b')
+_CLIENTS_FAULT: Final = re.compile(rb"invalid_request|BadRequest")
+
+
+def status_sign(status: int, text: bytes) -> Sign | None:
+    """Classify an error response by its status and the start of its body; None if it is the client's."""
+    if status in (429, 529):
+        return Sign.SHED
+    if status == 503:
+        if _LOADING.search(text):
+            return Sign.NOT_READY
+        return Sign.SHED if _LOAD.search(text) else Sign.UNAVAILABLE
+    if status == 401:
+        return Sign.UNAUTHORIZED
+    if status == 504:
+        return Sign.SILENCE
+    if status >= 500 or (status == 404 and b"model" in text.lower()):
+        return Sign.ERROR
+    return None
+
+
+def error_event(piece: bytes) -> bytes:
+    """Return a piece of an event stream from its error event on; empty if it has none."""
+    if b"error" not in piece and b".failed" not in piece:
+        return b""
+    found = _ERROR_EVENT.search(piece)
+    return b"" if found is None else piece[found.start() :]
+
+
+def event_sign(event: bytes) -> Sign | None:
+    """Classify an error event; None if it is the client's fault."""
+    code = _CODE.search(event)
+    if code is not None:
+        return status_sign(int(code[1]), event)
+    if _CLIENTS_FAULT.search(event):
+        return None
+    return Sign.SHED if _LOAD.search(event) else Sign.ERROR

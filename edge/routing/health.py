@@ -1,0 +1,223 @@
+"""The gateway's one judgement of each server, as a state machine over the evidence of its attempts.
+
+    serving   gets work
+    busy      works, but sheds load; others are preferred, and it is no reason to pay a third party
+    failing   is reachable, but cannot serve the model
+    down      cannot be reached
+
+A client's request can cause an error or a long silence at a sound server. Such evidence only makes the server
+suspect, and the gateway's own probe decides. Where no probe can be sent, errors count once several tenants
+have met them.
+
+A server that is not serving is avoided for a while. Then a probe or one request tries it again. Times are
+monotonic seconds.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+# Grid notices a failure within 3 s; a recovered provider should get traffic almost at once.
+BRIEFLY_S: Final = 1.0
+_AFTER_ERRORS_S: Final = 5.0
+_AFTER_SILENCE_S: Final = 10.0
+_MAX_TRIAL_S: Final = 10.0
+_ERRORS_IN_A_ROW: Final = 5
+_ABANDONED_IN_A_ROW: Final = 3
+
+
+class State(StrEnum):
+    """What a server can do. The values are metric labels and log fields."""
+
+    SERVING = "serving"
+    BUSY = "busy"
+    FAILING = "failing"
+    DOWN = "down"
+
+
+class Sign(StrEnum):
+    """What one attempt shows about its server."""
+
+    SUCCESS = "success"  # a whole answer
+    SHED = "shed"  # a refusal that names load as its reason
+    UNAVAILABLE = "unavailable"  # a 503 without a known reason
+    NOT_READY = "not_ready"  # it is loading the model, or a provider gateway does not serve the candidate
+    UNAUTHORIZED = "unauthorized"  # it refuses the gateway's own credential
+    ERROR = "error"
+    SILENCE = "silence"  # no answer or event within the timeout
+    ABANDONED = "abandoned"  # the client left before any answer or event
+    UNREACHABLE = "unreachable"
+
+
+@dataclass(slots=True)
+class Evidence:
+    """The outcome of one attempt.
+
+    cause: a few words for the log.
+    has_company: other requests are open at the server.
+    can_probe: the gateway can test the server with a request of its own.
+    retry_after_s: the wait that the server asked for; 0 if none.
+    """
+
+    sign: Sign
+    cause: str
+    sent_at: float
+    tenant: str | None = None
+    has_company: bool = False
+    can_probe: bool = False
+    retry_after_s: float = 0.0
+
+
+class ServerHealth:
+    """The state of one model at one cluster, or of a whole cluster if `model` is empty.
+
+    suspicion: the evidence that a probe has yet to confirm or refute.
+    avoid_until: when it may be tried again.
+    listed_at: since when Grid had reported it as up, at its last failure.
+    progress_at: when it last began or completed an answer.
+    """
+
+    def __init__(self, cluster: str, model: str) -> None:
+        self.cluster = cluster
+        self.model = model
+        self.state = State.SERVING
+        self.cause = ""
+        self.suspicion: Sign | None = None
+        self.avoid_until = 0.0
+        self.listed_at = 0.0
+        self.progress_at = -math.inf
+        self._failed_at = -math.inf
+        self._avoid_s = 0.0
+        self._asked_for_time = False
+        self._errors = 0
+        self._abandoned = 0
+        self._erring_tenant: str | None = None
+        self._several_tenants_erred = False
+
+    @property
+    def is_troubled(self) -> bool:
+        return self.state is not State.SERVING or self.suspicion is not None
+
+    @property
+    def holds_requests(self) -> bool:
+        """Whether requests should wait for the probe. Impatient clients are too weak a reason for that."""
+        return self.suspicion is not None and self.suspicion is not Sign.ABANDONED
+
+    def observe(self, evidence: Evidence, now: float) -> None:
+        """Take the outcome of a client's request."""
+        sign = evidence.sign
+        if sign is Sign.SUCCESS:
+            self.progress(evidence.sent_at, now, is_complete=True)
+        elif sign is Sign.UNREACHABLE:
+            self._avoid(State.DOWN, evidence, now, BRIEFLY_S)
+        elif sign is Sign.SHED:
+            self._avoid(State.BUSY, evidence, now, BRIEFLY_S)
+        elif sign is Sign.NOT_READY:
+            self._avoid(State.FAILING, evidence, now, BRIEFLY_S)
+        elif sign is Sign.UNAUTHORIZED:
+            self._avoid(State.FAILING, evidence, now, _AFTER_SILENCE_S)
+        elif sign is Sign.UNAVAILABLE:
+            self._observe_unavailable(evidence, now)
+        elif sign is Sign.ERROR:
+            self._observe_error(evidence, now)
+        elif self.progress_at <= evidence.sent_at:  # otherwise only this request was slow
+            self._observe_no_answer(evidence, now)
+
+    def progress(self, sent_at: float, now: float, *, is_complete: bool) -> None:
+        """Note a good answer or its start. One that was asked for before a failure does not undo it."""
+        self.progress_at = now
+        self._abandoned = 0
+        if is_complete:
+            self._errors = 0
+            self.suspicion = None
+        if self.state is State.SERVING:
+            return
+        is_newer = sent_at >= self._failed_at
+        if self.state is not State.BUSY:
+            if is_newer:
+                self.restore("answered")
+            return
+        if is_newer or (is_complete and not self._asked_for_time):
+            self.avoid_until = now
+            self._asked_for_time = False
+        # Under lasting load, refusals and answers alternate. That is one busy spell.
+        if is_newer and now - self._failed_at >= BRIEFLY_S:
+            self.restore("answered")
+
+    def clear(self, cause: str) -> None:
+        """End a suspicion or a failure, because the gateway's own probe did not confirm it."""
+        self._end_suspicion()
+        if self.state is State.FAILING:
+            self.restore(cause)
+
+    def convict(self, failure: Evidence, now: float) -> None:
+        """Take the failure of the gateway's own probe, which no client can have caused."""
+        self._end_suspicion()
+        self.avoid_until = now
+        if failure.sign is Sign.SHED:
+            self._avoid(State.BUSY, failure, now, BRIEFLY_S)
+        else:
+            self._avoid(State.FAILING, failure, now, _AFTER_ERRORS_S)
+
+    def start_trial(self, now: float) -> None:
+        """Hold other requests back while one tries an avoided server."""
+        if self.state is State.SERVING or (self.state is State.BUSY and not self._asked_for_time):
+            return
+        self.avoid_until = max(self.avoid_until, now + min(self._avoid_s, _MAX_TRIAL_S))
+
+    def mark_down(self, cause: str, now: float) -> None:
+        """Avoid a cluster whose health checks fail, until `restore`."""
+        self._avoid(State.DOWN, Evidence(Sign.UNREACHABLE, cause, now), now, math.inf)
+
+    def restore(self, cause: str) -> None:
+        self.state = State.SERVING
+        self.cause = cause
+        self.avoid_until = 0.0
+
+    def _end_suspicion(self) -> None:
+        self.suspicion = None
+        self._errors = 0
+        self._abandoned = 0
+
+    def _observe_unavailable(self, evidence: Evidence, now: float) -> None:
+        works_for_others = evidence.has_company or self.progress_at > evidence.sent_at
+        if works_for_others and self.state is not State.FAILING:
+            self._avoid(State.BUSY, evidence, now, BRIEFLY_S)
+        else:
+            self._suspect(evidence, now, BRIEFLY_S)
+
+    def _observe_error(self, evidence: Evidence, now: float) -> None:
+        if self._errors == 0:
+            self._erring_tenant = evidence.tenant
+            self._several_tenants_erred = False
+        elif evidence.tenant != self._erring_tenant:
+            self._several_tenants_erred = True
+        self._errors += 1
+        keeps_failing = self._errors >= _ERRORS_IN_A_ROW or self.state is State.FAILING
+        if keeps_failing and (evidence.can_probe or self._several_tenants_erred):
+            self._suspect(evidence, now, _AFTER_ERRORS_S)
+
+    def _observe_no_answer(self, evidence: Evidence, now: float) -> None:
+        if evidence.sign is Sign.SILENCE:
+            self._suspect(evidence, now, _AFTER_SILENCE_S)
+            return
+        self._abandoned += 1
+        if evidence.can_probe and self._abandoned >= _ABANDONED_IN_A_ROW and self.suspicion is None:
+            self.suspicion = Sign.ABANDONED
+
+    def _suspect(self, evidence: Evidence, now: float, avoid_s: float) -> None:
+        if not evidence.can_probe:
+            self._avoid(State.FAILING, evidence, now, avoid_s)
+        elif self.suspicion is not Sign.SILENCE:
+            self.suspicion = evidence.sign
+
+    def _avoid(self, state: State, evidence: Evidence, now: float, default_s: float) -> None:
+        self._asked_for_time = evidence.retry_after_s > 0
+        self._avoid_s = evidence.retry_after_s or default_s
+        self._failed_at = now
+        self.avoid_until = max(self.avoid_until, now + self._avoid_s)
+        self.state = state
+        self.cause = evidence.cause

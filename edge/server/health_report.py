@@ -1,0 +1,71 @@
+"""Feed health checks to the health board, and report the board's states in the log and the metrics."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+
+from edge.routing.health import ServerHealth, State
+from edge.routing.health_board import HealthBoard
+from edge.telemetry.metrics import EdgeMetrics
+from edge.wire.connector import Connector
+from edge.wire.load_balancing import panics
+from edge.wire.pool import Cluster, Endpoint
+
+log = logging.getLogger("edge.server")
+
+
+class HealthReport:
+    """The listener of one process's health board and health checks."""
+
+    def __init__(
+        self, board: HealthBoard, metrics: EdgeMetrics, connector: Connector, now: Callable[[], float]
+    ) -> None:
+        self._board = board
+        self._metrics = metrics
+        self._connector = connector
+        self._now = now
+
+    def on_state_change(self, server: ServerHealth, before: State) -> None:
+        facts = {
+            "cluster": server.cluster,
+            "state": server.state.value,
+            "previous_state": before.value,
+            "reason": server.cause,
+        }
+        if server.model:
+            facts["model"] = server.model
+        is_routine = {server.state, before} == {State.SERVING, State.BUSY}
+        log.log(logging.INFO if is_routine else logging.WARNING, "server state", extra=facts)
+        self._metrics.server_changes.add(server.cluster, server.state.value)
+
+    def on_endpoint_change(self, cluster: Cluster, endpoint: Endpoint) -> None:
+        healthy = sum(each.healthy for each in cluster.endpoints)
+        _log_endpoint(cluster, endpoint, healthy)
+        if not endpoint.healthy:
+            self._connector.doubt(endpoint)
+        if healthy:
+            self._board.restore(cluster.name, "passed a health check")
+        elif not cluster.panicking:
+            self._board.mark_down(cluster.name, "failed its health checks", self._now())
+
+    def states(self) -> dict[tuple[str, ...], float]:
+        """Return the samples of the gauge: how many of each cluster's models are in each state."""
+        counts: dict[tuple[str, ...], float] = {}
+        for server in self._board.troubled.values():
+            if server.state is not State.SERVING:
+                labels = (server.cluster, server.state.value)
+                counts[labels] = counts.get(labels, 0.0) + 1.0
+        return counts
+
+
+def _log_endpoint(cluster: Cluster, endpoint: Endpoint, healthy: int) -> None:
+    state = "healthy" if endpoint.healthy else "unhealthy"
+    facts = {"cluster": cluster.name, "upstream": str(endpoint), "state": state}
+    if endpoint.last_error:
+        facts["reason"] = endpoint.last_error
+    log.warning("endpoint health", extra=facts)
+    before = healthy - 1 if endpoint.healthy else healthy + 1
+    if panics(before, len(cluster.endpoints), cluster.panic_percent) != cluster.panicking:
+        state = "on" if cluster.panicking else "off"
+        log.warning("panic mode", extra={"cluster": cluster.name, "state": state})

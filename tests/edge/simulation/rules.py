@@ -1,0 +1,195 @@
+"""The gateway's promises, checked against what the servers, the clients and the log see."""
+
+import logging
+import math
+from collections import Counter, defaultdict
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+
+from tests.kit.model_servers import now
+
+TIMEOUT_S = 20
+# How long a recovery may go unnoticed: an unanswered probe, the pause after it, and a health check.
+RECOVERY_S = 15
+MOMENT_S = 0.1
+IDLE_S = 1.5
+# Five errors in a row, and those that arrive before the probe is answered.
+TOLERATED_ERRORS = 8
+LINES = 8  # tenants times models
+
+
+@dataclass
+class Ask:
+    """A client's request. overtaken: how often a later one took a slot while this was first in its line."""
+
+    prompt: str
+    tenant: str
+    key: str
+    model: str
+    at: float
+    sent_to: list = field(default_factory=list)
+    is_over: bool = False
+    overtaken: int = 0
+
+    @property
+    def is_waiting(self):
+        return not self.is_over and not self.sent_to
+
+
+class Rules(logging.Handler):
+    """broken: the first breach of each rule. seen: how often each situation arose."""
+
+    def __init__(self, *, may_spill):
+        super().__init__()
+        self.may_spill = may_spill
+        self.broken = {}
+        self.seen = Counter()
+        self.asks = {}
+        self.revoked = {}
+        self.retried = set()
+        self.stopped_at = math.inf
+        self._ill_at = defaultdict(lambda: -math.inf)
+        self._idle_since = {}
+        self._errors = Counter()
+        self._logged = {}
+        self._by_cluster = {}
+
+    def configured(self, servers, fallback, ceiling):
+        self.servers = servers
+        self.fallback = fallback
+        self.ceiling = ceiling
+        self._configured_at = now()
+        self._idle_since.clear()
+        for server in servers["a"]:
+            self._by_cluster[f"127.0.0.1-{server.port}"] = server
+
+    def check(self, holds, rule, detail):
+        if not holds:
+            self.broken.setdefault(rule, f"at {now():.2f} s: {detail}")
+
+    def was_ill(self, server):
+        return server.ailment is not None or now() - self._ill_at[server] < RECOVERY_S
+
+    def on_request(self, server, request, body):
+        ask = self.asks.get(body["messages"][0]["content"]) if "messages" in body else None
+        is_paid = server.name.startswith("paid")
+        if ask is None:
+            self.seen["probe"] += 1
+            self.check(not is_paid, "money is spent only on clients", server.name)
+            return
+        self._check_what_holds_now(ask, server)
+        self._check_what_is_passed_on(ask, request, body, is_paid)
+        self._check_repeat(ask)
+        if is_paid:
+            self._check_money(ask)
+        else:
+            self._check_avoidance(ask, server)
+            self._check_turns(ask, server)
+        ask.sent_to.append(server)
+
+    def _check_what_holds_now(self, ask, server):
+        is_configured = server is self.fallback or server in self.servers[ask.model]
+        is_fresh = now() - self._configured_at < MOMENT_S
+        self.check(
+            is_configured or is_fresh, "the configuration in force decides", f"{ask.prompt} at {server.name}"
+        )
+        is_revoked = now() - self.revoked.get(ask.key, math.inf) > MOMENT_S
+        self.check(not is_revoked, "a revoked key sends nothing", ask.prompt)
+        self.seen["sent after a reload"] += ask.at < self._configured_at
+
+    def _check_what_is_passed_on(self, ask, request, body, is_paid):
+        leaks = (
+            "models" in body or ask.key.encode() in request.head or (is_paid and b"private" in request.head)
+        )
+        self.check(not leaks, "an upstream sees only what it should", ask.prompt)
+
+    def _check_repeat(self, ask):
+        for earlier in ask.sent_to:
+            self.seen["second attempt"] += 1
+            is_allowed = earlier in self.retried and ask.prompt in earlier.shed
+            self.check(is_allowed, "only a refusal without work is tried again", ask.prompt)
+
+    def _check_money(self, ask):
+        self.seen["paid"] += 1
+        able = [server.name for server in self.servers[ask.model] if not self.was_ill(server)]
+        self.check(
+            self.may_spill or not able, "money is spent only when ours are unable", f"{ask.prompt}, {able}"
+        )
+
+    def _check_avoidance(self, ask, server):
+        if server.ailment in ("broken", "lost its models", "wrong key"):
+            self._errors[server, ask.model] += 1
+            is_few = self._errors[server, ask.model] <= TOLERATED_ERRORS
+            self.check(is_few, "a failing server is avoided", f"{server.name}: {server.ailment}")
+
+    def _check_turns(self, ask, server):
+        lines = set()
+        for other in self.asks.values():
+            line = (other.tenant, other.model)
+            if not other.is_waiting or line in lines:
+                continue
+            lines.add(line)
+            if other.at < ask.at and server in self.servers[other.model] and not self.was_ill(server):
+                other.overtaken += 1
+                self.check(other.overtaken <= LINES, "nothing starves", other.prompt)
+
+    def on_tick(self):
+        for server in self._by_cluster.values():
+            if server.ailment is not None:
+                self._ill_at[server] = now()
+                continue
+            for model in self.servers:
+                del self._errors[server, model]
+        for server in self.servers["a"]:
+            has_room = server.open < (self.ceiling or server.slots) and not self.was_ill(server)
+            if not has_room:
+                self._idle_since.pop(server, None)
+            elif now() - self._idle_since.setdefault(server, now()) > IDLE_S:
+                self._check_nobody_waits_for(server)
+
+    def _check_nobody_waits_for(self, server):
+        for ask in self.asks.values():
+            if ask.is_waiting and now() - ask.at > IDLE_S and server in self.servers[ask.model]:
+                self.check(False, "nothing waits while a server has room", f"{ask.prompt}, {server.name}")
+
+    def on_answer(self, ask, answer):
+        """answer: None if the client gave up."""
+        ask.is_over = True
+        if answer is None or ask.sent_to:
+            return
+        self.check(answer, "an unsent request gets an answer", ask.prompt)
+        self.seen["refused at shutdown"] += b'"draining"' in answer
+        self.seen["refused after a revocation"] += answer.startswith(b"HTTP/1.1 401")
+        if answer.startswith(b"HTTP/1.1 5") and now() < self.stopped_at:
+            idle = [server.name for server in self.servers[ask.model] if self._has_been_idle(server)]
+            self.check(not idle, "nothing fails while a server has room", f"{ask.prompt}, {idle}")
+
+    def _has_been_idle(self, server):
+        return not self.was_ill(server) and now() - self._idle_since.get(server, math.inf) > IDLE_S
+
+    @contextmanager
+    def reading_the_log(self):
+        logger = logging.getLogger("edge")
+        level = logger.level
+        logger.setLevel(logging.INFO)
+        logger.addHandler(self)
+        try:
+            yield
+        finally:
+            logger.removeHandler(self)
+            logger.setLevel(level)
+
+    def emit(self, record):
+        self.check(record.levelno < logging.ERROR, "nothing goes wrong inside", record.msg)
+        if record.msg != "server state":
+            return
+        self.seen[record.state] += 1
+        subject = (record.cluster, getattr(record, "model", ""))
+        is_change = self._logged.get(subject, "serving") == record.previous_state != record.state
+        self.check(is_change and record.reason, "each change is logged once, with its cause", subject)
+        self._logged[subject] = record.state
+        server = self._by_cluster.get(record.cluster)  # None for a fallback, which is never probed
+        if server is not None and record.state in ("failing", "down"):
+            self.check(
+                self.was_ill(server), "no client changes a server's state", f"{subject}: {record.reason}"
+            )
