@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from datetime import date
 from pathlib import Path
 
 EXAMPLE_CONFIG = """
@@ -16,10 +17,7 @@ _EPILOG = f"""\
 To serve a model on 127.0.0.1:4000, save this as praxis.yaml and run `praxis-edge key create NAME`:
 {EXAMPLE_CONFIG}"""
 _CONFIG_HELP = "configuration file (default: $PRAXIS_CONFIG, else ./praxis.yaml)"
-_KEY_COMMANDS = {
-    "create": "Print a new API key once, and add its hash to the key file.",
-    "revoke": "Remove all keys of a tenant from the key file.",
-}
+_JSON_HELP = "print JSON instead of a table"
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -39,15 +37,61 @@ def build_parser() -> argparse.ArgumentParser:
         "--expand", action="store_true", help="print the full configuration that a short one stands for"
     )
     only.add_argument("--version", action="store_true", help="print the version and build type")
+    commands = parser.add_subparsers(dest="command")
     about = "Manage the clients' API keys. A running gateway picks up the change."
-    key = parser.add_subparsers(dest="command").add_parser("key", help=about, description=about)
+    _add_key_actions(commands.add_parser("key", help=about, description=about))
+    about = "Print the tokens used, by key and model, with the paid ones apart."
+    _add_usage_options(commands.add_parser("usage", help=about, description=about))
+    parser.set_defaults(key_config=None, keys_file=None, usage_file=None)
+    return parser
+
+
+def _add_key_actions(key: argparse.ArgumentParser) -> None:
     actions = key.add_subparsers(dest="action", required=True)
-    for name, text in _KEY_COMMANDS.items():
-        action = actions.add_parser(name, help=text, description=text)
-        action.add_argument("tenant", help="the person or team that quotas and usage are counted for")
-        action.add_argument("-c", "--config", dest="key_config", type=Path, metavar="FILE", help=_CONFIG_HELP)
+
+    def add_action(name: str, about: str) -> argparse.ArgumentParser:
+        action = actions.add_parser(name, help=about, description=about)
+        _add_config(action)
         action.add_argument(
             "--keys-file", type=Path, metavar="FILE", help="the key file, in place of the configuration's"
         )
-    parser.set_defaults(key_config=None, keys_file=None)
-    return parser
+        return action
+
+    tenant_help = "the person or team that quotas and usage are counted for"
+    create = add_action("create", "Print a new API key once, and add its hash to the key file.")
+    create.add_argument("tenant", help=tenant_help)
+    create.add_argument(
+        "--expires", metavar="WHEN", help="a lifetime such as 30d or 12h, or a date or time in UTC"
+    )
+    create.add_argument(
+        "--models", type=_names, action="extend", metavar="A,B", help="the only models that the key may use"
+    )
+    listing = add_action("list", "List the keys with their IDs, expiry and models.")
+    listing.add_argument("--json", action="store_true", help=_JSON_HELP)
+    revoke = add_action("revoke", "Remove the keys of a tenant from the key file.")
+    revoke.add_argument("tenant", help=tenant_help)
+    revoke.add_argument("--id", help="remove only the key with this ID from `key list`")
+
+
+def _add_usage_options(usage: argparse.ArgumentParser) -> None:
+    _add_config(usage)
+    usage.add_argument(
+        "--usage-file", type=Path, metavar="FILE", help="the usage file, in place of the configuration's"
+    )
+    usage.add_argument("--since", type=_day, default="", metavar="DAY", help="the first day to count, in UTC")
+    usage.add_argument("--json", action="store_true", help=_JSON_HELP)
+
+
+def _add_config(command: argparse.ArgumentParser) -> None:
+    command.add_argument("-c", "--config", dest="key_config", type=Path, metavar="FILE", help=_CONFIG_HELP)
+
+
+def _names(text: str) -> list[str]:
+    return [name.strip() for name in text.split(",")]
+
+
+def _day(text: str) -> str:
+    try:
+        return text and date.fromisoformat(text).isoformat()
+    except ValueError:
+        raise argparse.ArgumentTypeError("must be a date such as 2027-01-31") from None

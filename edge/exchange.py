@@ -242,40 +242,13 @@ class Exchange(Handler):
     def withdraw(self) -> None:
         self._proceed = None
 
-    def follow(self, configuration: Hooks, per_attempt: Hooks) -> None:
-        """Continue in a later *configuration*, whose body filters end with those of *per_attempt*.
-
-        The filters that admitted the request still see its response and its end.
-        """
-        own, joined = self._chain, Hooks()
-        joined.head, joined.stream, joined.refused = own.head, own.stream, own.refused
-        joined.body = per_attempt.body
-        joined.reply = per_attempt.reply + own.reply
-        joined.end = per_attempt.end + own.end
-        self._chain = joined
+    def follow(self, configuration: Hooks, hooks: Hooks) -> None:
+        """Continue in a later *configuration*, with *hooks* whose body phase starts after routing."""
+        self._chain = hooks
         self.configuration = configuration
         self._resume_at = 0
         if self._checkpoint is not None:
             self._checkpoint.start = 0
-
-    def recheck(self, configuration: Hooks) -> Response | None:
-        """Check the client's identity and grants again, and return the refusal if they no longer hold."""
-        admitted_as = self._take_tenant()
-        try:
-            for on_recheck in configuration.recheck:
-                refusal = on_recheck(self)
-                if refusal is not None:
-                    return refusal
-            if self.tenant is not None and self.tenant != admitted_as:  # another tenant's limits apply
-                return refuse(self, 503, "configuration_changed", retry_after_s=1)
-        finally:
-            self.tenant = admitted_as
-        return None
-
-    def _take_tenant(self) -> str | None:
-        tenant = self.tenant
-        self.tenant = None
-        return tenant
 
     def retry_head(self) -> None:
         """Run the head filter that returned WAIT again, then the later ones, unless the client left."""
@@ -385,6 +358,10 @@ class Exchange(Handler):
 
     def takes_back(self, reply: Reply) -> bool:
         return self.take_back is not None and self.take_back(self, reply)
+
+    def early_fields(self) -> list[tuple[bytes, bytes]]:
+        origin = self.allowed_origin
+        return [] if origin is None else [(b"access-control-allow-origin", origin)]
 
     def on_reply(self, reply: Reply) -> None:
         """Run the reply filters in reverse order."""

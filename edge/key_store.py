@@ -1,4 +1,4 @@
-"""Create and revoke API keys in a key file, for `praxis-edge key`.
+"""Create, list and revoke API keys in a key file, for `praxis-edge key`.
 
 The file is replaced in one step, so a running gateway reads either the old keys or the new ones.
 """
@@ -8,10 +8,12 @@ from __future__ import annotations
 import fcntl
 import hashlib
 import os
+import re
 import secrets
 import stat
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from pathlib import Path
 
 from pydantic import TypeAdapter, ValidationError
@@ -22,9 +24,12 @@ from edge.config.load import load_partial, read_text
 from edge.config.problems import ConfigRejected
 from edge.config.short_form import is_short_form
 from edge.filters.api_key_auth.key_file import parse_keys, render_keys
-from edge.filters.api_key_auth.options import MAX_FILE_BYTES, ApiKey
+from edge.filters.api_key_auth.options import MAX_FILE_BYTES, ApiKey, parse_time
 from edge.filters.context import FilterConfigError, SecretReader
 from grid import atomic
+
+_LIFETIME = re.compile(r"([0-9]{1,9})([smhd])")
+_UNITS_S = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
 
 
 class KeysUnchanged(Exception):
@@ -53,26 +58,60 @@ def configured_key_file(config: Path, environ: Mapping[str, str]) -> Path:
     return Path(files.pop())
 
 
-def create_key(file: Path, tenant: str) -> str:
+def expiry_time(given: str, now: float) -> str:
+    """Turn a lifetime such as `30d`, a date or a time into a time in UTC. Raises KeysUnchanged."""
+    lifetime = _LIFETIME.fullmatch(given)
+    try:
+        if lifetime is None:
+            moment = parse_time(given).astimezone(UTC)
+        else:
+            moment = datetime.fromtimestamp(now + int(lifetime[1]) * _UNITS_S[lifetime[2]], UTC)
+    except (ValueError, OverflowError):
+        raise KeysUnchanged(
+            "--expires takes a lifetime such as 30d or 12h, or a date such as 2027-01-31"
+        ) from None
+    if moment.timestamp() <= now:
+        raise KeysUnchanged("--expires must be in the future")
+    return f"{moment:%Y-%m-%dT%H:%M:%SZ}"
+
+
+def create_key(file: Path, tenant: str, expires: str | None = None, models: list[str] | None = None) -> str:
     """Add a key for *tenant* and return it; only its hash is stored. Raises KeysUnchanged."""
     key = f"sk-praxis-{secrets.token_hex(24)}"
     try:
-        entry = ApiKey(sha256=hashlib.sha256(key.encode()).hexdigest(), tenant=tenant)
-    except ValidationError:
+        entry = ApiKey(
+            sha256=hashlib.sha256(key.encode()).hexdigest(), tenant=tenant, expires=expires, models=models
+        )
+    except ValidationError as error:
+        if error.errors()[0]["loc"][0] == "models":
+            raise KeysUnchanged("--models takes whole model names, separated by commas") from None
         raise KeysUnchanged("a tenant's name has 1 to 128 letters, digits, '.', '_' or '-'") from None
     with _editing(file) as keys:
         keys.append(entry)
     return key
 
 
-def revoke_keys(file: Path, tenant: str) -> int:
-    """Remove all keys of *tenant* and return their number. Raises KeysUnchanged."""
+def list_keys(file: Path) -> list[ApiKey]:
+    """Return the file's entries. Raises KeysUnchanged."""
+    try:
+        content = SecretReader().read(str(file), limit=MAX_FILE_BYTES)
+        return parse_keys(content, str(file)) if content.strip() else []
+    except FilterConfigError as unusable:
+        raise KeysUnchanged(unusable.why) from None
+
+
+def revoke_keys(file: Path, tenant: str, key_id: str | None = None) -> int:
+    """Remove the keys of *tenant*, or only its key *key_id*, and count them. Raises KeysUnchanged."""
     with _editing(file) as keys:
-        count = sum(key.tenant == tenant for key in keys)
-        if not count:  # not quoted, since it may be a key given by mistake
+        own = [key for key in keys if key.tenant == tenant]
+        if not own:  # not quoted, since it may be a key given by mistake
             raise KeysUnchanged(f"{file} has no tenant of that name")
-        keys[:] = [key for key in keys if key.tenant != tenant]
-    return count
+        revoked = {key.sha256 for key in own if key_id in (None, key.id)}
+        if not revoked:
+            raise KeysUnchanged("that tenant has no key with this ID: see `praxis-edge key list`")
+        count = len(keys)
+        keys[:] = [key for key in keys if key.tenant != tenant or key.sha256 not in revoked]
+    return count - len(keys)
 
 
 @contextmanager

@@ -4,7 +4,8 @@ praxis-edge -c FILE           serve until SIGTERM or SIGINT; a second signal ski
 praxis-edge -c FILE -t        validate without opening a port: exit 0 silently, or 1 with every problem
 praxis-edge -c FILE -T        print the effective configuration with secrets redacted
 praxis-edge -c FILE --expand  print the full configuration that a short form stands for
-praxis-edge key create NAME   print a new API key and store its hash; `key revoke NAME` removes it
+praxis-edge key create NAME   print a new API key and store its hash; see also `key list` and `key revoke`
+praxis-edge usage             print the tokens used, by key and model
 praxis-edge --version         print the version and whether the build is compiled
 """
 
@@ -32,8 +33,9 @@ from edge.admin.secret_check import find_missing_secrets
 from edge.arguments import build_parser
 from edge.config.load import load, load_partial
 from edge.config.problems import ConfigRejected
-from edge.key_store import KeysUnchanged, configured_key_file, create_key, revoke_keys
+from edge.key_store import KeysUnchanged, configured_key_file, create_key, expiry_time, list_keys, revoke_keys
 from edge.overlay_reload import count_reload, watch_overlays
+from edge.reports import configured_usage_file, key_report, usage_report
 from edge.server.build import build
 from edge.server.config_dump import dump, dump_expansion
 from edge.server.config_reload import ConfigReloader
@@ -46,6 +48,7 @@ from edge.shared_memory import SharedMemory
 from edge.telemetry.log_writer import LogWriter
 from edge.telemetry.metrics import EdgeMetrics
 from edge.telemetry.request_ids import RequestIdGenerator
+from edge.telemetry.usage_file import UsageFileError, read_totals
 from edge.tls import ListenerTls
 from edge.version import BUILD, EXTENSION, version, why_interpreted
 from edge.wire.engine import Engine
@@ -77,15 +80,17 @@ def main(argv: Sequence[str] | None = None) -> int:
         return _print(f"praxis-edge {version()} ({BUILD}{f': {why}' if why else ''}){EXTENSION}\n")
     given = args.key_config or args.config
     file = given or Path(os.environ.get("PRAXIS_CONFIG") or "praxis.yaml")
-    if given is None and args.keys_file is None and not file.exists():
+    if given is None and args.keys_file is None and args.usage_file is None and not file.exists():
         parser.error(f"{file} not found: specify the configuration with -c FILE")
     try:
+        if args.command == "usage":
+            return _show_usage(args, file)
         if args.command:
             return _edit_keys(args, file)
         return _print(dump_expansion(load(file, os.environ))) if args.expand else _start(args, file)
     except ConfigRejected as rejected:
         sys.stderr.write("".join(f"praxis-edge: {problem}\n" for problem in rejected.problems))
-    except KeysUnchanged as error:
+    except (KeysUnchanged, UsageFileError) as error:
         sys.stderr.write(f"praxis-edge: {error}\n")
     return 1
 
@@ -93,13 +98,25 @@ def main(argv: Sequence[str] | None = None) -> int:
 def _edit_keys(args: argparse.Namespace, config: Path) -> int:
     """Print a new key alone on stdout, so that a shell can capture it."""
     file = args.keys_file or configured_key_file(config, os.environ)
+    if args.action == "list":
+        return _print(key_report(list_keys(file), time.time(), as_json=args.json))
     if args.action == "revoke":
-        count = revoke_keys(file, args.tenant)
+        count = revoke_keys(file, args.tenant, args.id)
         sys.stderr.write(f"Removed {count} {'key' if count == 1 else 'keys'} from {file}.\n")
         return 0
-    key = create_key(file, args.tenant)
+    expires = None if args.expires is None else expiry_time(args.expires, time.time())
+    key = create_key(file, args.tenant, expires, args.models)
     sys.stderr.write(f"Added the key's hash to {file}. The key itself cannot be shown again.\n")
     return _print(f"{key}\n")
+
+
+def _show_usage(args: argparse.Namespace, config: Path) -> int:
+    file = args.usage_file or configured_usage_file(config, os.environ)
+    if not file.exists():
+        if args.usage_file:
+            raise UsageFileError(f"{file} does not exist")
+        sys.stderr.write(f"No usage has been saved in {file} yet.\n")
+    return _print(usage_report(read_totals(file, args.since), as_json=args.json))
 
 
 def _start(args: argparse.Namespace, file: Path) -> int:

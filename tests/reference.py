@@ -77,6 +77,8 @@ VARIABLES = {
     "praxis-edge": {
         "PRAXIS_CONFIG": "The configuration file, unless `--config` is given.",
         "UV_THREADPOOL_SIZE": "Concurrent DNS lookups; 16 if unset.",
+        "HTTPS_PROXY": "The proxy for clusters with `proxy: environment`, and for the short form's `https://` APIs.",
+        "NO_PROXY": "The hosts and domains that `HTTPS_PROXY` does not apply to. Both are read in lower case too.",
     },
     "praxis-sim": {
         "PRAXIS_SIM_BEARER": "The token that requests must carry.",
@@ -219,10 +221,15 @@ def gateway_config():
 def short_form():
     yield "The short file that `praxis-edge` reads. [The guide](../guides/standalone-gateway.md) has examples."
     schema = ShortForm.model_json_schema()
-    own = {"ShortForm": schema, **{name: schema["$defs"][name] for name in ("Model", "Server")}}
+    own = {"ShortForm": schema}
+    for name in ("Model", "Server", "Fallback", "Spending"):
+        own[name] = schema["$defs"][name]
+    own["Fallback"] = own["Fallback"] | {
+        "properties": {"spending": own["Fallback"]["properties"]["spending"]}
+    }
     for name, node in own.items():
         text = section(name, split_docstring(node)[0], FIELDS, fields(node, {}, linked=schema["$defs"]))
-        yield re.sub(r"\]\(#(?!model|server)", "](gateway-config.md#", text)
+        yield re.sub(r"\]\(#(?!model|server|fallback|spending)", "](gateway-config.md#", text)
 
 
 def filters():

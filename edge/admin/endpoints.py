@@ -105,7 +105,7 @@ class AdminEndpoints:
 
 
 def usage_page(ledger: UsageLedger, started_at: float) -> AdminResponse:
-    page = msgspec.json.encode({"since": started_at, "usage": ledger.report()})
+    page = msgspec.json.encode({"since": ledger.since or started_at, "usage": ledger.report()})
     return AdminResponse(200, page + b"\n", "application/json")
 
 

@@ -18,11 +18,12 @@ from edge.config import validate
 from edge.config.clusters import Cluster as Model
 from edge.config.load import LoadedConfig, lacks_sni
 from edge.config.problems import ConfigProblem, Path
+from edge.config.proxy_url import choose_proxy
 from edge.config.values import split_address
 from edge.filters.load_balancer import options as load_balancer
 from edge.tls import TlsConfigError, UpstreamContext, UpstreamFiles
 from edge.wire.load_balancing import KeyFrom, build_strategy
-from edge.wire.pool import Balancing, Caps, Cluster, Endpoint, Timeouts, UpstreamTls
+from edge.wire.pool import Balancing, Caps, Cluster, Endpoint, Proxy, Timeouts, UpstreamTls
 from grid.contract.topology import Upstream
 
 _SESSION_FILTERS = frozenset(("grid_route", "intelligent_route"))
@@ -92,7 +93,12 @@ def build_clusters(
                 loaded.document.problem(at, "key: session needs a grid_route with affinity")
             )
         try:
-            found.live[model.name] = _build_cluster(model, previous.get(model.name), idle, tls_context)
+            proxy = _proxy(model, loaded.load_context.environ)
+        except ValueError as invalid:
+            found.problems.append(loaded.document.problem((*path, "proxy"), str(invalid)))
+            proxy = None
+        try:
+            found.live[model.name] = _build_cluster(model, previous.get(model.name), idle, tls_context, proxy)
         except TlsConfigError as unusable:
             key = "certs_dir" if model.name in found.generated else "tls"
             found.problems.append(loaded.document.problem((*path, key), str(unusable)))
@@ -180,6 +186,7 @@ def _build_cluster(
     before: ManagedCluster | None,
     idle: int,
     tls_context: Callable[[UpstreamFiles], UpstreamContext],
+    proxy: Proxy | None,
 ) -> ManagedCluster:
     """Build a cluster, or reuse *before* if it is unchanged. Raises TlsConfigError."""
     renewed = None if model.tls is None else tls_context(_files(model))
@@ -197,9 +204,16 @@ def _build_cluster(
             model.max_connections, idle, _idle_s(model), model.max_attempts, model.dns_refresh_ms / 1000
         ),
         balancing=_balancing(model, endpoints),
-        tls=None if context is None else UpstreamTls(context, server_name),
+        tls=None if context is None else UpstreamTls(context, server_name, proxy),
     )
     return ManagedCluster(model, cluster, context, renewed)
+
+
+def _proxy(model: Model, environ: Mapping[str, str]) -> Proxy | None:
+    """Return the cluster's proxy, which its first endpoint decides. Raises ValueError."""
+    host, port = split_address(model.endpoints[0].address)
+    url = choose_proxy(model.proxy, host, port, environ)
+    return None if url is None else Proxy(url.host, url.port, url.authorization)
 
 
 def _balancing(model: Model, endpoints: Sequence[Endpoint]) -> Balancing:

@@ -11,17 +11,23 @@ _ENDPOINT = re.compile(r"/(chat/completions|completions|embeddings|messages|resp
 _VERSION = re.compile(r"/v[0-9]+([a-z]+[0-9]*)?(/|$)")
 _HOST = re.compile(r"[a-z0-9_][a-z0-9_-]*(\.[a-z0-9_][a-z0-9_-]*)*|[0-9a-f:.]*:[0-9a-f:.]*")
 _PATH = re.compile(r"(/[A-Za-z0-9_~:@-][A-Za-z0-9._~:@-]*)*")
+_API_VERSION = re.compile(r"api-version=[A-Za-z0-9._-]{1,64}")
+_DEPLOYMENT = re.compile(r"/openai/deployments/[^/]+$")
 _FORM = "must be a URL such as http://10.0.0.5:8000 or https://api.example.com/v1"
 
 
 @dataclass(frozen=True, slots=True)
 class BaseUrl:
-    """Where an API is. `path` precedes `/chat/completions`, and an IPv6 `host` has its brackets."""
+    """Where an API is. `path` precedes `/chat/completions`, and an IPv6 `host` has its brackets.
+
+    query: Azure's `api-version=…`, or empty.
+    """
 
     is_tls: bool
     host: str
     port: int
     path: str
+    query: str = ""
 
     @property
     def address(self) -> str:
@@ -43,15 +49,26 @@ def parse_base_url(url: str) -> BaseUrl:
         port = parts.port
     except ValueError:
         raise ValueError(_FORM) from None
-    if "@" in parts.netloc or parts.query or parts.fragment:
-        raise ValueError("must have no user, password or query; a key belongs in api_key_file or api_key_env")
+    has_other_query = bool(parts.query) and not _API_VERSION.fullmatch(parts.query)
+    if "@" in parts.netloc or has_other_query or parts.fragment:
+        raise ValueError(
+            "must have no user, password or query but api-version; use api_key_file or api_key_env for a key"
+        )
     path, endpoints = _ENDPOINT.subn("", parts.path.rstrip("/"))
     host = parts.hostname or ""
     if parts.scheme not in _PORTS or not _HOST.fullmatch(host) or port == 0 or not _PATH.fullmatch(path):
         raise ValueError(_FORM)
     if parts.scheme == "https" and (":" in host or "_" in host):
         raise ValueError("https needs an IPv4 address, or a host name without '_'")
-    if not endpoints and not _VERSION.search(path):
+    is_deployment = _DEPLOYMENT.search(path) is not None
+    is_azure = host.endswith(".azure.com")
+    if (is_deployment and not parts.query) or (is_azure and parts.query and not path):
+        raise ValueError(
+            "must end in /openai/v1 for Azure, or in /openai/deployments/NAME?api-version=VERSION"
+        )
+    if host.endswith(".openai.azure.com") and not path:
+        path = "/openai/v1"
+    if not endpoints and not parts.query and not _VERSION.search(path):
         path += "/v1"
     host = f"[{host}]" if ":" in host else host
-    return BaseUrl(parts.scheme == "https", host, port or _PORTS[parts.scheme], path)
+    return BaseUrl(parts.scheme == "https", host, port or _PORTS[parts.scheme], path, parts.query)

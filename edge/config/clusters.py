@@ -8,6 +8,7 @@ from typing import Annotated, Any, Literal
 from pydantic import Field, field_validator, model_validator
 
 from edge.config.expand import Address, FilePath
+from edge.config.proxy_url import ProxySetting
 from edge.config.strict import StrictModel, rule
 from edge.config.values import Millis, Name, split_address
 
@@ -181,6 +182,8 @@ class Cluster(StrictModel):
     max_connections: connections across all endpoints; further requests get 503.
     max_attempts: endpoints tried for one request.
     host: the upstream Host header; defaults to the SNI, then to the first endpoint.
+    proxy: with `tls`, the `http://` proxy to tunnel through. `environment` takes it from HTTPS_PROXY,
+        except for NO_PROXY, private addresses and names without a dot.
     """
 
     name: Name
@@ -199,6 +202,7 @@ class Cluster(StrictModel):
     tls: ClusterTls | None = None
     health_check: HealthCheck | None = None
     host: str | None = None
+    proxy: ProxySetting | None = None
 
     @field_validator("endpoints")
     @classmethod
@@ -216,6 +220,8 @@ class Cluster(StrictModel):
 
     @rule
     def _check_limits(self) -> None:
+        if self.proxy is not None and self.tls is None:
+            raise ValueError("proxy needs tls")
         if (
             self.load_balancer_strategy.name == "consistent_hash"
             and len(self.endpoints) > _MAX_HASH_ENDPOINTS

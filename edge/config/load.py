@@ -137,7 +137,7 @@ def _expand(read: YamlDocument, load_context: LoadContext) -> YamlDocument:
         problems = [read.problem(path, why) for path, why in conflicts(found.model)]
     if found.model is None or problems:
         raise ConfigRejected(problems)
-    return expand_short_form(found.model, read)
+    return expand_short_form(found.model, read, context.folder)
 
 
 def _names_are_unique(gateway: Gateway) -> Iterator[tuple[Path, str]]:

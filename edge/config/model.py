@@ -90,6 +90,10 @@ class Listener(StrictModel):
     max_connections: open connections above which new requests get 503.
     downstream_read_timeout_ms: milliseconds between reads of a request body; 10000 if unset.
     downstream_keepalive_timeout_ms: idle milliseconds between requests; 75000 if unset.
+    stream_keepalive_ms: milliseconds of silence after which an event stream gets a comment line, so that
+        proxies in front of the gateway keep it open; never if unset.
+    keepalive_before_headers: also while a stream waits in the queue or for the upstream's headers. It then
+        has status 200, so a later failure becomes an error event, which SDKs do not retry.
     """
 
     name: Name
@@ -101,6 +105,13 @@ class Listener(StrictModel):
     downstream_read_timeout_ms: Millis | None = None
     downstream_keepalive_timeout_ms: Millis | None = None
     proxy_protocol: ProxyProtocol | None = None
+    stream_keepalive_ms: Millis | None = None
+    keepalive_before_headers: bool = False
+
+    @rule
+    def _check_keepalive(self) -> None:
+        if self.keepalive_before_headers and self.stream_keepalive_ms is None:
+            raise ValueError("keepalive_before_headers needs stream_keepalive_ms")
 
     @field_validator("address")
     @classmethod

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterator, Mapping
+from pathlib import PurePath
 from typing import Annotated
 
 from pydantic import Field, field_validator, model_validator
@@ -12,7 +13,10 @@ from edge.config.base_url import parse_base_url
 from edge.config.expand import Address, FilePath
 from edge.config.headers import HeaderName
 from edge.config.model import Admin, ListenerTls, Runtime
+from edge.config.params import DropParams, SetParams
 from edge.config.problems import Path, nearest
+from edge.config.proxy_url import ProxySetting
+from edge.config.spending import Spending
 from edge.config.store import StoreOptions
 from edge.config.strict import StrictModel, rule
 from edge.config.values import ModelName, TenantName, VariableName, require_ip, split_address
@@ -35,16 +39,25 @@ class Server(StrictModel):
     """An OpenAI-compatible server or API. A bare URL is short for its `url`.
 
     url: the base URL. `/v1` is added unless the path has a version or ends in an endpoint such as
-        `/chat/completions`.
+        `/chat/completions`. An Azure deployment's URL keeps its `?api-version=`.
     model: this server's name for the model, if it has its own.
     api_key_file: the file with this server's key. Without a key, none is sent.
     api_key_env: the environment variable with the key, in place of `api_key_file`.
-    api_key_header: the header for the bare key, such as `x-api-key`; `Authorization: Bearer` if unset.
+    api_key_header: the header for the bare key, such as `x-api-key`; if unset `Authorization: Bearer`, or
+        `api-key` with an `api-version`.
     ca_file: the CA for `https://`; the system's CAs if unset.
     weight: its share of the requests, relative to the other servers.
     max_concurrency: the requests that it runs at once. More go to another server, or wait.
     retry_when_busy: its refusals for load, or while it loads the model, prove that it did no work, so such a
         request goes to another server.
+    set_params: top-level fields that every request to it gets, in place of the client's.
+    drop_params: top-level fields that are removed from requests to it.
+    request_usage: ask it for the usage of streams, which is otherwise estimated if it reports none. If
+        unset, true for `http://` servers, OpenAI, OpenRouter, DeepSeek and Azure's v1 API.
+    forward_headers: further client headers to pass on. A fallback, or a server with a key, gets only
+        the APIs' own.
+    proxy: for `https://`, the `http://` proxy to tunnel through, `environment` or `none`. If unset,
+        HTTPS_PROXY applies, except to a server with a `ca_file`.
     """
 
     url: Address
@@ -56,6 +69,11 @@ class Server(StrictModel):
     weight: Annotated[int, Field(ge=1, le=MAX_WEIGHT)] = 1
     max_concurrency: Annotated[int, Field(ge=1, le=MAX_CONCURRENCY)] | None = None
     retry_when_busy: bool = False
+    set_params: SetParams = Field(default_factory=dict)
+    drop_params: DropParams = Field(default_factory=list)
+    request_usage: bool | None = None
+    forward_headers: list[HeaderName] = Field(default_factory=list, max_length=100)
+    proxy: ProxySetting | None = None
 
     @model_validator(mode="before")
     @classmethod
@@ -82,6 +100,19 @@ class Server(StrictModel):
             raise ValueError("api_key_header needs api_key_file or api_key_env")
         if self.ca_file and not parse_base_url(self.url).is_tls:
             raise ValueError("ca_file needs an https:// URL")
+        if self.proxy and not parse_base_url(self.url).is_tls:
+            raise ValueError("proxy needs an https:// URL")
+
+
+class Fallback(Server):
+    """A third party's API. It has the settings of a server, and one more.
+
+    spending: its price, and the most that may be spent on it for this model.
+    """
+
+    spending: Spending | None = None
+
+    _require_spending = field_validator("spending", mode="before")(_require_value)
 
 
 class Model(StrictModel):
@@ -90,13 +121,15 @@ class Model(StrictModel):
     name: its name in requests and at `/v1/models`.
     model: its name at the servers and the fallback that set none; `name` if unset.
     servers: the servers that share its requests, up to 15. The least busy gets the next.
-    fallback: the API that serves while all `servers` are down.
+    fallback: the API that serves while all `servers` are down or failing.
+    context_length: the tokens that fit in its context, which `/v1/models` tells clients.
     """
 
     name: ModelName
     model: ModelName | None = None
     servers: Annotated[list[Server], Field(min_length=1, max_length=_MAX_SERVERS)]
-    fallback: Server | None = None
+    fallback: Fallback | None = None
+    context_length: Annotated[int, Field(ge=1, le=10**9)] | None = None
 
     def upstreams(self) -> Iterator[tuple[Path, Server]]:
         """Yield the servers and then the fallback, each with its path in this entry."""
@@ -119,10 +152,17 @@ class ShortForm(StrictModel):
     allow_anonymous: serve any address without `keys_file`.
     tokens_per_minute, tokens_per_day: the input and output tokens that each tenant may use: a number, or
         numbers by tenant with a `default`. Null in that mapping is unlimited.
-    fallback_when_busy: also use a fallback while all servers are full, slow to start a stream or answer 429.
+    fallback_when_busy: also use a fallback while all servers are full, slow to start streams or shed load.
     prefix_affinity: send requests that open with the same messages to the same server, which has them cached.
     timeout_secs: seconds allowed for a place in the queue, for the answer to start, between its parts, and
         to finish after SIGTERM.
+    usage_file: the file that keeps usage across restarts. If unset, it is beside this file, with the ending
+        `.usage.db`. Null keeps none.
+    stream_keepalive_secs: seconds of silence after which a stream gets a comment line, so that proxies in
+        front of the gateway keep it open. Null sends none.
+    keepalive_before_headers: also while a stream waits in the queue or for a server's headers. It then has
+        status 200, so a later failure becomes an error event, which SDKs do not retry.
+    allow_origins: the web pages that may call the gateway, such as `https://app.example`.
     """
 
     models: Annotated[list[Model], Field(min_length=1, max_length=1024)]
@@ -134,6 +174,10 @@ class ShortForm(StrictModel):
     fallback_when_busy: bool = False
     prefix_affinity: bool = False
     timeout_secs: Annotated[int, Field(ge=1, le=3600)] = 600
+    usage_file: FilePath | None = None
+    stream_keepalive_secs: Annotated[int, Field(ge=1, le=3600)] | None = 15
+    keepalive_before_headers: bool = False
+    allow_origins: list[str] = Field(default_factory=list, max_length=1000)
     tls: ListenerTls | None = None
     admin: Admin | None = None
     store: StoreOptions | None = None
@@ -154,6 +198,11 @@ class ShortForm(StrictModel):
         if not isinstance(given, dict):
             raise ValueError("must be a whole number such as 1000000, or numbers by tenant")
         return given
+
+
+def default_usage_file(config: str) -> str:
+    """Name the usage file after *config*, so that gateways in one directory each have their own."""
+    return f"{PurePath(config).stem}.usage.db"
 
 
 def is_short_form(value: object) -> bool:
@@ -180,6 +229,11 @@ def conflicts(short: ShortForm) -> Iterator[tuple[Path, str]]:
             yield (name,), "needs a default for the other tenants; null is unlimited"
     if short.fallback_when_busy and not any(model.fallback for model in short.models):
         yield ("fallback_when_busy",), "needs a model with a fallback"
+    if short.keepalive_before_headers and short.stream_keepalive_secs is None:
+        yield ("keepalive_before_headers",), "needs stream_keepalive_secs"
+    has_prices = any(model.fallback and model.fallback.spending for model in short.models)
+    if has_prices and short.usage_file is None and "usage_file" in short.model_fields_set:
+        yield ("usage_file",), "is needed for a fallback's spending, or a restart would forget what was spent"
     names = set[str]()
     for index, model in enumerate(short.models):
         if model.name in names:

@@ -10,9 +10,10 @@ from dataclasses import dataclass
 from email.utils import mktime_tz, parsedate_tz
 from typing import Final, Literal
 
-from edge.chain import Exchange
+from edge.chain import Exchange, Reply
 from edge.routing.error_text import error_event, event_sign, status_sign
 from edge.routing.health import BRIEFLY_S, Sign
+from edge.wire.errors import LONGEST_RETRY_S
 from edge.wire.faults import Cause, End
 
 _MAX_RETRY_AFTER_S: Final = 300.0
@@ -78,11 +79,18 @@ def final_sign(exchange: Exchange) -> Sign | None:
     return None if status is None else Sign.SUCCESS
 
 
-def parse_retry_after(value: bytes, now: float, longest_s: float = _MAX_RETRY_AFTER_S) -> float | None:
-    """Convert Retry-After to between 1 s and *longest_s*, or None if it is invalid. *now* is Unix seconds."""
+def parse_retry_after(value: bytes, now: float) -> float | None:
+    """Convert Retry-After to 1-300 seconds, or None if it is invalid. *now* is Unix seconds."""
     try:
         date = parsedate_tz(value.decode())
         seconds = float(value) if date is None else mktime_tz(date) - now
     except (ValueError, OverflowError):
         return None
-    return min(seconds, longest_s) if seconds > BRIEFLY_S else BRIEFLY_S
+    return min(seconds, _MAX_RETRY_AFTER_S) if seconds > BRIEFLY_S else BRIEFLY_S
+
+
+def discourage_long_retry(reply: Reply, now: float) -> None:
+    """Tell the SDKs not to sleep through an upstream's long Retry-After. *now* is Unix seconds."""
+    wait_s = parse_retry_after(reply.get(b"retry-after") or b"", now)
+    if wait_s is not None and wait_s > LONGEST_RETRY_S:
+        reply.set(b"x-should-retry", b"false")

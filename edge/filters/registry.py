@@ -27,6 +27,7 @@ from edge.filters.headers.filter import Headers
 from edge.filters.ip_acl.filter import IpAcl
 from edge.filters.json_body_field.filter import JsonBodyField
 from edge.filters.jwt_auth.filter import JwtAuth
+from edge.filters.key_grants import KeyGrants
 from edge.filters.load_balancer.filter import LoadBalancer
 from edge.filters.mcp.filter import Mcp
 from edge.filters.model_authorization.filter import ModelAuthorization
@@ -44,6 +45,7 @@ from edge.filters.static_response.filter import StaticResponse
 from edge.filters.timeout.filter import Timeout
 from edge.filters.tracing.filter import Tracing
 from edge.filters.upstream_rewrite.filter import UpstreamRewrite
+from edge.filters.usage.filter import Usage
 
 FILTERS: Mapping[str, FilterType] = {
     "access_log": AccessLog,
@@ -73,6 +75,7 @@ FILTERS: Mapping[str, FilterType] = {
     "timeout": Timeout,
     "tracing": Tracing,
     "upstream_rewrite": UpstreamRewrite,
+    "usage": Usage,
 }
 
 _PROVIDER_FILTERS = (GridRoute, ProviderRoute, CredentialInject)
@@ -197,7 +200,8 @@ def _chain(listener: Listener, steps: list[Step], context: FilterContext) -> Cha
     """Add the built-in filters. Metrics come first, so their `on_end` runs last."""
     for_peers = bool(steps) and steps[0].name == "peer_identity_trust"
     stripped = frozenset[bytes]()
-    if any(FILTERS[step.name] in _PROVIDER_FILTERS for step in steps):
+    steps = _with_key_grants(steps)
+    if any(FILTERS.get(step.name) in _PROVIDER_FILTERS for step in steps):
         # Token counts and stream error events need an uncompressed response.
         stripped = CLIENT_HEADERS | {b"accept-encoding"}
         for step in steps:
@@ -211,6 +215,14 @@ def _chain(listener: Listener, steps: list[Step], context: FilterContext) -> Cha
         Step("header_sanitizer", HeaderSanitizer(for_peers, stripped)),
     ]
     return Chain([*own, *steps])
+
+
+def _with_key_grants(steps: list[Step]) -> list[Step]:
+    if not any(isinstance(step.filter, ApiKeyAuth) and step.filter.limits for step in steps):
+        return steps
+    routers = [at for at, step in enumerate(steps) if "cluster" in step.filter.traits.writes]
+    at = min(routers, default=len(steps))
+    return [*steps[:at], Step("key_grants", KeyGrants()), *steps[at:]]
 
 
 def _admits_without_credential(steps: list[Step]) -> bool:

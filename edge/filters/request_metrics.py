@@ -15,6 +15,7 @@ from edge.wire.faults import TIMEOUTS, UNAVAILABLE, Cause, End, RemoteFault
 from grid.telemetry.metrics import Cell, Tally
 
 _COMPLETE: Final = End.COMPLETE  # on Python 3.11 an Enum member lookup costs as much as a call
+_NO_CONNECT_FAILURE: Final = (Cause.BUSY, Cause.DECLINED, Cause.SPENDING_CAP)
 _BATCH_SIZE: Final = 64  # histogram observations
 _CLASSES: Final = tuple(f"{n}xx" for n in range(6))
 
@@ -95,7 +96,9 @@ class RequestMetrics(_FilterMetadata):
             self._count_tokens(exchange.tokens, series)
         usage = exchange.usage
         if usage is not None and (exchange.observer is not None or usage.estimated[0]):
-            self.metrics.usage.add(exchange.tenant or "", exchange.model or "", usage)
+            self.metrics.usage.add(
+                exchange.tenant or "", exchange.model or "", usage, is_paid=exchange.is_external
+            )
         if exchange.end is not _COMPLETE and exchange.end in (End.CLIENT_GONE, End.CLIENT_STALLED):
             self.metrics.errors.add("downstream")
 
@@ -121,7 +124,7 @@ class RequestMetrics(_FilterMetadata):
         """Count the attempts that failed over, even if the request then succeeded."""
         for attempt in exchange.attempts:
             cluster = attempt.cluster or "none"
-            if attempt.cause is not Cause.BUSY:
+            if attempt.cause not in _NO_CONNECT_FAILURE:
                 self.metrics.connect_failures.add(cluster, str(attempt.cause))
             if attempt.cause is Cause.TLS:
                 self.metrics.trust_failures.add("upstream")

@@ -48,6 +48,7 @@ def exclusions(
         failed = [each for each in query.tried if each not in query.declined or each in unable]
         has_idle = has_own(route, (*query.tried, *unable, *busy), policy)
         if not has_idle and has_own(route, (*failed, *unable), policy):
-            return [(*unable, *external)]
+            # While an own candidate is left, selection keeps load away from third parties by itself.
+            return [(*unable, *[each for each in external if query.declined or each in busy])]
     # A third party is never probed, so a single client may have made it look unable.
     return [(*unable, *busy), tuple(unable), tuple(failing_own), ()]

@@ -48,7 +48,7 @@ def status_sign(status: int, text: bytes) -> Sign | None:
 
 def error_event(piece: bytes) -> bytes:
     """Return a piece of an event stream from its error event on; empty if it has none."""
-    if b"error" not in piece and b".failed" not in piece:
+    if not piece or (b"error" not in piece and b".failed" not in piece):
         return b""
     found = _ERROR_EVENT.search(piece)
     return b"" if found is None else piece[found.start() :]

@@ -47,6 +47,10 @@ class Backend:
         waited_s = now - next(iter(self.unanswered)).sent_at
         return waited_s > slow_after_s and waited_s > _SLOW_FACTOR * self.usual_s
 
+    def is_streaming(self, stable_id: str) -> bool:
+        """Return whether a stream of this candidate has begun and is still open."""
+        return any(attempt.streams_for == stable_id for attempt in self.open)
+
     def has_proven_queue(self, now: float, slow_after_s: float) -> bool:
         """Return whether the scout is late too. One late stream may only have a long prompt."""
         scout = self.current_scout(now)
@@ -90,13 +94,17 @@ class Load:
 
 
 class ActiveAttempt:
-    """One attempt at a backend, counted from its creation until `end` or `back_off`."""
+    """One attempt at a backend, counted from its creation until `end` or `back_off`.
 
-    __slots__ = ("_backend", "_is_first", "_load", "sent_at")
+    streams_for: the candidate's stable ID, once its stream has begun.
+    """
+
+    __slots__ = ("_backend", "_is_first", "_load", "sent_at", "streams_for")
 
     def __init__(self, load: Load, backend: Backend, now: float, is_stream: bool) -> None:
         self._load, self._backend, self.sent_at = load, backend, now
         self._is_first = not backend.unanswered
+        self.streams_for: str | None = None
         load.count(backend, 1)
         backend.open[self] = None
         if is_stream:

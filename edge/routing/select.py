@@ -75,7 +75,7 @@ class RouteQuery:
     turn, spread_key: inputs of round-robin and rendezvous spreading. A ramp uses `turn` too.
     load, prefix: inputs of least-request spreading.
     may_rebind: this request made the session's binding, and no provider has served it yet.
-    declined: those of `tried` that refused the request without working on it.
+    declined: those of `tried` that only refused the request, which does not show that they are unable.
     """
 
     kind: str

@@ -10,7 +10,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -69,6 +70,7 @@ class ConfigReloader:
     on_revoke: Callable[[dict[str, set[bytes]]], None] | None = None
     _rejected: RejectedReload = RejectedReload()
     _has_revoked: bool = False  # then even the original files need a rebuild, to restore their keys
+    _deleted: frozenset[Path] = frozenset()
 
     def request_reload(self) -> None:
         """Reload now and report any problems again (SIGHUP)."""
@@ -214,14 +216,38 @@ class ConfigReloader:
             yield_on_timeout=True,
         )
         async for change in changes:
-            if change or await self._differs():
+            await self._warn_of_deleted_files()
+            if _may_matter(change) or await self._differs():
                 self.requested.set()
             if watched_folders(self._files) != folders:
                 return
 
+    async def _warn_of_deleted_files(self) -> None:
+        deleted = await asyncio.to_thread(_deleted_files, self.config.files)
+        for file in sorted(deleted - self._deleted):
+            note = "it was replaced outside its mount; restart the gateway, and mount the directory instead"
+            log.warning("file can no longer change", extra={"file": str(file), "note": note})
+        self._deleted = deleted
+
     async def _differs(self) -> bool:
         """Detect a change that produced no event, ignoring content that was already rejected."""
         return self._has_changed(*await self._read_digests())
+
+
+def _may_matter(changes: Iterable[tuple[object, str]]) -> bool:
+    """Leave out the usage file, which the gateway itself writes every second."""
+    return any(not path.endswith((".db", ".db-journal")) for _, path in changes)
+
+
+def _deleted_files(files: frozenset[Path]) -> frozenset[Path]:
+    """Return the files that only a mount still keeps, so that no edit or revocation can reach them."""
+    deleted = set()
+    for file in files:
+        with suppress(OSError):
+            status = file.stat()
+            if status.st_nlink == 0 and file.stat().st_ino == status.st_ino:  # not one replaced just now
+                deleted.add(file)
+    return frozenset(deleted)
 
 
 def watched_folders(files: frozenset[Path]) -> tuple[Path, ...]:

@@ -26,6 +26,7 @@ from edge.server.health_report import HealthReport
 from edge.server.lapsed_trust import retire_clients, retire_upstreams
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
 from edge.server.service import ChainService, OverloadState
+from edge.server.usage_saver import UsageSaver, restore_usage
 from edge.shared_memory import SharedMemory, SharedTable
 from edge.tls import ListenerTls, TlsConfigError
 from edge.wire.engine import Engine
@@ -67,6 +68,10 @@ class Server:
     _group: asyncio.TaskGroup = field(default_factory=asyncio.TaskGroup)
     _watch: asyncio.Task[None] | None = None
     _trust_checked_at: float = 0.0
+    _usage_saver: UsageSaver = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._usage_saver = UsageSaver(self.process.wall)
 
     @property
     def _health_report(self) -> HealthReport:
@@ -85,6 +90,10 @@ class Server:
         self.process.metrics.server_states = self._health_report.states
         self.process.state.outbound.connector = self.engine.connector
         self._watch = self._group.create_task(self._measure())
+        if self.process.state.shared is None:  # otherwise the supervisor keeps the totals
+            restore_usage(config, self.process.metrics.usage)
+        self._usage_saver.follow(config)
+        self._group.create_task(self._usage_saver.run())
         try:
             await self.apply(config)
         except OSError:
@@ -110,6 +119,7 @@ class Server:
         while self.inherited:  # those of listeners that stayed open
             self.inherited.popitem()[1].close()
         self._retire_chains(config)
+        self._usage_saver.follow(config)
         self._swap_clusters(config)
         self.process.store.activate(config.store[1] if config.store else None, self._group)
         self.engine.busy_polling = config.loaded.gateway.runtime.busy_polling
@@ -144,6 +154,7 @@ class Server:
             log.info("drained", extra={"count": cut})
         self.open.clear()
         self.process.state.outbound.connector = None
+        self._usage_saver.stop()
         await self.process.store.stop()
         for task in (*self._checks.values(), self._watch):
             task.cancel()
@@ -342,6 +353,9 @@ def _limits(model: ListenerModel, config: RuntimeConfig) -> Limits:
         limits = replace(limits, body_idle_s=model.downstream_read_timeout_ms / 1000)
     if model.downstream_keepalive_timeout_ms is not None:
         limits = replace(limits, keepalive_s=model.downstream_keepalive_timeout_ms / 1000)
+    if model.stream_keepalive_ms is not None:
+        interval_s = model.stream_keepalive_ms / 1000
+        limits = replace(limits, stream_keepalive_s=interval_s, starts_streams=model.keepalive_before_headers)
     if model.proxy_protocol is not None:
         limits = replace(limits, trusted_proxies=CidrSet(model.proxy_protocol.trusted_proxies))
     return limits

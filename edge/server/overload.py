@@ -17,7 +17,6 @@ from edge.config.model import Runtime
 
 _FD_DIR = "/proc/self/fd"
 _FD_RESERVE = 32  # kept free for key files, the admin server and the log
-
 _WANTED_DESCRIPTORS = 65_536
 
 

@@ -74,6 +74,7 @@ REFUSALS = (
     "unauthorized",
     "unsupported_protocol_version",
     "upgrade_not_supported",
+    "upstream_spending_cap",
     "uri_too_long",
 )
 

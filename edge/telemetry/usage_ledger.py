@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from edge.telemetry.token_usage import UsageReader
+from edge.telemetry.usage_file import Account, Amounts
 
 OTHER: Final = "*"
 MAX_ROWS: Final = 100_000
@@ -16,6 +17,7 @@ _COLUMNS: Final = (
     "cache_read_tokens",
     "cache_write_tokens",
     "estimated_tokens",
+    "paid_tokens",
 )
 
 Totals = dict[str, dict[str, list[int]]]
@@ -23,15 +25,20 @@ Totals = dict[str, dict[str, list[int]]]
 
 
 class UsageLedger:
-    """Totals since the process started. Past a limit, new names are added up under OTHER."""
+    """Totals since the process started. Past a limit, new names are added up under OTHER.
+
+    since: the Unix time of the earliest usage that was restored from a file; None if none was.
+    """
 
     def __init__(self) -> None:
         self._totals: Totals = {}
         self._rows = 0
+        self.since: float | None = None
 
-    def add(self, tenant: str, model: str, usage: UsageReader) -> None:
+    def add(self, tenant: str, model: str, usage: UsageReader, *, is_paid: bool = False) -> None:
         row, tokens, estimated = self._row(tenant, model), usage.tokens, usage.estimated
         row[0] += 1
+        before = row[1] + row[2]
         if tokens is not None:
             row[1] += tokens[0]
             row[2] += tokens[1]
@@ -41,6 +48,23 @@ class UsageLedger:
             row[1] += estimated[0]
             row[2] += estimated[1]
             row[5] += estimated[0] + estimated[1]
+        if is_paid:
+            row[6] += row[1] + row[2] - before
+
+    def restore(self, account: Account, amounts: Amounts, since: float) -> None:
+        """Add the totals of an earlier process."""
+        paid = amounts.input_tokens + amounts.output_tokens if account.is_paid else 0
+        row = [
+            amounts.requests,
+            amounts.input_tokens,
+            amounts.output_tokens,
+            amounts.cache_read_tokens,
+            amounts.cache_write_tokens,
+            amounts.estimated_tokens,
+            paid,
+        ]
+        self.merge({account.tenant: {account.model: row}})
+        self.since = since if self.since is None else min(self.since, since)
 
     def take(self) -> Totals:
         """Hand the totals over to another ledger, and start again."""

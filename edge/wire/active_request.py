@@ -16,6 +16,7 @@ from edge.wire.handler import WAIT
 from edge.wire.messages import Response
 from edge.wire.pool import Cluster
 from edge.wire.response_writer import ResponseWriter
+from edge.wire.sse import asks_for_stream
 from edge.wire.timer_wheel import NEVER
 
 TOO_LARGE: Final = LocalFault(413, "request_too_large", "The request body is larger than allowed.")
@@ -77,6 +78,8 @@ class ActiveRequest(ResponseWriter):
         return True
 
     def _proceed(self, outcome: Response | Cluster) -> None:
+        if self._downstream.listener.limits.starts_streams and asks_for_stream(self.request.body):
+            self.watch_for_silence()
         if isinstance(outcome, Response):
             if outcome is WAIT:
                 self.handler.on_wait(self._proceed)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
-import socket
 import ssl
 import time
 from collections.abc import Callable
@@ -18,6 +17,7 @@ from edge.wire.faults import Cause
 from edge.wire.pool import Cluster, Endpoint, UpstreamTls
 from edge.wire.tls_transport import TlsTransport, as_protocol
 from edge.wire.transports import describe_error, notice_vanished_peer
+from edge.wire.tunnel import open_socket, open_tunnel
 from edge.wire.upstream import UpstreamConnection
 
 log = logging.getLogger("edge.wire.engine")
@@ -127,13 +127,20 @@ class Connector:
     ) -> None:
         """Connect to the first address that accepts. Raises OSError."""
         endpoint, loop = upstream.endpoint, self._dispatcher.loop
+        tls = upstream.cluster.tls
+        if tls is not None and tls.proxy is not None:
+            tunnel = await open_tunnel(
+                tls.proxy, endpoint, self._resolver, upstream.cluster.timeouts.connect_s
+            )
+            await loop.create_connection(protocol, sock=tunnel)
+            return
         addresses = await self._resolver.addresses(endpoint.host)
         if len(addresses) == 1:
             await loop.create_connection(protocol, addresses[0], endpoint.port)
             return
         # Bare sockets, so that an abandoned attempt never reaches the protocol.
         sock = await connect_first(
-            addresses, partial(_open_socket, endpoint.port), upstream.cluster.timeouts.connect_s
+            addresses, partial(open_socket, endpoint.port), upstream.cluster.timeouts.connect_s
         )
         await loop.create_connection(protocol, sock=sock)
 
@@ -174,15 +181,3 @@ def _resolve_handshake(handshake: asyncio.Future[None], _: TlsTransport, error: 
         handshake.set_result(None)
     else:
         handshake.set_exception(error)
-
-
-async def _open_socket(port: int, address: str) -> socket.socket:
-    sock = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
-    try:
-        sock.settimeout(0)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        await asyncio.get_running_loop().sock_connect(sock, (address, port))
-    except BaseException:
-        sock.close()
-        raise
-    return sock

@@ -7,6 +7,9 @@ from typing import Final
 
 from edge.wire.messages import Response
 
+LONGEST_RETRY_S: Final = 120
+"""Beyond this Retry-After, SDKs are told not to retry: Anthropic's would sleep for all of it."""
+
 MESSAGES: Final = {
     "backend_full": "The backend is full. Try again later.",
     "bad_request": "The request could not be understood.",
@@ -36,6 +39,7 @@ MESSAGES: Final = {
     "upstream_rejected": "No upstream is available. Try again later.",
     "upstream_response_too_large": "The upstream response is larger than allowed.",
     "upstream_reset": "The upstream closed the connection before completing its response.",
+    "upstream_spending_cap": "No server is available, and the fallback has reached its spending cap.",
     "upstream_tls_failed": "The upstream could not be reached securely.",
     "upstream_total_timeout": "The request took longer than allowed.",
     "upstream_unsent": "No upstream is available. Try again later.",
@@ -84,4 +88,6 @@ def error_response(
     fields = [(b"content-type", b"application/json"), (b"cache-control", b"no-store, no-transform")]
     if retry_after_s is not None:
         fields.append((b"retry-after", b"%d" % retry_after_s))
+        if retry_after_s > LONGEST_RETRY_S:
+            fields.append((b"x-should-retry", b"false"))
     return Response(status, error_body(status, code, message, param, request_id), tuple(fields), close)

@@ -205,17 +205,23 @@ class Forwarder(UpstreamRequest):
 
     def _holds_reply(self, reader: ResponseParser) -> bool:
         """Keep a response back while the handler needs more of its body, or drop one that it takes back."""
-        reply, handler = reader.reply, self._writer.handler
-        if reply is None or not handler.holds(reply):
+        reply, writer = reader.reply, self._writer
+        if reply is None:
+            return False
+        handler = writer.handler
+        is_too_late = writer.has_early_head and not _is_good_stream(reply) and not handler.says_unsent(reply)
+        if not is_too_late and not handler.holds(reply):
             return False
         body = reader.collect()
-        is_stream = is_event_stream(reply.get(b"content-type"))
-        is_enough = len(body) >= _EXCERPT_BYTES or (is_stream and has_whole_event(body))
+        is_enough = len(body) >= _EXCERPT_BYTES or (_is_good_stream(reply) and has_whole_event(body))
         if not (reader.complete or reader.faulty or is_enough):
             return True
         handler.excerpt = body[:_EXCERPT_BYTES]
         if not handler.takes_back(reply):
-            return False
+            if is_too_late:
+                self._end_refused(reader)
+                writer.end_with_error_event(reply, body)
+            return is_too_late
         fault = RemoteFault(Cause.DECLINED, unsent=True, endpoint=self._name())
         handler.is_forwarded = False
         self._end_refused(reader)
@@ -312,7 +318,7 @@ class Forwarder(UpstreamRequest):
         self._start_over(handler.on_unsent(RemoteFault(Cause.BUSY, unsent=True, endpoint=endpoint)))
 
     def _end_refused(self, reader: ResponseParser) -> None:
-        """End an attempt that was refused for load. That is routine, so keep the connection if possible."""
+        """End an attempt whose response is not passed on. That is routine, so save the next handshake."""
         if self._upstream is not None and reader.complete:
             reader.raw, reader.pieces = None, []
             self._complete(self._upstream)
@@ -358,6 +364,10 @@ class Forwarder(UpstreamRequest):
         if self._endpoint is not None:
             return str(self._endpoint)
         return str(self._tried[-1]) if self._tried else None
+
+
+def _is_good_stream(reply: Reply) -> bool:
+    return reply.status < 300 and is_event_stream(reply.get(b"content-type"))
 
 
 def _observe(observer: BodyObserver | None, reader: ResponseParser) -> None:

@@ -120,6 +120,10 @@ class Handler:
         """Forget the callback of `on_wait`, because the engine answers the request itself."""
         raise NotImplementedError
 
+    def early_fields(self) -> list[tuple[bytes, bytes]]:
+        """Return the headers for a stream's head that is sent before there is a response."""
+        raise NotImplementedError
+
     def on_reply(self, reply: Reply) -> None:
         """Inspect or modify the response head, local or upstream, before it is written."""
         raise NotImplementedError

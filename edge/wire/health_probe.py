@@ -10,6 +10,7 @@ from typing import Final
 from edge.wire.dns import DnsResolver, connect_first
 from edge.wire.pool import Endpoint, UpstreamTls
 from edge.wire.transports import describe_error
+from edge.wire.tunnel import open_tunnel
 
 _MAX_LINE_BYTES: Final = 1024
 
@@ -59,8 +60,7 @@ async def _probe(
     writer: asyncio.StreamWriter | None = None
     try:
         async with asyncio.timeout(timeout_s):
-            addresses = await resolver.addresses(endpoint.host)
-            reader, writer = await connect_first(addresses, partial(_open, endpoint.port, tls), timeout_s)
+            reader, writer = await _connect(endpoint, timeout_s, resolver, tls)
             if request is not None:
                 writer.write(request)
             line = b"" if request is None else await reader.readuntil(b"\r\n")
@@ -74,6 +74,18 @@ async def _probe(
         if writer is not None:
             with suppress(OSError):
                 writer.transport.abort()
+
+
+async def _connect(
+    endpoint: Endpoint, timeout_s: float, resolver: DnsResolver, tls: UpstreamTls | None
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    if tls is None or tls.proxy is None:
+        addresses = await resolver.addresses(endpoint.host)
+        return await connect_first(addresses, partial(_open, endpoint.port, tls), timeout_s)
+    tunnel = await open_tunnel(tls.proxy, endpoint, resolver, timeout_s)
+    return await asyncio.open_connection(
+        sock=tunnel, limit=_MAX_LINE_BYTES, ssl=tls.context(), server_hostname=tls.server_name
+    )
 
 
 async def _open(

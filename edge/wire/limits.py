@@ -27,6 +27,8 @@ class Limits:
         completions cost money.
     response_bytes: the largest upstream response body; 0 is unlimited.
     trusted_proxies: the peer addresses that must send a PROXY protocol header, within `head_s`.
+    stream_keepalive_s: the longest silence in an event stream before a comment line is sent; 0 for none.
+    starts_streams: after such a silence, send a stream's head before the upstream has sent its own.
     """
 
     head_bytes: int = 16 * 1024
@@ -45,3 +47,5 @@ class Limits:
     half_close: bool = False
     response_bytes: int = 0
     trusted_proxies: Container[str] | None = None
+    stream_keepalive_s: float = 0.0
+    starts_streams: bool = False

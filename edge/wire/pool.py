@@ -73,15 +73,26 @@ class Balancing:
 
 
 @dataclass(frozen=True, slots=True)
+class Proxy:
+    """An HTTP proxy that opens tunnels. authorization: the value of Proxy-Authorization, or empty."""
+
+    host: str
+    port: int
+    authorization: str = field(default="", repr=False)
+
+
+@dataclass(frozen=True, slots=True)
 class UpstreamTls:
     """Upstream TLS settings.
 
     context: called per connection, to pick up reloaded certificates.
     server_name: used for SNI and certificate verification.
+    proxy: through which the connection is tunnelled, if any.
     """
 
     context: Callable[[], ssl.SSLContext]
     server_name: str
+    proxy: Proxy | None = None
 
 
 class Connection(Protocol):

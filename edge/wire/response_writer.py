@@ -13,9 +13,10 @@ from edge.wire.client_connection import ClientConnection
 from edge.wire.encoder import chunk, reply_head
 from edge.wire.faults import End, RemoteFault
 from edge.wire.framing import BodyFraming
+from edge.wire.keepalive import COMMENT, SilenceTimer
 from edge.wire.messages import Reply, Response
 from edge.wire.request_parser import IncomingRequest
-from edge.wire.sse import error_event, is_event_stream
+from edge.wire.sse import as_error_event, error_event, is_between_events, is_event_stream
 from edge.wire.upstream import UpstreamRequest
 
 # On Python 3.11 an Enum member lookup costs as much as a call.
@@ -36,6 +37,7 @@ class ResponseWriter:
         "_ended",
         "_ends_by_close",
         "_forwarder",
+        "_has_early_head",
         "_is_encoded",
         "_is_error",
         "_keep_alive",
@@ -46,6 +48,7 @@ class ResponseWriter:
         "_previous",
         "_previous_framed",
         "_sent",
+        "_silence",
         "_streams_events",
         "handler",
         "request",
@@ -64,6 +67,8 @@ class ResponseWriter:
         self._previous_framed = self._last_framed = False
         self._sent = self._limit = 0
         self._is_error = False
+        self._has_early_head = False
+        self._silence: SilenceTimer | None = None
 
     @property
     def paused(self) -> bool:
@@ -74,6 +79,29 @@ class ResponseWriter:
     def awaits_first_event(self) -> bool:
         return self._streams_events and not self._sent
 
+    @property
+    def has_early_head(self) -> bool:
+        """Whether the client was sent a stream's head before there was a response."""
+        return self._has_early_head
+
+    def watch_for_silence(self) -> None:
+        """From now on, send comment lines while the stream is silent, if the listener is set to."""
+        listener = self._downstream.listener
+        interval_s = listener.limits.stream_keepalive_s
+        if interval_s > 0 and self._silence is None:
+            self._silence = SilenceTimer(
+                listener.dispatcher.wheel, interval_s, self._sent_bytes, self._on_silence
+            )
+
+    def end_with_error_event(self, reply: Reply, body: bytes) -> None:
+        """Finish a stream that has its head with a response that is no stream."""
+        self._forwarder = None
+        self._streams_events = False
+        self.handler.on_reply(reply)
+        event = as_error_event(reply.status, body)
+        self._downstream.write(chunk(event) + LAST_CHUNK if self._chunked else event)
+        self._finish(_COMPLETE)
+
     def respond(self, response: Response) -> None:
         """Write a complete local response."""
         self.wants_body = False
@@ -81,6 +109,9 @@ class ResponseWriter:
         dispatcher = self._downstream.listener.dispatcher
         fields = [(b"date", dispatcher.date()), *response.fields]
         reply = Reply(response.status, fields, local=True)
+        if self._has_early_head:
+            self.end_with_error_event(reply, response.body)
+            return
         self.handler.on_reply(reply)
         self._keep_alive = not response.close and self._downstream.can_keep_alive(self.request)
         bodiless = reply.status in (204, 304)
@@ -118,6 +149,10 @@ class ResponseWriter:
     def begin_reply(self, reply: Reply, until: BodyFraming | None, length: bytes | None) -> None:
         """Run the reply filters and queue the response head for the next write."""
         self.handler.on_reply(reply)
+        if not self._has_early_head:
+            self._queue_head(reply, until, length)
+
+    def _queue_head(self, reply: Reply, until: BodyFraming | None, length: bytes | None) -> None:
         request = self.request
         self._is_error = reply.status >= 400
         self._keep_alive = self._downstream.can_keep_alive(request)
@@ -127,6 +162,10 @@ class ResponseWriter:
             framing = b""
         else:
             framing = self._begin_open_ended(reply)
+        if self._streams_events:
+            self.watch_for_silence()
+        elif self._silence is not None:
+            self._stop_watching()
         if not self._keep_alive or not request.minor:
             framing += self._connection_line()
         self._out = [reply_head(reply, framing)]
@@ -205,6 +244,23 @@ class ResponseWriter:
         self._keep_alive = False
         self._finish(End.UPSTREAM_BROKE, reset=self._ends_by_close and not event)
 
+    def _sent_bytes(self) -> int:
+        return self._sent
+
+    def _on_silence(self) -> None:
+        if not self._streams_events:
+            fields = [(b"content-type", b"text/event-stream"), (b"cache-control", b"no-cache")]
+            self._queue_head(Reply(200, fields + self.handler.early_fields(), local=True), None, None)
+            self._has_early_head = True
+        if not self.paused and not self._is_encoded and is_between_events(self._tail()):
+            self._out.append(chunk(COMMENT) if self._chunked else COMMENT)
+        self._flush()
+
+    def _stop_watching(self) -> None:
+        if self._silence is not None:
+            self._silence.stop()
+            self._silence = None
+
     def _tail(self) -> bytes:
         return _payload(self._previous, self._previous_framed) + _payload(self._last, self._last_framed)
 
@@ -232,6 +288,7 @@ class ResponseWriter:
         if self._ended:
             return
         self._ended = True
+        self._stop_watching()
         self._forwarder = None
         if self._streams_events or self._is_error:
             self.handler.excerpt = self._tail()

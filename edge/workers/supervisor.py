@@ -25,6 +25,7 @@ from edge.routing.overlay_store import ReloadOutcome
 from edge.server.config_reload import ConfigReloader, WorkersDisagree
 from edge.server.lifecycle import connection_counts, reload_certificates, warn_of_restart
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
+from edge.server.usage_saver import restore_usage
 from edge.shared_memory import SharedMemory
 from edge.telemetry.metrics import register_worker_metrics
 from edge.tls import ListenerTls
@@ -70,6 +71,7 @@ class Supervisor:
         loop = asyncio.get_running_loop()
         loop.set_default_executor(InlineExecutor())
         self._register_metrics()
+        restore_usage(self.config, self.pool.usage)
         connection_counts(self.shared)  # only the supervisor can create a table
         self._status_tls = self.config.status_tls
         reloads = self.process.metrics.reloads

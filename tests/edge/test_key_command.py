@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from edge.filters.api_key_auth.options import MAX_FILE_BYTES
-from edge.key_store import KeysUnchanged, create_key
+from edge.key_store import KeysUnchanged, create_key, expiry_time
 from edge.main import main
 from tests.kit.edges import write
 
@@ -137,3 +137,32 @@ def test_the_file_never_outgrows_what_a_gateway_reads(tmp_path):
     with pytest.raises(KeysUnchanged, match="would be larger"):
         create_key(file, "me")
     assert file.read_text() == content
+
+
+def test_keys_are_listed_with_their_limits_and_revoked_by_id(run):
+    _, plain, _ = run("key", "create", "alice")
+    _, limited, _ = run("key", "create", "alice", "--expires", "2999-01-31T12:00+02:00", "--models", "a, b")
+    plain_id, limited_id = (entry("", key)[1][:8] for key in (plain, limited))
+    assert [line.split() for line in run("key", "list")[1].splitlines()] == [
+        ["TENANT", "KEY", "EXPIRES", "MODELS"],
+        ["alice", plain_id, "never", "all"],
+        ["alice", limited_id, "2999-01-31T10:00:00Z", "a,", "b"],
+    ]
+    assert run("key", "revoke", "alice", "--id", "unknown")[0] == 1
+    assert run("key", "revoke", "alice", "--id", plain_id)[0] == 0
+    (left,) = json.loads(run("key", "list", "--json")[1])["keys"]
+    assert (left["id"], left["expired"], left["models"]) == (limited_id, False, ["a", "b"])
+
+
+def test_a_lifetime_counts_from_now():
+    assert expiry_time("30d", 3600) == "1970-01-31T01:00:00Z"
+
+
+@pytest.mark.parametrize(
+    ("option", "value"),
+    [("--expires", "01/02/2027"), ("--expires", "2001-01-01"), ("--expires", "999999999d"), ("--models", "llama-*"), ("--models", "")],
+)  # fmt: skip
+def test_an_unclear_limit_creates_no_key(run, option, value):
+    code, key, told = run("key", "create", "alice", option, value)
+    assert (code, key, Path("keys.json").exists()) == (1, "", False)
+    assert option in told

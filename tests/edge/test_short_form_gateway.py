@@ -14,6 +14,7 @@ from tests.kit.backends import OK, backend
 from tests.kit.certs import Authority, server_context
 from tests.kit.edges import edge
 from tests.kit.eventually import eventually
+from tests.kit.model_servers import STREAM_END, STREAM_HEAD
 from tests.kit.ports import dead_port
 from tests.kit.two_hops import CHAT, response
 
@@ -126,6 +127,15 @@ async def test_what_reaches_the_fallback(team, answers, settings, statuses, paid
         await team.start(**settings)
         assert await team.statuses(len(statuses)) == statuses
     assert len(team.paid.received) == paid
+
+
+async def test_a_server_that_answers_only_with_error_events_gives_way(team):
+    event = b'data: {"error": {"message": "The engine has failed.", "code": 500}}\n\n'
+    async with team:
+        await team.add(STREAM_HEAD + b"%x\r\n%b\r\n" % (len(event), event) + STREAM_END)
+        await team.start()
+        await team.statuses(7)
+    assert len(team.paid.received) == 2
 
 
 @pytest.mark.parametrize("spills", [False, True])

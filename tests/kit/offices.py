@@ -38,6 +38,7 @@ class Office(AsyncExitStack):
     def __init__(self, folder):
         super().__init__()
         self.folder = folder
+        folder.mkdir(exist_ok=True)
         self.key = create_key(folder / "keys.json", "alice")
         self.model = {"name": "llama", "servers": []}
 

@@ -201,6 +201,11 @@ def test_a_gateway_listens_on_a_second_family_only_for_its_service(service, addr
     assert found.admin.address == "127.0.0.1:9901"
 
 
+def test_a_stream_has_as_long_for_its_first_event_as_a_request_for_its_answer():
+    timeouts = gateway(rendered("edge", PROVIDER), "10.1.2.3").topology.cluster_defaults
+    assert timeouts.read_timeout_ms >= timeouts.first_byte_timeout_ms
+
+
 def test_a_provider_mounts_each_networks_routes_and_keeps_its_status_off_the_load_balancer():
     objects = rendered("edge", OWN["edge"])
     volumes = of_kind(objects, "Deployment")["spec"]["template"]["spec"]["volumes"]

@@ -11,7 +11,7 @@ import hashlib
 import hmac
 import math
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
@@ -50,6 +50,7 @@ class ApiKeyAuth(_FilterMetadata):
     is_bearer: the key is sent as `Authorization: Bearer`.
     filter_id: identifies the filter across reloads.
     file_digests: the keys that came from the key file.
+    limits: the expiry, in Unix seconds, and the models of the keys that have either.
     known: bounded cache of (tenant, key, digest) by valid header value, dropped on reload.
     """
 
@@ -62,6 +63,8 @@ class ApiKeyAuth(_FilterMetadata):
     failure_limit: FailureLimit
     blocks_addresses: bool
     failures: TokenBuckets
+    limits: dict[bytes, tuple[float, frozenset[str] | None]]
+    wall: Callable[[], float]
     known: dict[bytes, tuple[str, bytes, bytes]] = field(default_factory=dict)
 
     @classmethod
@@ -80,6 +83,8 @@ class ApiKeyAuth(_FilterMetadata):
             limit,
             limit.block_address,
             token_buckets(context, context.filter_id, limit.rate, limit.burst, _MAX_ADDRESSES),
+            _limits([*options.keys, *in_file]),
+            context.wall,
         )
 
     def revoke(self, digests: Iterable[bytes]) -> None:
@@ -103,7 +108,7 @@ class ApiKeyAuth(_FilterMetadata):
         exchange.tenant = match[0]
         exchange.api_key = match[2]
         _strip_key(fields, match[1])
-        return None
+        return self._apply_limits(exchange, match[2]) if self.limits else None
 
     def on_recheck(self, exchange: Exchange) -> Response | None:
         digest = exchange.api_key
@@ -112,6 +117,16 @@ class ApiKeyAuth(_FilterMetadata):
         exchange.tenant = self.tenants.get(digest)
         if exchange.tenant is None:
             return refuse(exchange, 401, "unauthorized", fields=_CHALLENGE)
+        return self._apply_limits(exchange, digest)
+
+    def _apply_limits(self, exchange: Exchange, digest: bytes) -> Response | None:
+        limits = self.limits.get(digest)
+        if limits is None:
+            exchange.key_models = None
+            return None
+        if self.wall() >= limits[0]:
+            return refuse(exchange, 401, "unauthorized", "The API key has expired.", fields=_CHALLENGE)
+        exchange.key_models = limits[1]
         return None
 
     def _without_key(self, exchange: Exchange) -> Response | None:
@@ -175,6 +190,15 @@ def _by_digest(keys: Iterable[ApiKey]) -> dict[bytes, str]:
             why = f"one key belongs to two tenants: see the entries whose sha256 starts with {key.sha256[:8]}"
             raise FilterConfigError(why, "keys")  # this is logged, so it names no tenant
     return tenants
+
+
+def _limits(keys: Iterable[ApiKey]) -> dict[bytes, tuple[float, frozenset[str] | None]]:
+    limits: dict[bytes, tuple[float, frozenset[str] | None]] = {}
+    for key in keys:
+        if key.expires is not None or key.models is not None:
+            models = None if key.models is None else frozenset(key.models)
+            limits[bytes.fromhex(key.sha256)] = (key.expires_at, models)
+    return limits
 
 
 def _read(context: FilterContext, file: str) -> list[ApiKey]:

@@ -33,5 +33,6 @@ def parse_keys(content: bytes, file: str) -> list[ApiKey]:
 
 def render_keys(keys: Iterable[ApiKey]) -> bytes:
     """Render a key file with one key on each line."""
-    lines = ",".join(f"\n  {json.dumps({'tenant': key.tenant, 'sha256': key.sha256})}" for key in keys)
+    entries = [{"tenant": key.tenant} | key.model_dump(exclude_none=True) for key in keys]
+    lines = ",".join(f"\n  {json.dumps(entry)}" for entry in entries)
     return f'{{"keys": [{lines}\n]}}\n'.encode()

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import re
+from datetime import UTC, datetime
 from typing import Annotated
 
 from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
@@ -11,7 +13,7 @@ from edge.config.expand import FilePath
 from edge.config.headers import HeaderName
 from edge.config.problems import nearest
 from edge.config.strict import StrictModel
-from edge.config.values import TenantName
+from edge.config.values import ModelName, TenantName
 
 MAX_FILE_BYTES = 8 * 1024 * 1024
 """Room for 10,000 keys with the longest tenant names, however the JSON is indented."""
@@ -19,22 +21,61 @@ MAX_FILE_BYTES = 8 * 1024 * 1024
 _SHA256 = re.compile(r"[0-9a-f]{64}")
 
 
+def parse_time(text: str) -> datetime:
+    """Read an ISO 8601 date or time, which is in UTC unless it has an offset. Raises ValueError."""
+    try:
+        moment = datetime.fromisoformat(text)
+    except ValueError:
+        raise ValueError(
+            "must be a date such as 2027-01-31, or a time such as 2027-01-31T12:00:00Z"
+        ) from None
+    return moment if moment.tzinfo else moment.replace(tzinfo=UTC)
+
+
 class ApiKey(StrictModel):
     """The hex SHA-256 of an API key, and its tenant. A tenant may have several keys.
 
     sha256: the key's SHA-256, in lower-case hex.
     tenant: the tenant that the key identifies.
+    expires: the date or time at which the key stops working, such as `2027-01-31`; in UTC unless it says.
+    models: the only models that the key may use; any if unset.
     """
 
     sha256: str
     tenant: TenantName
+    expires: str | None = None
+    models: Annotated[list[ModelName], Field(min_length=1, max_length=1024)] | None = None
+
+    @property
+    def id(self) -> str:
+        """The start of the hash, which names the key in listings and in usage."""
+        return self.sha256[:8]
+
+    @property
+    def expires_at(self) -> float:
+        """Unix seconds; infinite if the key does not expire."""
+        return math.inf if self.expires is None else parse_time(self.expires).timestamp()
+
+    @field_validator("expires")
+    @classmethod
+    def _is_time(cls, given: str | None) -> str | None:
+        if given is not None:
+            parse_time(given)
+        return given
+
+    @field_validator("models")
+    @classmethod
+    def _has_no_wildcard(cls, given: list[str] | None) -> list[str] | None:
+        if any("*" in name for name in given or ()):
+            raise ValueError("'*' is not a wildcard here: list each model")
+        return given
 
     @model_validator(mode="before")
     @classmethod
     def _has_no_key_as_name(cls, given: object) -> object:
         """Reject `{KEY: tenant}` here, because the error for an unknown field would quote its name."""
-        if isinstance(given, dict) and not all(nearest(str(name), ("sha256", "tenant")) for name in given):
-            raise ValueError("may have only sha256 and tenant")
+        if isinstance(given, dict) and not all(nearest(str(name), tuple(cls.model_fields)) for name in given):
+            raise ValueError("may have only sha256 and tenant, and optionally expires and models")
         return given
 
     @field_validator("sha256")

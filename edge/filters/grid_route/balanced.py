@@ -22,6 +22,7 @@ from edge.routing.select import RouteQuery
 from edge.routing.snapshot import Snapshot
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.pool import Cluster
+from edge.wire.sse import asks_for_stream
 from grid.contract.names import INFERENCE_MODEL
 
 _FULL: Final = Reason.FULL
@@ -215,7 +216,7 @@ class BalancedFailover(RequestFailover):
         exchange, candidate, request = self._exchange, target.candidate, self._exchange.request
         backend = self._view().backend(candidate)
         exchange.active_attempt = ActiveAttempt(
-            self._balancing.load, backend, now, _asks_for_stream(request.body)
+            self._balancing.load, backend, now, asks_for_stream(request.body)
         )
         exchange.probe_path = request.path if self._may_probe(target) else b""
         has_choice = exchange.decision is not _BOUND and exchange.decision is not _CROWDED
@@ -238,9 +239,3 @@ class BalancedFailover(RequestFailover):
             return False
         route = self._snapshot.routes.get((INFERENCE_MODEL, self._model))
         return route is not None and len(route.candidates) > 1
-
-
-def _asks_for_stream(body: bytes | bytearray) -> bool:
-    """Search instead of parsing. Inside a string the quotes would be escaped."""
-    at = body.rfind(b'"stream"')
-    return at >= 0 and b"true" in body[at + 8 : at + 16]

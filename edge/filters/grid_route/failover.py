@@ -140,7 +140,7 @@ class RequestFailover:
         failed, now = self._target.candidate, routing.now()
         policy, budget = BY_CAUSE[fault.cause], routing.retry_budget
         routing.judge.on_unsent(self._exchange, fault)
-        if fault.cause is Cause.DECLINED:
+        if fault.cause is Cause.DECLINED or fault.cause is Cause.FULL or fault.is_limited:
             self._declined += (failed.stable_id,)
         elif policy.sign is Sign.UNREACHABLE:
             self._unreached += (failed.stable_id,)

@@ -15,6 +15,7 @@ from urllib.parse import unquote_to_bytes
 
 from edge.chain import WAIT, Chain, Exchange, Reply, Response, Traits, refuse
 from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.failure_policy import discourage_long_retry
 from edge.filters.grid_route.balanced import start_failover
 from edge.filters.grid_route.decision_log import DecisionFormatter
 from edge.filters.grid_route.in_force import catch_up
@@ -116,7 +117,8 @@ class GridRoute(_FilterMetadata):
             routing.balancing = _build_balancing(options, context)
             routing.judge.load = routing.balancing.load
         stored, responses = options.stored_responses or StoredResponseOptions(), None
-        if stored.enabled and affinity and affinity.secret_file:
+        has_secret = affinity is not None and bool(affinity.secret_file)
+        if stored.enabled and (has_secret or options.stored_responses is not None):
             responses = StoredResponses(
                 routing, ResponseIdCodec(routing.rules.secrets), stored.allow_provider_ids
             )
@@ -206,6 +208,8 @@ class GridRoute(_FilterMetadata):
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
         """Judge the server. If no provider was reached, ask the client to retry."""
         self.routing.judge.on_reply(exchange, reply)
+        if reply.status in (429, 503) and not reply.local:
+            discourage_long_retry(reply, self.routing.wall())
         if exchange.unsent and reply.local:
             reply.status = exchange.status = 503
             reply.set(b"retry-after", b"1")
@@ -257,9 +261,11 @@ class GridRoute(_FilterMetadata):
         granted = None if exchange.allowed_models is None else AllowedModels(exchange.allowed_models)
         names = routable(snapshot, granted, self.routing.rules.policy)
         if path == _MODELS:
-            return list_response(names)
+            return list_response(names, self.options.context_lengths)
         name = unquote_to_bytes(path[len(_MODELS) + 1 :]).decode(errors="replace")
-        return model_response(name) if name in names else refusal(exchange, Reason.UNKNOWN)
+        if name not in names:
+            return refusal(exchange, Reason.UNKNOWN)
+        return model_response(name, self.options.context_lengths)
 
 
 def _build_state(
@@ -280,7 +286,7 @@ def _build_state(
     state, filter_id = context.state, context.filter_id
     memory = state.get_or_create(filter_id, ProbeMemory, ProbeMemory)
     return RoutingState(
-        PlacementRules(policy, read_secrets(affinity, context), limits),
+        PlacementRules(policy, read_secrets(options, context), limits),
         state.get_or_create(filter_id, SessionBindings, SessionBindings),
         Judge(state.health, overlays, memory, state.outbound, context.now, context.wall),
         view,

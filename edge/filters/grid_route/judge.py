@@ -71,8 +71,11 @@ class Judge:
             self._note_progress(exchange, is_complete=False)
 
     def on_first_event(self, exchange: Exchange) -> None:
-        if not error_event(exchange.excerpt):
-            self._note_progress(exchange, is_complete=False)
+        if error_event(exchange.excerpt):
+            return
+        self._note_progress(exchange, is_complete=False)
+        if exchange.active_attempt is not None:
+            exchange.active_attempt.streams_for = exchange.candidate
 
     def on_end(self, exchange: Exchange) -> None:
         if not exchange.is_unjudged:

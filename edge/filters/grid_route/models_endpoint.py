@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from edge.wire.messages import Response
 
@@ -21,17 +21,21 @@ class AllowedModels:
         return isinstance(name, str) and self._matches(name) is not None
 
 
-def list_response(names: Iterable[str]) -> Response:
-    return _json({"object": "list", "data": [_model(name) for name in names]})
+def list_response(names: Iterable[str], context_lengths: Mapping[str, int]) -> Response:
+    return _json({"object": "list", "data": [_model(name, context_lengths) for name in names]})
 
 
-def model_response(name: str) -> Response:
-    return _json(_model(name))
+def model_response(name: str, context_lengths: Mapping[str, int]) -> Response:
+    return _json(_model(name, context_lengths))
 
 
-def _model(name: str) -> dict[str, object]:
+def _model(name: str, context_lengths: Mapping[str, int]) -> dict[str, object]:
     """Build a model object, with neutral values for the fields that the grid does not know."""
-    return {"id": name, "object": "model", "created": 0, "owned_by": "grid"}
+    model: dict[str, object] = {"id": name, "object": "model", "created": 0, "owned_by": "grid"}
+    if name in context_lengths:  # clients know OpenRouter's field or vLLM's
+        model["context_length"] = context_lengths[name]
+        model["max_model_len"] = context_lengths[name]
+    return model
 
 
 def _json(value: object) -> Response:

@@ -113,16 +113,27 @@ class AffinityOptions(StrictModel):
 
 
 class LocalAffinityOptions(StrictModel):
-    """An alternative to `affinity` that needs no secret file or tenants, and is local to one gateway.
+    """An alternative to `affinity` that needs no secret file or tenants.
 
     enabled: bind sessions to candidates.
     header: the request header with the session ID.
     ttl_secs: seconds that an unused binding lasts.
+    portable: hash with a fixed, public key instead of a random one, so that all gateways place a session
+        alike, also after a restart. Clients can then predict the placement, and decode response IDs.
+    shared: share bindings with other gateways through the top-level `store`. Needs `portable`.
     """
 
     enabled: bool = False
     header: HeaderName = "X-Praxis-Session-ID"
     ttl_secs: Annotated[int, Field(ge=1, le=86_400)] = 3_600
+    portable: bool = False
+    shared: bool = False
+
+    @model_validator(mode="after")
+    def _shares_a_key(self) -> LocalAffinityOptions:
+        if self.shared and not self.portable:
+            raise ValueError("shared needs portable, or each gateway would hash sessions differently")
+        return self
 
 
 class AgeOptions(StrictModel):
@@ -172,7 +183,7 @@ class QueueOptions(StrictModel):
 
 
 class StoredResponseOptions(StrictModel):
-    """Responses API routing, which needs `affinity`'s secret.
+    """Responses API routing, which needs `affinity`'s secret or a portable `session_affinity`.
 
     enabled: rewrite response and item IDs, so that later requests reach the provider that holds them.
     allow_provider_ids: forward a `previous_response_id` that no edge issued, without checking its tenant.
@@ -221,6 +232,7 @@ class Options(StrictModel):
     model_header: json_body_field's header, which is updated when a logical model is resolved.
     provider_hop_clusters: the clusters that are provider gateways, which get the `x-ai-routing-*` headers.
     required_models: readiness requires all of these to be routable; if empty, any one model.
+    context_lengths: the tokens that fit in each model's context, which `/v1/models` tells clients.
     sites: restricts the sites that may serve requests.
     spread: how requests without a session are distributed among equal candidates.
     spill_to_external: let load alone send requests to providers outside the grid.
@@ -250,6 +262,7 @@ class Options(StrictModel):
     session_affinity: LocalAffinityOptions | None = None
     overlay_age: AgeOptions = Field(default_factory=AgeOptions)
     required_models: list[Text] = Field(default_factory=list, max_length=1024)
+    context_lengths: dict[Text, Annotated[int, Field(ge=1, le=10**9)]] = Field(default_factory=dict)
     sites: list[Text] | None = None
     spread: Literal["deterministic", "round_robin", "rendezvous", "least_request"] = "deterministic"
     spill_to_external: bool = False
@@ -294,13 +307,18 @@ class Options(StrictModel):
 
     @property
     def enabled_affinity(self) -> AffinityOptions | None:
-        """Either form of affinity. An empty `secret_file` stands for a random secret."""
+        """Either form of affinity. An empty `secret_file` stands for a random or a public key."""
         local = self.session_affinity
         if local is not None and local.enabled:
             return AffinityOptions.model_construct(
-                session_header=local.header, secret_file="", ttl_secs=local.ttl_secs
+                session_header=local.header, secret_file="", ttl_secs=local.ttl_secs, shared=local.shared
             )
         return self.affinity if self.affinity and self.affinity.enabled else None
+
+    @property
+    def has_portable_affinity(self) -> bool:
+        local = self.session_affinity
+        return local is not None and local.enabled and local.portable
 
     @property
     def debounce_ms(self) -> int:
@@ -360,6 +378,7 @@ class Options(StrictModel):
             self.stored_responses
             and self.stored_responses.enabled
             and not (self.affinity and self.affinity.enabled)
+            and not self.has_portable_affinity
         ):
             raise ValueError("stored_responses needs affinity, whose secret encrypts the response IDs")
         if self.candidates and not self.local_site:

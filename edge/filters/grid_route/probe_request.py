@@ -23,7 +23,7 @@ _BODIES: Final[dict[bytes, dict[str, object]]] = {
     _EMBEDDINGS: {"input": "hi"},
     b"/rerank": {"query": "hi", "documents": ["hi"]},
 }
-_FORWARDING_FILTERS: Final = ("credential_inject", "upstream_rewrite", "load_balancer")
+_FORWARDING_FILTERS: Final = ("headers", "credential_inject", "upstream_rewrite", "load_balancer")
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +68,7 @@ def build_probe(target: ProbeTarget, path: bytes, now: Callable[[], float]) -> t
     exchange.cluster = target.cluster
     exchange.model = target.model
     forwarding = Chain(step for step in target.chain.steps if step.name in _FORWARDING_FILTERS)
-    for on_body in forwarding.body:
-        if on_body(exchange) is not None:
+    for hook in (*forwarding.head, *forwarding.body):
+        if hook(exchange) is not None:
             return None
     return None if exchange.upstream is None else (exchange.upstream, request)

@@ -11,7 +11,7 @@ from typing import Final
 from edge.chain import Chain
 from edge.filters.failure_policy import BY_CAUSE
 from edge.filters.grid_route.probe_request import ProbeTarget, build_probe
-from edge.routing.error_text import status_sign
+from edge.routing.error_text import error_event, event_sign, status_sign
 from edge.routing.health import BRIEFLY_S, Evidence, ServerHealth, Sign, State
 from edge.routing.health_board import HealthBoard
 from edge.routing.load import Load
@@ -20,6 +20,7 @@ from edge.wire.own_request import Outbound, OwnRequest
 
 _PATIENCE_S: Final = 10.0
 _PATIENCE_AFTER_ABANDONED_S: Final = 30.0  # no request has waited for its whole timeout
+_LONGEST_PAUSE_S: Final = 4.0  # less than the time for which a failed probe keeps clients away
 _NO_SUCH_PATH: Final = (404, 405, 501)
 
 
@@ -47,6 +48,7 @@ class Prober:
         self._late: OwnRequest | None = None
         self._sent_at = 0.0
         self._count = 0
+        self._pause_s = BRIEFLY_S
 
     @property
     def _server(self) -> ServerHealth:
@@ -59,7 +61,10 @@ class Prober:
         if self._server.suspicion is not None:
             self._timer = asyncio.get_running_loop().call_later(0, self._begin)
         elif self._server.state is State.FAILING:
-            self._timer = asyncio.get_running_loop().call_later(BRIEFLY_S, self._begin)
+            self._timer = asyncio.get_running_loop().call_later(self._pause_s, self._begin)
+            self._pause_s = min(2 * self._pause_s, _LONGEST_PAUSE_S)
+        else:
+            self._pause_s = BRIEFLY_S
 
     def _begin(self) -> None:
         server = self._server
@@ -98,7 +103,8 @@ class Prober:
         outcome: int | Cause,
         body: bytes,
     ) -> None:
-        is_answered = isinstance(outcome, int) and outcome < 300
+        event = error_event(body)
+        is_answered = isinstance(outcome, int) and outcome < 300 and not event
         if count != self._count:  # a late probe
             self._late = None
             if is_answered:
@@ -116,8 +122,9 @@ class Prober:
             else:
                 self._conclude(failure)
         else:
-            sign = status_sign(outcome, body)
-            self._conclude(None if sign is None else self._failure(sign, f"status {outcome}"))
+            sign = event_sign(event) if event else status_sign(outcome, body)
+            cause = "error event" if event else f"status {outcome}"
+            self._conclude(None if sign is None else self._failure(sign, cause))
 
     def _on_fault(self, cause: Cause) -> None:
         sign = BY_CAUSE[cause].sign
@@ -136,9 +143,14 @@ class Prober:
     def _conclude_silence(self) -> None:
         """An unanswered probe proves nothing while it may be queued behind work that goes on."""
         server = self._server
-        has_older_work = self._load.has_work_from_before(self._load.backend(server.cluster), self._sent_at)
-        has_timed_out = server.suspicion is Sign.SILENCE or server.state is State.FAILING
-        if server.progress_at > self._sent_at or (has_older_work and not has_timed_out):
+        backend = self._load.backend(server.cluster)
+        if server.state is State.FAILING:
+            is_working = False
+        elif server.suspicion is Sign.SILENCE:  # a silent stream would have timed out as well
+            is_working = backend.is_streaming(self._key)
+        else:
+            is_working = self._load.has_work_from_before(backend, self._sent_at)
+        if is_working or server.progress_at > self._sent_at:
             self._conclude(None)
         else:
             self._conclude(self._failure(Sign.SILENCE, "no answer"))

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from edge.filters.context import FilterConfigError, FilterContext
-from edge.filters.grid_route.options import AffinityOptions, Options, OverlayScope, StaticCandidate
+from edge.filters.grid_route.options import Options, OverlayScope, StaticCandidate
 from edge.overlay_reload import OverlayFile, count_reload, register_labels
 from edge.routing.affinity import AffinitySecret
 from edge.routing.overlay_store import OverlayStore
@@ -16,13 +16,17 @@ from grid.contract.digest import stable_id
 from grid.contract.overlay import Candidate, Format, Overlay, Scope, Tier
 from grid.contract.reasons import RejectReason
 
+_PUBLIC_KEY: Final = b"praxis-portable-affinity-v1"
 _MIN_SECRET: Final = 16  # bytes; a shorter secret could be brute-forced
 
 
-def read_secrets(affinity: AffinityOptions | None, context: FilterContext) -> tuple[AffinitySecret, ...]:
+def read_secrets(options: Options, context: FilterContext) -> tuple[AffinitySecret, ...]:
     """Read the affinity secrets, the current one first. Raises FilterConfigError."""
+    affinity = options.enabled_affinity
     if affinity is None:
         return ()
+    if options.has_portable_affinity:
+        return (AffinitySecret(_PUBLIC_KEY),)
     if not affinity.secret_file:
         shared = context.state.shared  # all workers need the same secret
         fresh = AffinitySecret(secrets.token_bytes(32) if shared is None else shared.secret)

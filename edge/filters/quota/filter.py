@@ -15,13 +15,13 @@ from typing import ClassVar, Final
 
 from edge.chain import WAIT, Exchange, Reply, Response, Traits, refuse
 from edge.filters.context import FilterContext
-from edge.filters.quota.fields import with_usage
-from edge.filters.quota.meter import TokenMeter
+from edge.filters.metering.fields import with_usage
+from edge.filters.metering.meter import TokenMeter
+from edge.filters.metering.usage_event import UsageEventRemover
 from edge.filters.quota.options import Limits, Options
 from edge.filters.quota.spend import SpendCounter
 from edge.filters.quota.state import UNLIMITED, Allowance, Usage, WindowCounts
 from edge.filters.quota.sync import QuotaSync, probe
-from edge.filters.quota.usage_event import UsageEventRemover
 from edge.filters.quota.worker_counts import WorkerCounts
 from edge.telemetry.metrics import EdgeMetrics
 from edge.telemetry.model_calls import is_free, runs_model

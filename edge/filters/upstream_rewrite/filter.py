@@ -1,15 +1,19 @@
-"""Rewrite the base path and model name for the chosen cluster, once per attempt."""
+"""Rewrite the path, headers, parameters and model name for the chosen cluster, once per attempt."""
 
 from __future__ import annotations
 
 from typing import ClassVar
 
+import msgspec
+
 from edge.chain import Exchange, Response, Traits, refuse
 from edge.config.conditions import has_path_prefix
 from edge.config.paths import normalise
 from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.json_object import encoded, fold_key, read_members
 from edge.filters.model_field import replace_model_or_refuse
-from edge.filters.upstream_rewrite.options import Options
+from edge.filters.multipart import is_multipart
+from edge.filters.upstream_rewrite.options import Options, Params
 
 
 class UpstreamRewrite:
@@ -17,7 +21,13 @@ class UpstreamRewrite:
 
     def __init__(self, options: Options) -> None:
         self._rules = {rule.name: rule for rule in options.clusters}
-        renames = any(rule.models for rule in options.clusters)
+        self._kept_headers: dict[str, frozenset[bytes]] = {}
+        for rule in options.clusters:
+            if rule.keep_headers is not None:
+                self._kept_headers[rule.name] = frozenset(
+                    [name.lower().encode() for name in rule.keep_headers]
+                )
+        renames = any(rule.models or rule.params for rule in options.clusters)
         self.traits = Traits(reads=frozenset({"cluster", "model"} if renames else {"cluster"}))
 
     @classmethod
@@ -41,5 +51,25 @@ class UpstreamRewrite:
                 return refuse(exchange, 404, "no_route")
             target = rule.add_prefix.encode() + request.target[len(prefix) :]
             request.set_target(b"/" + target.removeprefix(b"/"))
+        if rule.query:
+            request.set_target(request.path + b"?" + rule.query.encode())
+        kept = self._kept_headers.get(rule.name)
+        if kept is not None:
+            request.fields = {name: value for name, value in request.fields.items() if name in kept}
+        params = rule.params.get(exchange.model or "") or rule.params.get("*")
+        if params is not None and request.body and not is_multipart(request.fields.get(b"content-type", b"")):
+            try:
+                request.body = _with_params(request.body, params)
+            except (ValueError, RecursionError):
+                return refuse(exchange, 400, "invalid_body", "The body is not a valid JSON object.")
         model = rule.models.get(exchange.model or "")
         return None if model is None else replace_model_or_refuse(exchange, model)
+
+
+def _with_params(body: bytes | bytearray, params: Params) -> bytes:
+    """Also drop other spellings of the fields, which a lenient parser could prefer. Raises ValueError."""
+    replaced = {fold_key(name) for name in (*params.set, *params.drop)}
+    members = {key: value for key, value in read_members(body).items() if fold_key(key) not in replaced}
+    for name, value in params.set.items():
+        members[name] = encoded(value)
+    return msgspec.json.encode(members)

@@ -134,6 +134,7 @@ filter_chains:
       - filter: credential_inject
         credentials: [{{name: sim, file: {token}}}]
         default: default/sim/token
+      - {{filter: usage, request_usage: [east]}}
       - {{filter: upstream_rewrite, clusters: [{{name: east, add_prefix: /api}}]}}
       - filter: load_balancer
 clusters:

@@ -9,6 +9,15 @@ from tests.kit.routing import SECRET
 SYSTEM, USER = {"role": "system", "content": "Be brief."}, {"role": "user", "content": "Why?"}
 LATER = [{"role": "assistant", "content": "Because."}, {"role": "user", "content": "And?"}]
 LONG = "x" * 9000
+MARKED = {
+    "role": "user",
+    "content": [{"type": "text", "text": "Why?", "cache_control": {"type": "ephemeral"}}],
+}
+
+
+def billed(stamp, text):
+    lines = (f"x-anthropic-billing-header: cch={stamp};", text)
+    return {"system": [{"type": "text", "text": line} for line in lines], "messages": [USER]}
 
 
 def key(body, tenant="acme", model="m", secret=SECRET):
@@ -22,6 +31,9 @@ def key(body, tenant="acme", model="m", secret=SECRET):
         ({"messages": [SYSTEM, USER]}, {"messages": [SYSTEM, LATER[1]]}, False),
         ({"messages": [SYSTEM, USER]}, {"messages": [USER]}, False),
         ({"system": "a", "messages": [USER]}, {"system": "b", "messages": [USER]}, False),
+        ({"messages": [MARKED]}, {"messages": [USER, *LATER]}, True),
+        (billed(1, "a"), billed(2, "a"), True),
+        (billed(1, "a"), billed(1, "b"), False),
         ({"input": [USER]}, {"input": [USER, *LATER]}, True),
         ({"instructions": "a", "input": "q"}, {"instructions": "b", "input": "q"}, False),
         ({"prompt": LONG}, {"prompt": LONG + " more"}, True),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import sys
 
 import pytest
 
@@ -119,3 +120,15 @@ async def test_a_typo_revokes_nothing(tmp_path, source, word):
         write(tmp_path, text.replace(word, "x" + word))
         assert not await gateway.reloader.reload()
         assert await accepted(gateway) == "ab"
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+async def test_a_key_file_that_only_a_mount_keeps_is_reported(tmp_path, caplog):
+    """Like a mount of a single file, a descriptor leads to the old file after it has been replaced."""
+    on_host = tmp_path / "on-host.json"
+    on_host.write_text(json.dumps({"keys": entries(["alice"])}))
+    with on_host.open() as mounted:
+        (tmp_path / "keys.json").symlink_to(f"/proc/self/fd/{mounted.fileno()}")
+        async with edge(tmp_path, CONFIG % "file: keys.json", follow=True):
+            on_host.unlink()
+            await eventually(lambda: "file can no longer change" in caplog.messages, "the warning")

@@ -7,7 +7,8 @@ import pytest
 
 from edge.key_store import revoke_keys
 from edge.server.overload import raise_descriptor_limit
-from tests.kit.model_servers import now
+from tests.kit.backends import backend
+from tests.kit.model_servers import STREAM_HEAD, chunk, now
 from tests.kit.offices import Office, in_virtual_time, prompts
 
 STREAMS = pytest.mark.parametrize("stream", [False, True], ids=["whole", "streamed"])
@@ -57,7 +58,7 @@ async def test_a_server_that_fails_at_once_draws_no_traffic_until_it_is_sound(tm
             await asyncio.sleep(0.5)
         assert len(prompts(bad)) == 5
         await bad.restart()
-        await asyncio.sleep(3)
+        await asyncio.sleep(5)
         await asyncio.gather(office.later(), office.later())
         assert len(prompts(bad)) == 6
 
@@ -102,6 +103,27 @@ async def test_a_clients_bad_requests_do_not_move_its_good_ones(tmp_path, path):
         ]
     assert statuses == [*[500] * 12, 504, 200]
     assert not paid.backend.received
+
+
+@in_virtual_time
+async def test_a_server_that_one_long_stream_fills_is_not_hung(tmp_path):
+    async def answer(request, wire):
+        if b"long" in request.body:
+            await wire.send(STREAM_HEAD)
+            while True:
+                await wire.send(chunk({}))
+                await asyncio.sleep(1)
+        await wire.until_closed()
+
+    async with backend(answer) as own, Office(tmp_path) as office:
+        office.model["servers"] = [f"http://127.0.0.1:{own.port}"]
+        paid = await office.add_fallback()
+        await office.start(timeout_secs=15)
+        streaming = office.later("long", stream=True)
+        await asyncio.sleep(1)
+        assert [(await office.ask()).status for _ in range(3)] == [504] * 3
+        streaming.cancel()
+    assert not prompts(paid)
 
 
 @in_virtual_time

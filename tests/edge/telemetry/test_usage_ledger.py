@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from edge.telemetry.usage_ledger import MAX_MODELS, MAX_ROWS, UsageLedger
 
-ONE = [1, 2, 3, 0, 0, 0]
+ONE = [1, 2, 3, 0, 0, 0, 0]
 
 
 def test_invented_models_cost_other_tenants_no_room() -> None:
@@ -19,4 +19,4 @@ def test_a_full_ledger_loses_names_but_no_tokens() -> None:
     ledger = UsageLedger()
     ledger.merge({f"t{n}": {"m": ONE} for n in range(MAX_ROWS + 5)})
     totals = ledger.take()
-    assert (len(totals), totals["*"]) == (MAX_ROWS + 1, {"*": [5, 10, 15, 0, 0, 0]})
+    assert (len(totals), totals["*"]) == (MAX_ROWS + 1, {"*": [5, 10, 15, 0, 0, 0, 0]})

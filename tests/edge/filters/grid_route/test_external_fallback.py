@@ -4,6 +4,7 @@ import pytest
 from pydantic import ValidationError
 
 from edge.filters.grid_route.options import Options
+from edge.wire.faults import Cause, RemoteFault
 from tests.edge.filters.grid_route.test_filter import CLUSTERS, REFUSED, lab
 from tests.kit.filter_bench import run_end, run_reply
 
@@ -56,6 +57,16 @@ def test_a_failover_prefers_a_busy_server_to_the_api(lab):
     busy = answer(lab, route, 429)
     exchange, _ = lab.ask(route)
     assert [exchange.next_upstream(REFUSED).name for _ in range(2)] == [busy, PAID]
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [RemoteFault(Cause.FULL, unsent=True), RemoteFault(Cause.REJECTED, unsent=True, is_limited=True)],
+    ids=["our own connection limit", "a provider gateway's rate limit"],
+)
+def test_a_limit_is_no_reason_to_pay(lab, fault):
+    exchange, _ = lab.ask(lab.filter(**static(A)))
+    assert exchange.next_upstream(fault) is None
 
 
 def test_a_session_leaves_the_api_once_a_server_is_back(lab):

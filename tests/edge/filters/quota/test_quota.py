@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.config.problems import ConfigRejected
+from edge.filters.metering.meter import TokenMeter
+from edge.filters.metering.usage_event import UsageEventRemover
 from edge.filters.quota.filter import Quota
-from edge.filters.quota.meter import TokenMeter
-from edge.filters.quota.usage_event import UsageEventRemover
 from tests.kit import exchanges, simulators
 from tests.kit.backends import backend
 from tests.kit.edges import built, write
@@ -258,6 +258,7 @@ async def test_cached_tokens_are_priced_and_listed(tmp_path, cache, micro_usd) -
         "cache_read_tokens": 15,
         "cache_write_tokens": 5,
         "estimated_tokens": 0,
+        "paid_tokens": 0,
     }
 
 

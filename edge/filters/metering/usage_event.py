@@ -1,4 +1,4 @@
-"""Keep the usage event that a quota asked for from a client that did not ask for it."""
+"""Keep the usage event that the gateway asked for from a client that did not ask for it."""
 
 from __future__ import annotations
 

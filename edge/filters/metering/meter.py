@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from edge.chain import Exchange, Request
+from edge.filters.metering.fields import read_request
 from edge.filters.multipart import is_multipart
-from edge.filters.quota.fields import read_request
 from edge.telemetry.model_calls import MODEL_APIS, api_path
 from edge.telemetry.token_usage import Tokens, UsageReader
 
@@ -26,7 +26,7 @@ _NO_TEXT_OUTPUT: Final = (
 
 
 class TokenMeter(UsageReader):
-    """A UsageReader that also knows the request. All quotas of a chain share it.
+    """A UsageReader that also knows the request. All filters of a chain share it.
 
     reserved: the estimated prompt plus the most output that the request asks for.
     can_ask: the request is for a stream that reports usage only if asked to.
@@ -50,6 +50,10 @@ class TokenMeter(UsageReader):
         self._is_known_api = path.endswith(MODEL_APIS + _NO_TEXT_OUTPUT)
         self.reserved = prompt + self._output
         self.can_ask = streams and path.endswith(b"/completions")
+
+    def likely_tokens(self) -> Tokens:
+        """Return the two parts of `reserved`."""
+        return self._prompt, self._output
 
     def settle(self, exchange: Exchange) -> Tokens:
         """Return the tokens to charge for an ended request, and set `estimated`."""

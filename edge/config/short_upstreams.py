@@ -1,0 +1,181 @@
+"""The servers of a short form as clusters, with the filters that prepare a request for each of them."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+from edge.config.base_url import parse_base_url
+from edge.config.problems import Path
+from edge.config.proxy_url import FROM_ENVIRONMENT
+from edge.config.short_form import Server, ShortForm
+
+Plain = dict[str, Any]
+
+SITE = "local"
+# Without probes, a host that is switched off would cost one request in every second the connect timeout.
+_HEALTH_CHECK = {
+    "type": "tcp",
+    "interval_ms": 3000,
+    "timeout_ms": 2500,
+    "healthy_threshold": 1,
+    "unhealthy_threshold": 2,
+}
+_API_HEADERS = (
+    "accept",
+    "anthropic-beta",
+    "anthropic-version",
+    "content-type",
+    "idempotency-key",
+    "openai-beta",
+    "user-agent",
+    "x-request-id",
+)
+_TRACE_HEADERS = ("traceparent", "tracestate")
+# Other APIs may refuse `stream_options`, as Mistral and Databricks do.
+_TAKE_STREAM_OPTIONS = ("api.deepseek.com", "api.openai.com", "openrouter.ai")
+
+
+@dataclass(frozen=True, slots=True)
+class Sourced:
+    """A generated value, with the path of the setting that is to blame for its problems."""
+
+    source: Path
+    value: object
+
+
+@dataclass(slots=True)
+class Upstream:
+    """A cluster. Models that use one server with one key share it, and so its count of requests.
+
+    entries: by model, the entry that lists it.
+    models: the server's name for each model.
+    has_backup: a model can do without it, so it is worth taking out of service when it fails.
+    """
+
+    name: str
+    server: Server
+    source: Path
+    entries: dict[str, Server] = field(default_factory=dict)
+    models: dict[str, str] = field(default_factory=dict)
+    has_backup: bool = False
+    is_fallback: bool = False
+
+    @property
+    def has_key(self) -> bool:
+        return bool(self.server.api_key_file or self.server.api_key_env)
+
+    @property
+    def is_retried(self) -> bool:
+        return any(entry.retry_when_busy for entry in self.entries.values())
+
+    @property
+    def is_asked_for_usage(self) -> bool:
+        stated = [entry.request_usage for entry in self.entries.values() if entry.request_usage is not None]
+        if stated:
+            return all(stated)
+        url = parse_base_url(self.server.url)
+        is_azure_v1 = url.host.endswith(".azure.com") and url.path == "/openai/v1"
+        return url.host in _TAKE_STREAM_OPTIONS or is_azure_v1 or not (url.is_tls or self.is_fallback)
+
+
+def find_upstreams(short: ShortForm) -> tuple[list[Upstream], list[Plain]]:
+    """Return the clusters, and a candidate for each use of one."""
+    found: dict[object, Upstream] = {}
+    candidates: list[Plain] = []
+    names = Counter[str]()
+    for index, model in enumerate(short.models):
+        uses = Counter[object]()  # a cluster has one name for each model, so a second name needs another
+        for path, server in model.upstreams():
+            url = parse_base_url(server.url)
+            credential = (server.api_key_file, server.api_key_env, server.api_key_header)
+            identity = (url, credential, server.ca_file, server.proxy)
+            uses[identity] += 1
+            key = identity, uses[identity]
+            if key not in found:
+                name = f"{re.sub(r'[^a-z0-9.-]', '_', url.host)[:200]}-{url.port}"
+                names[name] += 1
+                name += f".{names[name]}" if names[name] > 1 else ""
+                found[key] = Upstream(name, server, ("models", index, *path))
+            upstream, is_fallback = found[key], server is model.fallback
+            upstream.entries[model.name] = server
+            upstream.models[model.name] = model.name_at(server)
+            upstream.has_backup |= not is_fallback and (model.fallback is not None or len(model.servers) > 1)
+            upstream.is_fallback |= is_fallback
+            candidates.append(
+                {
+                    "name": model.name,
+                    "site": "fallback" if is_fallback else SITE,
+                    "cluster": upstream.name,
+                    "external": is_fallback,
+                    **server.model_dump(include={"weight", "max_concurrency"}, exclude_defaults=True),
+                }
+            )
+    return list(found.values()), candidates
+
+
+def forwarding_filters(upstreams: list[Upstream]) -> Iterator[Plain]:
+    """Yield the filters that turn a client's request into the upstream's. The key is added last."""
+    yield {"filter": "upstream_rewrite", "clusters": [_rewrite(each) for each in upstreams]}
+    keyed = [each for each in upstreams if each.has_key]
+    if keyed:
+        yield {"filter": "credential_inject", "credentials": [_credential(each) for each in keyed]}
+    yield {"filter": "load_balancer"}
+
+
+def cluster_of(upstream: Upstream, timeout_s: int) -> Sourced:
+    server, url = upstream.server, parse_base_url(upstream.server.url)
+    cluster: Plain = {
+        "name": upstream.name,
+        "endpoints": [url.address],
+        "host": url.authority,
+        "first_byte_timeout_ms": timeout_s * 1000,
+        "read_timeout_ms": timeout_s * 1000,  # a stream's headers can come long before its first token
+    }
+    if server.ca_file:
+        tls = {"sni": url.host, "ca": {"ca_path": server.ca_file}}
+        cluster["tls"] = Sourced((*upstream.source, "ca_file"), tls)
+    elif url.is_tls:
+        cluster["tls"] = {"sni": url.host}
+    is_on_the_internet = upstream.is_fallback or not server.ca_file
+    if url.is_tls and (server.proxy or is_on_the_internet):
+        cluster["proxy"] = server.proxy or FROM_ENVIRONMENT
+    if upstream.has_backup:
+        cluster["health_check"] = _HEALTH_CHECK
+    return Sourced(upstream.source, cluster)
+
+
+def _credential(upstream: Upstream) -> Plain:
+    server, credential = upstream.server, Plain(name=upstream.name, clusters=[upstream.name])
+    if server.api_key_file:
+        credential["file"] = Sourced((*upstream.source, "api_key_file"), server.api_key_file)
+    else:
+        credential["env"] = Sourced((*upstream.source, "api_key_env"), server.api_key_env)
+    header = server.api_key_header or ("api-key" if parse_base_url(server.url).query else "authorization")
+    if header.lower() != "authorization":
+        credential |= {"strategy": "api_key", "header": header}
+    return credential
+
+
+def _rewrite(upstream: Upstream) -> Sourced:
+    url = parse_base_url(upstream.server.url)
+    rewrite: Plain = {"name": upstream.name, "strip_prefix": "/v1", "add_prefix": url.path}
+    if url.query:
+        rewrite["query"] = url.query
+    renamed = {ours: theirs for ours, theirs in upstream.models.items() if ours != theirs}
+    if renamed:
+        rewrite["models"] = renamed
+    params = {}
+    headers = [*_API_HEADERS] if upstream.is_fallback else [*_API_HEADERS, *_TRACE_HEADERS]
+    for model, entry in upstream.entries.items():
+        headers += entry.forward_headers
+        if entry.set_params or entry.drop_params:
+            params[model] = {"set": entry.set_params, "drop": entry.drop_params}
+    if params:
+        rewrite["params"] = params
+    if upstream.is_fallback or upstream.has_key:
+        rewrite["keep_headers"] = list(dict.fromkeys(headers))
+    return Sourced(upstream.source, rewrite)

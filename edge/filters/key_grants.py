@@ -1,0 +1,36 @@
+"""Hold a key to the models that it lists. Built in, directly before routing, in a chain with API keys."""
+
+from __future__ import annotations
+
+from fnmatch import fnmatchcase
+from typing import ClassVar
+
+from edge.chain import Exchange, Response, Traits, refuse
+
+
+class KeyGrants:
+    """A body whose model no filter has read could name any, so a limited key may not send one."""
+
+    traits: ClassVar[Traits] = Traits()
+
+    def on_body(self, exchange: Exchange) -> Response | None:
+        granted = exchange.key_models
+        if granted is None:
+            return None
+        model = exchange.logical_model or exchange.model
+        is_allowed = not exchange.request.body if model is None else model in granted
+        if not is_allowed:
+            return refuse(exchange, 403, "model_not_allowed", param="model")
+        patterns = exchange.allowed_models
+        if patterns is not None:  # the tenant's grant applies too
+            granted = frozenset(name for name in granted if _matches(name, patterns))
+        exchange.allowed_models = granted
+        return None
+
+    def on_recheck(self, exchange: Exchange) -> Response | None:
+        return self.on_body(exchange)
+
+
+def _matches(name: str, patterns: frozenset[str]) -> bool:
+    """Only `*` is special in a grant."""
+    return any(fnmatchcase(name, each.replace("[", "[[]").replace("?", "[?]")) for each in patterns)

@@ -1,0 +1,1 @@
+"""Measure the tokens of one request, for the `quota` and `usage` filters."""

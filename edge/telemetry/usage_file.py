@@ -1,0 +1,147 @@
+"""The usage file: an SQLite table of totals by day, key and model, to which several processes can add.
+
+Every function blocks, and raises UsageFileError. A connection lasts for one call, so none crosses a fork.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
+from dataclasses import astuple, dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    import sqlite3
+
+_VERSION: Final = 1
+_LOCK_WAIT_S: Final = 5.0
+_CREATE: Final = """
+    CREATE TABLE usage (
+        day TEXT, tenant TEXT, key TEXT, model TEXT, is_paid INTEGER,
+        requests INTEGER, input_tokens INTEGER, output_tokens INTEGER, cache_read_tokens INTEGER,
+        cache_write_tokens INTEGER, estimated_tokens INTEGER, usd REAL,
+        PRIMARY KEY (day, tenant, key, model, is_paid)
+    ) WITHOUT ROWID
+"""
+_ADD: Final = """
+    INSERT INTO usage VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+    ON CONFLICT (day, tenant, key, model, is_paid) DO UPDATE SET
+        requests = requests + excluded.requests,
+        input_tokens = input_tokens + excluded.input_tokens,
+        output_tokens = output_tokens + excluded.output_tokens,
+        cache_read_tokens = cache_read_tokens + excluded.cache_read_tokens,
+        cache_write_tokens = cache_write_tokens + excluded.cache_write_tokens,
+        estimated_tokens = estimated_tokens + excluded.estimated_tokens,
+        usd = usd + excluded.usd
+"""
+_TOTALS: Final = """
+    SELECT min(day), tenant, key, model, is_paid, sum(requests), sum(input_tokens), sum(output_tokens),
+        sum(cache_read_tokens), sum(cache_write_tokens), sum(estimated_tokens), sum(usd)
+    FROM usage WHERE day >= ? GROUP BY tenant, key, model, is_paid ORDER BY tenant, key, model, is_paid
+"""
+_SPENT: Final = "SELECT day, model, sum(usd) FROM usage WHERE day >= ? AND usd > 0 GROUP BY day, model"
+
+
+class UsageFileError(Exception):
+    """The usage file cannot be used, for the reason in the message."""
+
+
+class Account(NamedTuple):
+    """What a row counts. day: in UTC, as `2026-12-31`. key: its ID; empty without one."""
+
+    day: str
+    tenant: str
+    key: str
+    model: str
+    is_paid: bool
+
+
+@dataclass(slots=True)
+class Amounts:
+    """A row's totals. The estimated tokens are part of the input and output."""
+
+    requests: int = 0
+    input_tokens: int = 0
+    output_tokens: int = 0
+    cache_read_tokens: int = 0
+    cache_write_tokens: int = 0
+    estimated_tokens: int = 0
+    usd: float = 0.0
+
+    def add(self, other: Amounts) -> None:
+        self.requests += other.requests
+        self.input_tokens += other.input_tokens
+        self.output_tokens += other.output_tokens
+        self.cache_read_tokens += other.cache_read_tokens
+        self.cache_write_tokens += other.cache_write_tokens
+        self.estimated_tokens += other.estimated_tokens
+        self.usd += other.usd
+
+
+Spent = dict[tuple[str, str], float]
+"""USD by day and model."""
+
+
+def add_usage(file: Path, rows: Mapping[Account, Amounts]) -> None:
+    """Add all of *rows* or none. A new file is private, since it names tenants."""
+    try:
+        if not file.exists():
+            file.touch(0o600)
+    except OSError as error:
+        raise UsageFileError(f"{file} cannot be created: {error.strerror}") from None
+    with _connect(file) as database:
+        database.execute("BEGIN IMMEDIATE")
+        if not _has_table(database, file):
+            database.execute(_CREATE)
+            database.execute(f"PRAGMA user_version = {_VERSION}")
+        database.executemany(_ADD, [(*account, *astuple(amounts)) for account, amounts in rows.items()])
+        database.execute("COMMIT")
+
+
+def read_totals(file: Path, since: str = "") -> dict[Account, Amounts]:
+    """Return the totals from the day *since* on. Each account has the first day on which it was used."""
+    totals = {}
+    for day, tenant, key, model, is_paid, *amounts in _query(file, _TOTALS, since):
+        totals[Account(day, tenant, key, model, bool(is_paid))] = Amounts(*amounts)
+    return totals
+
+
+def read_spent(file: Path, since: str) -> Spent:
+    return {(day, model): usd for day, model, usd in _query(file, _SPENT, since)}
+
+
+def is_writable(file: Path) -> bool:
+    """SQLite also needs the directory, for its journal."""
+    return os.access(file.parent, os.W_OK) and (not file.exists() or os.access(file, os.W_OK))
+
+
+def _query(file: Path, statement: str, since: str) -> list[sqlite3.Row]:
+    if not os.path.lexists(file):
+        return []
+    with _connect(file) as database:
+        return database.execute(statement, (since,)).fetchall() if _has_table(database, file) else []
+
+
+def _has_table(database: sqlite3.Connection, file: Path) -> bool:
+    """Return False for an empty file, and refuse another program's or a later version's."""
+    (version,) = database.execute("PRAGMA user_version").fetchone()
+    if version == _VERSION:
+        return True
+    if version == 0 and database.execute("SELECT 1 FROM sqlite_master").fetchone() is None:
+        return False
+    raise UsageFileError(f"{file} is not a usage file of this version: move it away, or name another file")
+
+
+@contextmanager
+def _connect(file: Path) -> Iterator[sqlite3.Connection]:
+    try:
+        import sqlite3  # some builds of Python lack it, and a gateway without a usage file runs there too
+    except ImportError:
+        raise UsageFileError(f"{file} needs a Python with the sqlite3 module") from None
+    try:
+        with closing(sqlite3.connect(file, _LOCK_WAIT_S, isolation_level=None)) as database:
+            yield database
+    except sqlite3.Error as error:
+        raise UsageFileError(f"{file} cannot be used as the usage file: {error}") from None

@@ -1,0 +1,43 @@
+"""The timer that notices when a client's event stream has been silent for too long."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from edge.wire.timer_wheel import Timer, TimerWheel
+
+COMMENT: Final = b": keep-alive\n\n"
+_LOOKS: Final = 3  # per interval; looking now and then spares each event a timer update
+
+
+class SilenceTimer(Timer):
+    """Calls *on_silence* whenever *sent_bytes* has not grown for about *interval_s*, and never later."""
+
+    def __init__(
+        self,
+        wheel: TimerWheel,
+        interval_s: float,
+        sent_bytes: Callable[[], int],
+        on_silence: Callable[[], None],
+    ) -> None:
+        Timer.__init__(self)
+        self._wheel = wheel
+        self._step_s = interval_s / _LOOKS
+        self._sent_bytes = sent_bytes
+        self._on_silence = on_silence
+        self._seen_bytes = 0
+        self._looks = 0
+        wheel.arm(self, self._step_s)
+
+    def expire(self) -> None:
+        self._wheel.arm(self, self._step_s)
+        sent_bytes = self._sent_bytes()
+        self._looks = self._looks + 1 if sent_bytes == self._seen_bytes else 1
+        self._seen_bytes = sent_bytes
+        if self._looks >= _LOOKS:
+            self._looks = 0
+            self._on_silence()
+
+    def stop(self) -> None:
+        self._wheel.cancel(self)
