@@ -13,9 +13,11 @@ So a history of reads and writes whose values all differ needs almost no backtra
 from __future__ import annotations
 
 import math
+from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import accumulate
 from typing import Final
 
 from forge.api.history import CompareAndSet, Finding, Read, Write, comparable
@@ -80,9 +82,12 @@ def check_linearizable(
             undecided = f"key {key!r} is undecided after {budget:,} steps; raise `budget`, or use more keys"
             break
         smallest = _shrink(operations, _Budget(_SHRINKING * budget))
+        culprits = [read for calls in by_key.values() for read in _stale_reads(_operations(calls, initial))]
         observers = [one.request for one in smallest if one.needs != _NOTHING and one.end < math.inf]
         reason = f"key {key!r} is not linearizable: no order explains these operations"
-        return Finding("violated", reason, tuple(one.request for one in smallest), tuple(observers[-1:]))
+        return Finding(
+            "violated", reason, tuple(one.request for one in smallest), tuple(culprits or observers[-1:])
+        )
     if undecided:
         return Finding("undecided", undecided)
     succeeded = {type(request.input) for request in requests if request.ok}
@@ -113,6 +118,23 @@ def _operations(requests: Sequence[Request], initial: object) -> list[_Operation
         end = request.ended_at if request.ok else math.inf
         operations.append(_Operation(request.at, end, needs, sets, request))
     return operations
+
+
+def _stale_reads(operations: Sequence[_Operation]) -> list[Request]:
+    """Return the reads of a value that had surely been overwritten before they began."""
+    writes = [one for one in operations if one.sets != _NOTHING]
+    starts = [one.start for one in writes]
+    first_end_from = list(accumulate(reversed([*(one.end for one in writes), math.inf]), min))[::-1]
+    written_by = {0: -math.inf}
+    for one in writes:
+        written_by[one.sets] = max(one.end, written_by.get(one.sets, -math.inf))
+    stale = []
+    for one in operations:
+        if one.sets == _NOTHING and one.needs in written_by:
+            overwritten_by = first_end_from[bisect_right(starts, written_by[one.needs])]
+            if overwritten_by < one.start:
+                stale.append(one.request)
+    return stale
 
 
 _Node = tuple[int, int, int]

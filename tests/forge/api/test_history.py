@@ -101,6 +101,11 @@ def test_a_stale_read_among_thousands_is_shown_with_the_two_writes_that_prove_it
     assert len(finding.requests) <= 5
 
 
+def test_every_stale_read_is_a_culprit():
+    requests = [write(0, 1), read(2, 1), write(4, 2), read(4.5, 1), read(6, 1), read(7, 2), read(8, None)]
+    assert [request.at for request in check_linearizable(requests).culprits] == [6, 8]
+
+
 def test_past_its_budget_the_checker_does_not_pass():
     finding = check_linearizable(history(1, 200), budget=100)
     assert (finding.verdict, bool(finding)) == ("undecided", False)
