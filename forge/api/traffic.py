@@ -34,12 +34,30 @@ from forge.api.spans import spans_from_events
 MAX_RATE = 1000
 _TIMED_OUT = "timed out"
 _MAX_DETAIL = 20_000
+_CLOCK_STEP_S = 0.005
 _CATCH_UP_S = 2.0
 _NEXT_CALL_S = 5.0
 _SETTLE_S = 2.0
 _SETTLE_CALLS = 10
 """At its end, a fault is held for the next call, for the open ones, and then until so many have met it,
 or for so many more if one failed."""
+
+
+class _Clock:
+    """Relates the steady clock to Unix time, in the same way for all traffics, whose calls are compared."""
+
+    def __init__(self) -> None:
+        self._epoch = -math.inf
+
+    def epoch(self) -> float:
+        """Return the Unix time of the steady clock's zero. It changes only after the system clock was set."""
+        measured = max(time.time() - time.monotonic() for _ in range(5))  # a stall between the two lowers it
+        if abs(measured - self._epoch) > _CLOCK_STEP_S:
+            self._epoch = measured
+        return self._epoch
+
+
+_CLOCK = _Clock()
 
 
 class Traffic:
@@ -96,7 +114,7 @@ class Traffic:
         self._scheduler = threading.Thread(target=self._schedule, name=f"traffic {self.name}", daemon=True)
 
     def __enter__(self) -> Self:
-        self._epoch = time.time() - time.monotonic()
+        self._epoch = _CLOCK.epoch()
         self._began = self._now()
         self._is_open = True
         self._send()
