@@ -99,8 +99,13 @@ def _add_cluster_edges(key: Key, desired: Mapping[Key, Desired], edges: _Edges) 
     cluster = Key("cluster", str(key.cluster))
     edges.needs.add(Need(cluster))
     edges.follows.add(cluster)
-    if key.kind == "balancer" and (mirrors := Key("mirrors", cluster.name)) in desired:
-        edges.needs.add(Need(mirrors))  # the nodes pull MetalLB's images
+    mirrors = Key("mirrors", cluster.name)
+    if key.kind in ("balancer", "load") and mirrors in desired:
+        edges.needs.add(Need(mirrors))  # it restarts containerd, and the nodes pull MetalLB's images by it
+    if key.kind == "balancer":
+        for other in desired:
+            if other.kind == "load" and other.cluster == cluster.name and "metallb" in desired[other].name:
+                edges.needs.add(Need(other))
     edges.follows |= {n.key for n in desired[key].needs if n.key.kind in _KEY_MATERIAL}
 
 

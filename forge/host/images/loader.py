@@ -28,7 +28,7 @@ from forge.host import command
 from forge.host.clusters.kind import nodes
 from forge.host.clusters.kind.nodes import Node
 from forge.host.engine import Engine, EngineError
-from forge.host.images import kind_nodes, mirrors
+from forge.host.images import image_list, kind_nodes, mirrors
 from forge.host.images.archive import SavedImage
 from forge.host.images.build import build_image
 from forge.host.images.kind_nodes import NodeStore
@@ -114,13 +114,17 @@ class EngineImages:
         current = {image_id, self._node_ids().get(image_id, image_id)}
         if stale := {n: s for n, s in stores.items() if s.images.get(qualify(reference)) not in current}:
             if via is None:
-                listings |= self._import(reference, image_id, stale, progress, cancel)
+                loaded = self._import(reference, image_id, stale, progress, cancel)
             else:
                 progress(f"pulling into {_count(stale)}")
-                listings |= self._on_each_alone(
+                loaded = self._on_each_alone(
                     stale,
                     lambda n: kind_nodes.pull(engine, n, stale[n].snapshotter, via.pull, reference, cancel),
                 )
+            listings |= _on_each(
+                tuple(stale),
+                lambda n: image_list.settled(engine, n, reference, stale[n].images, loaded[n], cancel),
+            )
             if cancel.is_set():
                 raise _interrupted(reference)
         return self._verify(reference, image_id, listings)
@@ -230,9 +234,6 @@ class EngineImages:
 
     def _verify(self, reference: str, image_id: str, listings: Mapping[Node, Mapping[str, str]]) -> str:
         """Return the id that all nodes list for the image. Raises OperationFailed FG0713."""
-        for node, images in listings.items():
-            if qualify(reference) not in images:
-                raise kind_nodes.cannot_load(reference, node, "the node does not list it after the import")
         first = next(iter(listings))
         node_id = kind_nodes.common_id(listings.values(), reference)
         if node_id is None:
@@ -258,6 +259,7 @@ class EngineImages:
     def _cache_node_id(self, image_id: str, node_id: str) -> None:
         with self._lock:
             known = self._node_ids() | {image_id: node_id}
+            self._cache.mkdir(mode=0o700, parents=True, exist_ok=True)
             atomic.write(self._cache / "node-images.json", json.dumps(known).encode())
 
 

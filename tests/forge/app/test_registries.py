@@ -49,7 +49,7 @@ def test_registries_leave_the_cluster_as_it_is(lab):
 def test_nothing_pulls_before_the_nodes_know_the_registries(lab):
     found = desired(lab, HEAD + KIND + REGISTRY)
     waiting = {key.kind for key, one in found.items() if Need(Key("mirrors", "east")) in one.needs}
-    assert waiting == {"balancer", "step"}
+    assert waiting == {"balancer", "load", "step"}
 
 
 def test_a_node_tries_the_local_registry_and_then_the_cache(lab):
