@@ -21,6 +21,8 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.resources import BalancerResource, PinnedFile
 from forge.plan.values import Owner
+from forge.stack.conditions import parse_condition
+from forge.stack.pod_status import ConditionCheck
 
 NAMESPACE = metallb.NAMESPACE
 POOL = "forge-pool"
@@ -32,20 +34,27 @@ _AVAILABLE_S = 300.0
 _KUBE_PROXY_S = 30.0
 """After this the pods start anyway, and restart until they reach the API server."""
 
+_PULL_S = 30.0
+"""How long pulls may keep failing. The kubelet tries twice in that time."""
+_PULL_FAILURES = ("ImagePullBackOff", "ErrImagePull", "ErrImageNeverPull", "InvalidImageName")
+
+_PODS_S = 5.0
 _POLL_S = 0.25
 _FIRST_DELAY_S = 0.5
 _MAX_DELAY_S = 5.0
 
 
 class MetalLB:
-    """The load-balancer adapter. The arguments are timeouts for its pods, its webhook and kube-proxy."""
+    """The load-balancer adapter. It takes timeouts for its pods, its webhook, kube-proxy and pulls."""
 
     def __init__(
         self,
         available_s: float = _AVAILABLE_S,
         accept_s: float = _ACCEPT_S,
         kube_proxy_s: float = _KUBE_PROXY_S,
+        pull_s: float = _PULL_S,
     ) -> None:
+        self._pull_s = pull_s
         self._available_s = available_s
         self._accept_s = accept_s
         self._kube_proxy_s = kube_proxy_s
@@ -105,17 +114,36 @@ class MetalLB:
                 raise _interrupted(cluster)
 
     def _wait(self, cluster: str, ref: ObjectRef, kube: Kube, progress: Progress, cancel: Cancel) -> None:
+        """Wait for a workload. Its pods may crash until the node is ready, but must get their image."""
         progress(f"waiting for {ref.kind.lower()} {ref.name}")
-        found: Object | None = None
-        for found in kube.watch(*ref.address, cancel=cancel, timeout_s=self._available_s):
-            if found is not None and is_available(found):
-                return
-        if cancel.is_set():
-            raise _interrupted(cluster)
+        pods = ConditionCheck(kube, parse_condition("available"))
+        began = time.monotonic()
+        pulled_at = began
+        reported = ""
+        while True:
+            found: Object | None = None
+            for found in kube.watch(*ref.address, cancel=cancel, timeout_s=min(_PODS_S, self._available_s)):
+                if found is not None and is_available(found):
+                    return
+            if cancel.is_set():
+                raise _interrupted(cluster)
+            reason = "it does not exist" if found is None else pods.check([found])[1]
+            if reason != reported:
+                reported = reason
+                progress(reason)
+            now = time.monotonic()
+            cannot_pull = any(word in reason for word in _PULL_FAILURES)
+            if not cannot_pull:
+                pulled_at = now
+            if now - pulled_at > self._pull_s or now - began >= self._available_s:
+                break
         what = f"{ref.kind.lower()} {ref.namespace}/{ref.name}"
-        why = "it does not exist" if found is None else "{} of {} pods are available".format(*_pods(found))
-        events = kube.events(ref.namespace, ref.kind, ref.name)
-        raise _not_ready(cluster, ref.namespace, what, f"{why} after {self._available_s:.0f} s", events)
+        error = _not_ready(
+            cluster, ref.namespace, what, f"after {now - began:.0f} s, {reason}", pods.diagnostics()
+        )
+        if cannot_pull:
+            error.hint = "let the nodes reach that registry, or `load` MetalLB's images through spec.images"
+        raise error
 
     def _apply_pool(
         self,

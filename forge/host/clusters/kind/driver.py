@@ -17,7 +17,7 @@ from forge.errors import ForgeError, OperationFailed
 from forge.host import command
 from forge.host.clusters import owner_marker, readiness, restart, targets
 from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
-from forge.host.clusters.kind import kind_cli, nodes, power
+from forge.host.clusters.kind import control_planes, kind_cli, nodes, power
 from forge.host.clusters.kind.address_probe import AddressProbe
 from forge.host.clusters.kind.boot import NodeBoot
 from forge.host.clusters.kind.failure import creation_error
@@ -191,6 +191,8 @@ class KindClusters:
         api = ClusterApi(config)
         count = kind_cli.node_count(wanted) if kind_cli.has_default_cni(wanted) else 0
         readiness.wait(api, readiness.ReadinessGoal(wanted.name, count), progress, cancel)
+        if kind_cli.node_count(wanted) > 1:
+            control_planes.open_to_pods(api, wanted.name)
         identity = _write_marker(api, metadata)
         made = nodes.find(self._engine, wanted.full_name).get(wanted.full_name, ())
         NodeBoot.inspect(self._engine, made).record(folder)

@@ -115,8 +115,38 @@ def test_an_unready_controller_is_reported_with_its_events(
     with pytest.raises(OperationFailed) as failed:
         install(wanted, MetalLB(available_s=0.05))
     assert failed.value.code == "FG0716"
-    assert failed.value.why == "0 of 1 pods are available after 0 s"
-    assert failed.value.detail == ("Failed: ImagePullBackOff",)
+    assert "Deployment" in failed.value.why
+    assert failed.value.detail == ("event: Failed: ImagePullBackOff",)
+
+
+@pytest.mark.parametrize(("reason", "stops_early"), [("ImagePullBackOff", True), ("CrashLoopBackOff", False)])
+def test_only_an_image_that_cannot_be_pulled_ends_the_wait_early(
+    install, wanted, cluster, monkeypatch, reason, stops_early
+):
+    waiting = {"name": "controller", "restartCount": 1, "state": {"waiting": {"reason": reason}}}
+    pod = {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": "controller-1", "namespace": "metallb-system"},
+        "status": {"phase": "Pending", "containerStatuses": [waiting]},
+    }
+    looks = []
+    cancel = threading.Event()
+
+    def pods(*_):
+        looks.append(pod)
+        if len(looks) == 5:
+            cancel.set()
+        return (pod,)
+
+    monkeypatch.setattr("forge.stack.pod_status.current_pods", pods)
+    monkeypatch.setattr("forge.host.metallb.install._PODS_S", 0.02)
+    cluster.lazy = True
+    with pytest.raises(OperationFailed if stops_early else Interrupted) as failed:
+        install(wanted, MetalLB(pull_s=0.0), cancel=cancel)
+    if stops_early:
+        assert reason in failed.value.why
+        assert "spec.images" in failed.value.hint
 
 
 def test_install_can_be_cancelled(install: Any, wanted: BalancerResource, cluster: FakeCluster) -> None:
