@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from forge.app import lab as labs
@@ -13,6 +13,7 @@ from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_des
 from forge.app.reconcile.links import tool_images
 from forge.app.up import RunOptions
 from forge.errors import ForgeError, ToolMissing
+from forge.host.clusters.kind.kind_cli import node_count
 from forge.host.clusters.kind.preflight import missing_node_images
 from forge.host.embedded.links import why_services_cannot_link
 from forge.host.system import machine
@@ -66,7 +67,21 @@ def doctor(
     modules = frozenset(
         m for one in links if isinstance(one, LinkResource) for m in needed_modules(paths_of(one))
     )
-    return DoctorReport(runtime, diagnose(facts, HostRequirements(runtime, services, memory, modules)), error)
+    needs = HostRequirements(runtime, services, memory, modules, _kind_nodes(desired_state))
+    return DoctorReport(runtime, diagnose(_with_engine_machine(facts, host), needs), error)
+
+
+def _kind_nodes(desired_state: DesiredState | None) -> int:
+    clusters = desired_state.clusters.values() if desired_state else ()
+    return sum(node_count(cluster) for cluster in clusters if cluster.driver is Driver.KIND)
+
+
+def _with_engine_machine(facts: HostFacts, host: Host) -> HostFacts:
+    """Describe the machine that runs the containers, such as Docker Desktop's VM, if it is not this one."""
+    other = host.other_machine() if facts.engine else None
+    if other is None:
+        return facts
+    return replace(facts, is_engine_elsewhere=True, memory_available=other.memory, cgroup=other.cgroup)
 
 
 def _observe(

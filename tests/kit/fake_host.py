@@ -112,6 +112,9 @@ class FakeHost:
     def describe(self) -> str:
         return "fake engine 1.0"
 
+    def other_machine(self):
+        return None
+
     def observe(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
         names = {(key.kind, name): key for key, name in wanted.items()}
         with self.machine.lock:

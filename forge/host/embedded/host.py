@@ -88,6 +88,9 @@ class EmbeddedHost:
         release = os.uname().release
         return f"embedded runtime: processes on this machine (Linux {release}), without isolation"
 
+    def other_machine(self) -> None:
+        return None
+
     def observe(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
         linux.require()
         found = {o.key: o for o in self._networks(owner, set(wanted.values()))}

@@ -7,6 +7,7 @@ import subprocess
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
@@ -19,7 +20,7 @@ from forge.host.engine.models import ContainerInfo
 from forge.host.engine.observed import infer_podman_status, match_keys, observe_network, observe_service
 from forge.host.engine.ports import find_holders
 from forge.host.images import pull
-from forge.plan.interfaces.host import LogLine, NetworkUsage, ServiceCommand
+from forge.plan.interfaces.host import EngineMachine, LogLine, NetworkUsage, ServiceCommand
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, ServiceResource
 from forge.plan.values import Key, Observed, Owner, Phase
@@ -39,6 +40,16 @@ class ContainerHost:
 
     def describe(self) -> str:
         return self._engine.describe()
+
+    def other_machine(self) -> EngineMachine | None:
+        template = "{{.KernelVersion}} {{.MemTotal}} {{.CgroupVersion}}"
+        if self._engine.is_podman:
+            template = "{{.Host.Kernel}} {{.Host.MemTotal}} {{.Host.CgroupsVersion}}"
+        with suppress(ForgeError, ValueError):  # an engine that does not say is taken to be local
+            release, memory, cgroup = self._engine.info(template).split()
+            if self._engine.remote_host or release != os.uname().release:
+                return EngineMachine(int(memory), int(cgroup.removeprefix("v")))
+        return None
 
     def observe(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
         engine = self._engine

@@ -65,6 +65,14 @@ class ServiceCommand:
     cwd: str
 
 
+@dataclass(frozen=True, slots=True)
+class EngineMachine:
+    """A VM or remote machine that runs the containers. memory: its total, in bytes. cgroup: 1 or 2."""
+
+    memory: int
+    cgroup: int
+
+
 class Host(Protocol):
     @property
     def runtime(self) -> str:
@@ -73,6 +81,10 @@ class Host(Protocol):
 
     def describe(self) -> str:
         """Return the engine's name and version. Raises ToolMissing if it is unreachable."""
+        ...
+
+    def other_machine(self) -> EngineMachine | None:
+        """Describe the machine that runs the services, unless it is this one."""
         ...
 
     def observe(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:

@@ -33,6 +33,7 @@ class DoctorFinding:
 class HostFacts:
     """Measurements of the host; None where unavailable.
 
+    is_engine_elsewhere: containers run in a VM or on another machine, and memory and cgroup describe that.
     disk_free, memory_available: bytes. inotify_*: kernel limits. file_limit: hard limit on open files.
     cgroup: 1 or 2. engine: its description, or None with `engine_error` if unreachable. missing_programs:
     command not on PATH -> what needs it. missing_images: includes node images. kind_error: why kind cannot
@@ -47,6 +48,7 @@ class HostFacts:
     inotify_watches: int | None = None
     file_limit: int | None = None
     cgroup: int | None = None
+    is_engine_elsewhere: bool = False
     engine: str | None = None
     engine_error: str = ""
     state_writable: str | None = None
@@ -62,20 +64,23 @@ class HostFacts:
 class HostRequirements:
     """A lab's runtime, service count, and the bytes of memory needed by resources not yet running.
 
-    modules: the kernel modules that its links need.
+    modules: the kernel modules that its links need. nodes: those of its KIND clusters.
     """
 
     runtime: str
     services: int
     memory: int = 0
     modules: frozenset[str] = frozenset()
+    nodes: int = 0
 
 
 _MIB = 1024 * 1024
 MIN_DISK = 200 * _MIB
 """Enough for the state and logs (at most 10 MB per service), plus headroom."""
 MIN_INOTIFY_INSTANCES = 128
-"""The kernel's default. Labs with clusters need 512."""
+"""The kernel's default, which is enough for two nodes."""
+_INOTIFY_PER_NODE = 48
+"""A control plane with a dozen containers holds 27, and more on cgroup v2."""
 MIN_FILES = 1024
 
 
@@ -89,7 +94,7 @@ def diagnose(facts: HostFacts, needs: HostRequirements) -> tuple[DoctorFinding, 
     findings.append(_disk(facts))
     findings.append(_memory(facts, needs))
     findings.append(_files(facts, needs))
-    findings.append(_inotify(facts))
+    findings.append(_inotify(facts, needs))
     findings.append(_cgroup(facts, needs))
     findings.append(_links(facts, needs))
     findings.append(_faults(facts, needs))
@@ -186,7 +191,8 @@ def _memory(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
     if facts.memory_available is None:
         return DoctorFinding("memory", Severity.WARNING, "available memory is unknown", "check it with free")
     wanted = needs.memory
-    found = f"{facts.memory_available // _MIB} MiB available, about {wanted // _MIB} MiB more needed"
+    where = "in the engine's machine" if facts.is_engine_elsewhere else "available"
+    found = f"{facts.memory_available // _MIB} MiB {where}, about {wanted // _MIB} MiB more needed"
     if facts.memory_available < wanted:
         return DoctorFinding(
             "memory", Severity.WARNING, found, "stop other programs, or use fewer nodes and services"
@@ -203,18 +209,21 @@ def _files(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
     )
 
 
-def _inotify(facts: HostFacts) -> DoctorFinding:
+def _inotify(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
     instances = facts.inotify_instances
-    if instances is None or instances >= MIN_INOTIFY_INSTANCES:
+    wanted = max(MIN_INOTIFY_INSTANCES, _INOTIFY_PER_NODE * needs.nodes)
+    fix = f"sysctl fs.inotify.max_user_instances={max(512, wanted)} fs.inotify.max_user_watches=524288"
+    if facts.is_engine_elsewhere:
+        found = f"not checked: the limit is that of the engine's machine, and {wanted} instances are needed"
+        return DoctorFinding("inotify", Severity.OK, found)
+    if instances is None or instances >= wanted:
         return DoctorFinding(
             "inotify", Severity.OK, f"{instances or 'unknown'} instances, {facts.inotify_watches} watches"
         )
-    return DoctorFinding(
-        "inotify",
-        Severity.WARNING,
-        f"only {instances} instances per user",
-        "sysctl fs.inotify.max_user_instances=512 fs.inotify.max_user_watches=524288",
-    )
+    found = f"only {instances} instances per user"
+    if wanted > MIN_INOTIFY_INSTANCES:
+        found += f"; {needs.nodes} nodes need about {wanted}"
+    return DoctorFinding("inotify", Severity.WARNING, found, fix)
 
 
 def _cgroup(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:

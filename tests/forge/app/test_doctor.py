@@ -3,6 +3,9 @@
 import pytest
 
 from forge.app.doctor import doctor
+from forge.host.system import machine
+from forge.plan.interfaces.host import EngineMachine
+from tests.kit.fake_host import FakeHost
 from tests.kit.labs import HEAD, FakeLab, file
 
 
@@ -55,3 +58,23 @@ def test_only_an_image_that_can_be_pulled_gets_pull_advice(lab, origin, severity
 def test_kind_clusters_need_the_kind_command(lab):
     lab.write(HEAD + "  clusters: [{name: a}]\n")
     assert "install kind" in finding(lab, "programs").fix
+
+
+@pytest.mark.parametrize(
+    ("workers", "instances", "severity"),
+    [(1, 128, "ok"), (8, 128, "warning"), (8, 512, "ok"), (0, 64, "warning")],
+)
+def test_the_inotify_limit_must_fit_the_number_of_nodes(lab, monkeypatch, workers, instances, severity):
+    monkeypatch.setattr(machine, "sysctl", lambda _: instances)
+    lab.write(f"{HEAD}  clusters: [{{name: a, nodes: {{workers: {workers}}}}}]\n")
+    assert finding(lab, "inotify").severity == severity
+
+
+def test_an_engine_in_a_vm_is_judged_by_the_vm(lab, monkeypatch):
+    monkeypatch.setattr(FakeHost, "other_machine", lambda _: EngineMachine(memory=2**30, cgroup=2))
+    lab.write(HEAD + "  clusters: [{name: a}, {name: b}]\n")
+    memory = finding(lab, "memory")
+    assert memory.severity == "warning"
+    assert memory.found.startswith("1024 MiB in the engine's machine")
+    assert finding(lab, "cgroup").found == "version 2"
+    assert finding(lab, "inotify").found.startswith("not checked")
