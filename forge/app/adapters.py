@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
 
 from forge.app.lab import Lab
+from forge.errors import ForgeError
 from forge.host.files import LabFiles
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.clusters import Balancers, Clusters, Images
@@ -82,14 +83,19 @@ class Adapters:
             from forge.host.embedded.links import EmbeddedLinks
 
             return EmbeddedLinks(self._state_dir)
-        from forge.app.reconcile.links import tool_images
         from forge.host.engine import Engine
         from forge.host.links.containers import ContainerLinks
 
-        lab = self._lab
-        return ContainerLinks(
-            lab.state_dir, Engine(self._runtime), lambda: tool_images(lab.load().environment)
-        )
+        return ContainerLinks(self._state_dir, Engine(self._runtime), self._tool_images)
+
+    def _tool_images(self) -> tuple[str, ...]:
+        """A fault must end even if forge.yaml does not load. Forge then finds an image by itself."""
+        from forge.app.reconcile.links import tool_images
+
+        try:
+            return tool_images(self._lab.load().environment)
+        except ForgeError:
+            return ()
 
     def open_context(self, context: str) -> AbstractContextManager[Kube]:
         from forge.host.kube.user_context import open_context

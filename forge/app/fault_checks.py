@@ -54,5 +54,5 @@ def service_runs(lab: Lab) -> dict[str, ServiceRun]:
 
 def _servers(lab: Lab) -> set[str]:
     with suppress(ForgeError):
-        return {one.name for one in lab.load().environment.spec.services if one.ports or one.health_check}
+        return {one.name for one in lab.load().environment.spec.services if one.is_server}
     return set()

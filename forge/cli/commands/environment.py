@@ -178,8 +178,7 @@ def status(
     """Show the desired and actual state of each resource.
 
     Exits with 6 if a resource is unhealthy or has drifted or a fault is overdue or has lost its effect, and
-    with 2 if forge.yaml
-    is invalid.
+    with 2 if forge.yaml is invalid.
     """
     from forge.app.status import status as use_case
     from forge.cli.watch import print_status, watch_status
