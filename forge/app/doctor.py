@@ -13,7 +13,6 @@ from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_des
 from forge.app.reconcile.links import tool_images
 from forge.app.up import RunOptions
 from forge.errors import ForgeError, ToolMissing
-from forge.host.clusters.kind.kind_cli import node_count
 from forge.host.clusters.kind.preflight import missing_node_images
 from forge.host.embedded.links import why_services_cannot_link
 from forge.host.system import machine
@@ -67,13 +66,24 @@ def doctor(
     modules = frozenset(
         m for one in links if isinstance(one, LinkResource) for m in needed_modules(paths_of(one))
     )
-    needs = HostRequirements(runtime, services, memory, modules, _kind_nodes(desired_state))
+    needs = HostRequirements(runtime, services, memory, modules, _kind_nodes(lab, runtime))
     return DoctorReport(runtime, diagnose(_with_engine_machine(facts, host), needs), error)
 
 
-def _kind_nodes(desired_state: DesiredState | None) -> int:
-    clusters = desired_state.clusters.values() if desired_state else ()
-    return sum(node_count(cluster) for cluster in clusters if cluster.driver is Driver.KIND)
+def _kind_nodes(lab: Lab, runtime: str) -> int:
+    """Count from forge.yaml alone, because the desired state needs an engine that responds."""
+    if runtime == "embedded":
+        return 0
+    try:
+        clusters = lab.load().environment.spec.clusters
+    except ForgeError:
+        return 0
+    count = 0
+    for cluster in clusters:
+        if cluster.driver in (None, "kind"):
+            listed = (cluster.kind_config or {}).get("nodes")
+            count += len(listed) if listed else cluster.nodes.control_planes + cluster.nodes.workers
+    return count
 
 
 def _with_engine_machine(facts: HostFacts, host: Host) -> HostFacts:
