@@ -14,13 +14,24 @@ from edge.wire.pool import Cluster, Endpoint
 
 log = logging.getLogger("edge.server")
 
+_UNABLE = (State.FAILING, State.DOWN)
+
 
 class HealthReport:
-    """The listener of one process's health board and health checks."""
+    """The listener of one process's health board and health checks.
+
+    stands_for_breaker: whether to feed the circuit breaker's metric too, as the short form does.
+    """
 
     def __init__(
-        self, board: HealthBoard, metrics: EdgeMetrics, connector: Connector, now: Callable[[], float]
+        self,
+        board: HealthBoard,
+        metrics: EdgeMetrics,
+        connector: Connector,
+        now: Callable[[], float],
+        stands_for_breaker: Callable[[], bool],
     ) -> None:
+        self._stands_for_breaker = stands_for_breaker
         self._board = board
         self._metrics = metrics
         self._connector = connector
@@ -38,6 +49,9 @@ class HealthReport:
         is_routine = {server.state, before} == {State.SERVING, State.BUSY}
         log.log(logging.INFO if is_routine else logging.WARNING, "server state", extra=facts)
         self._metrics.server_changes.add(server.cluster, server.state.value)
+        is_unable = server.state in _UNABLE
+        if self._stands_for_breaker() and is_unable != (before in _UNABLE):
+            self._metrics.circuit_changes.add(server.cluster, "open" if is_unable else "closed")
 
     def on_endpoint_change(self, cluster: Cluster, endpoint: Endpoint) -> None:
         healthy = sum(each.healthy for each in cluster.endpoints)

@@ -20,6 +20,7 @@ from edge.clusters.health_state import HealthThresholds
 from edge.config.clusters import HealthCheck as CheckModel
 from edge.config.model import Listener as ListenerModel
 from edge.config.networks import CidrSet
+from edge.config.short_expansion import ExpandedDocument
 from edge.config.values import split_address
 from edge.server import overload
 from edge.server.health_report import HealthReport
@@ -76,7 +77,12 @@ class Server:
     @property
     def _health_report(self) -> HealthReport:
         process = self.process
-        return HealthReport(process.state.health, process.metrics, self.engine.connector, process.now)
+        return HealthReport(
+            process.state.health, process.metrics, self.engine.connector, process.now, self._has_short_form
+        )
+
+    def _has_short_form(self) -> bool:
+        return self.config is not None and isinstance(self.config.loaded.document, ExpandedDocument)
 
     async def start(self, config: RuntimeConfig) -> None:
         """Open all listeners. If an address cannot be bound, close them and raise OSError."""
