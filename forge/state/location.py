@@ -41,10 +41,14 @@ def require_home(state: State, state_dir: Path, *, for_down: bool) -> None:
     name = state.owner.environment
     is_vacant = not home.exists()
     is_linked_here = not is_vacant and home.samefile(state_dir)
-    if not is_linked_here and has_lab(home, state.owner.environment_id):
+    is_at_home = has_lab(home, state.owner.environment_id)
+    if not is_linked_here and (
+        is_at_home or registry.is_linked_elsewhere(state.owner.environment_id, state_dir)
+    ):
+        where = f"is up in {home}" if is_at_home else f"has moved from {home}"
         raise UsageError(
             "FG0878",
-            f"this folder is a copy of lab {name!r}, which is up in {home}",
+            f"this folder is a copy of lab {name!r}, which {where}",
             why="the copied state names the original's containers, clusters and volumes",
             hint=f"use the original; for a separate lab, delete {shlex.quote(str(state_dir))} "
             "and run `praxis-forge up --name NAME`",
@@ -88,7 +92,8 @@ def has_lab(state_dir: Path, environment_id: str) -> bool:
 def new_home(entry: RegistryEntry) -> Path | None:
     """Look for a lab's state in the working directory, and in renamed versions of its old path."""
     for candidate in _candidates(Path(entry.state_dir)):
-        if has_lab(candidate, entry.environment_id):
+        is_copy = registry.is_linked_elsewhere(entry.environment_id, candidate)
+        if not is_copy and has_lab(candidate, entry.environment_id):
             return candidate
     return None
 
@@ -108,7 +113,8 @@ def _candidates(old: Path) -> Iterator[Path]:
 
 def has_moved(entry: RegistryEntry) -> bool:
     """Whether the lab's state directory is known to exist under another path."""
-    return registry.is_linked_elsewhere(entry) or new_home(entry) is not None
+    is_linked = registry.is_linked_elsewhere(entry.environment_id, Path(entry.state_dir))
+    return is_linked or new_home(entry) is not None
 
 
 def recover_state(state_dir: Path) -> State | None:

@@ -54,14 +54,14 @@ def find(environment_id: str) -> RegistryEntry | None:
     return _read(_file(environment_id))
 
 
-def is_linked_elsewhere(entry: RegistryEntry) -> bool:
-    """Whether the lab's state directory still exists under another path, as its hard link shows."""
-    witness = _witness(entry.environment_id)
+def is_linked_elsewhere(environment_id: str, state_dir: Path) -> bool:
+    """Whether the lab's hard link shows that its state directory exists, and is not *state_dir*."""
+    witness = _witness(environment_id)
     try:
         links = witness.stat().st_nlink
     except OSError:
         return False
-    return links > 1 and not _is_same_file(witness, Path(entry.state_dir, _WITNESSED))
+    return links > 1 and not _is_same_file(witness, state_dir / _WITNESSED)
 
 
 def _link_witness(entry: RegistryEntry) -> None:

@@ -78,6 +78,15 @@ def test_a_copy_cannot_touch_the_original(lab, tmp_path):
     assert lab.running() == {"web"}
 
 
+def test_a_copy_is_no_heir_of_a_lab_that_has_moved(lab, tmp_path):
+    copy = replace(lab, folder=shutil.copytree(lab.folder, tmp_path / "work" / "backup"))
+    moved = move(lab, tmp_path / "work" / "renamed")
+    assert environments.environments(print)[0].state_dir == str(moved.folder / ".forge")
+    with pytest.raises(UsageError, match=r"FG0878.*has moved"):
+        copy.down()
+    assert moved.running() == {"web"}
+
+
 def test_a_new_lab_at_the_old_path_does_not_inherit_the_moved_one(lab, tmp_path):
     move(lab, tmp_path / "far" / "away")
     lab.write(TEXT)
