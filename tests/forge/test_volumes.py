@@ -187,6 +187,33 @@ def test_a_mount_inside_a_kept_volume_costs_it_no_data(lab):
     assert lab.rows() == ["a", "b"]
 
 
+@pytest.mark.parametrize("lab", ["embedded"], indirect=True)
+def test_a_volume_with_a_mount_inside_is_whole_after_a_stop_and_after_a_move(lab):
+    (lab.folder / "conf").mkdir()
+    lab.write("a", keep=True, volumes=["rows:/data", "./conf:/data/conf"])
+    assert lab.rows() == ["a"]
+    lab.folder = lab.folder.rename(lab.folder.with_name(f"{lab.folder.name}-moved"))
+    lab("down")
+    rows = lab.folder / ".forge/volumes/rows/rows"
+    assert rows.read_text() == "a\n"
+    rows.unlink()
+    lab.write("b", keep=False, volumes=["rows:/data", "./conf:/data/conf"])
+    assert lab.rows() == ["b"]
+    lab("stop")
+    assert rows.read_text() == "b\n"
+
+
+@pytest.mark.parametrize("lab", ["embedded"], indirect=True)
+def test_a_later_edit_of_a_mounted_file_outlasts_down(lab):
+    for name in ("site", "conf"):
+        (lab.folder / name).mkdir()
+    lab.write("a", volumes=["./site:/data", "./conf:/data/conf"])
+    assert lab.rows() == ["a"]
+    (lab.folder / "site/rows").write_text("mine")
+    lab("down")
+    assert (lab.folder / "site/rows").read_text() == "mine"
+
+
 @on_both
 def test_only_up_replaces_a_service_with_files_of_its_own(lab):
     lab.write("a", env={"LOG": "a", "DIR": "."})

@@ -80,6 +80,8 @@ class SupervisorClient:
         if self.status(name) is not None:
             request = {"op": "remove", "name": name, "id": identity, "grace_s": grace_s}
             self._change(request, scope, grace_s)
+            if identity:  # the daemon cannot reach the record if the lab's folder has moved
+                shutil.rmtree(self.log_folder(identity), ignore_errors=True)
 
     def command(self, name: str, argv: list[str]) -> dict[str, Any] | None:
         """Resolve argv, env and cwd for an exec in a process's environment, or None without a daemon."""

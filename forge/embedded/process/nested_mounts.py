@@ -1,7 +1,7 @@
 """Save what a process wrote into a mount that has another mount inside it.
 
 Such a mount cannot be a symbolic link. It is a real directory with a link for each entry of its source, so
-new files land in that directory. They are moved to the source before it is rebuilt or removed.
+new files land in that directory. They are moved to the source when the process has ended for good.
 """
 
 from __future__ import annotations
@@ -15,16 +15,22 @@ from forge import atomic
 
 
 def read(root: str) -> dict[str, str]:
-    """Return the source of each such mount under *root*, by its target."""
+    """Return the source of each such mount under *root*, by its target, also after the lab has moved."""
     try:
-        return dict(json.loads(_record(root).read_bytes()))
-    except (OSError, ValueError):
+        recorded = json.loads(_record(root).read_bytes())
+        former_root = recorded["root"]
+        sources = dict(recorded["sources"])
+    except (OSError, ValueError, LookupError, TypeError):
         return {}
+    for target, source in sources.items():
+        if former_root != root and not Path(source).exists():
+            sources[target] = os.path.normpath(Path(root, os.path.relpath(source, former_root)))
+    return sources
 
 
 def record(root: str, sources: dict[str, str]) -> None:
     if sources:
-        atomic.write(_record(root), json.dumps(sources).encode(), sync=False)
+        atomic.write(_record(root), json.dumps({"root": root, "sources": sources}).encode(), sync=False)
 
 
 def write_back(root: str) -> None:
@@ -43,10 +49,18 @@ def _move_new_files(location: Path, source: Path) -> None:
             if is_link and path.readlink().is_absolute():  # one of the mount's own
                 continue
             if is_link or not path.is_dir():
-                shutil.move(path, destination / path.name)
+                _keep_newer(path, destination / path.name)
             elif not (destination / path.name).exists():
                 (destination / path.name).mkdir()
                 shutil.copymode(path, destination / path.name)
+
+
+def _keep_newer(written: Path, original: Path) -> None:
+    """Let the last write win, as in a real mount. The user may have edited the source meanwhile."""
+    if os.path.lexists(original) and original.lstat().st_mtime_ns > written.lstat().st_ctime_ns:
+        written.unlink()
+    else:
+        shutil.move(written, original)
 
 
 def _record(root: str) -> Path:

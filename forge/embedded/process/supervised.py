@@ -20,7 +20,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from forge.embedded.process import logs, mounts, procfs, record, restart, spawn
+from forge.embedded.process import logs, mounts, nested_mounts, procfs, record, restart, spawn
 from forge.embedded.process.fork_client import Fork
 from forge.embedded.process.relay import TcpRelay
 from forge.embedded.process.spec import PortForward, ProcessPhase, ProcessSpec, ProcessStatus
@@ -217,6 +217,9 @@ class SupervisedProcess:
     def _apply_policy(self, code: int, ran_s: float, detail: str) -> None:
         """Record an exit and apply the restart policy."""
         over = {"pid": None, "ticks": None, "exit_code": code, "ended_at": time.time(), "detail": detail}
+        if self._stopping or not restart.should_restart(self.spec.restart, code):
+            with contextlib.suppress(OSError):  # the next start or the removal tries again
+                nested_mounts.write_back(self.spec.root)
         if self._stopping:
             self._set(phase=ProcessPhase.STOPPED, **over)
         elif not restart.should_restart(self.spec.restart, code):
