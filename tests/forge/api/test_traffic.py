@@ -1,5 +1,6 @@
 """Traffic and waits with calls that fail, hang or are asynchronous."""
 
+import itertools
 import threading
 
 import pytest
@@ -48,10 +49,16 @@ def test_what_counts_as_a_failure(call, error):
 
 
 def test_calls_begin_while_earlier_ones_still_run():
-    together = threading.Barrier(5)
-    with Traffic(lambda: together.broken or together.wait(60) >= 0, rate=200, timeout="1m") as traffic:
-        traffic.wait(4)
-        together.abort()
+    numbers = itertools.count(1)
+    fifth_has_begun = threading.Event()
+
+    def wait_for_the_fifth():
+        if next(numbers) == 5:
+            fifth_has_begun.set()
+        return fifth_has_begun.wait(60)
+
+    with Traffic(wait_for_the_fifth, rate=200, timeout="1m") as traffic:
+        traffic.wait(5)
     assert traffic.requests[0].ok
 
 

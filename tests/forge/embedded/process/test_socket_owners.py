@@ -59,7 +59,8 @@ def test_a_socket_is_found_until_it_is_closed(find, protocol, family, host):
 
 def test_a_listener_is_not_taken_for_a_client_that_has_reset():
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        with socket.create_connection(listener.getsockname()) as client:
+        # Without a bind, the client may share its port with other processes' connections.
+        with socket.create_connection(listener.getsockname(), source_address=("127.0.0.1", 0)) as client:
             client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             source = client.getsockname()
         with socket.create_server(source):
