@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import PurePath
 
 from edge.config.document import YamlDocument
+from edge.config.params import output_limit
 from edge.config.problems import ConfigProblem, Path
 from edge.config.short_form import QUOTA_WINDOWS_S, ShortForm, default_usage_file
 from edge.config.short_upstreams import (
@@ -167,6 +168,9 @@ def _usage(short: ShortForm, upstreams: list[Upstream], default_file: str) -> Pl
     for model in short.models:
         if model.fallback is not None and model.fallback.spending is not None:
             paid[model.name] = model.fallback.spending.model_dump(exclude_none=True)
+            limit = output_limit(model.fallback.set_params, model.fallback.drop_params)
+            if limit is not None:
+                usage.setdefault("output_limits", {})[model.name] = limit
     return usage | {"paid": paid} if paid else usage
 
 

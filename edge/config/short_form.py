@@ -51,9 +51,9 @@ class Server(StrictModel):
     retry_when_busy: its refusals for load, or while it loads the model, prove that it did no work, so such a
         request goes to another server.
     set_params: top-level fields that every request to it gets, in place of the client's.
-    drop_params: top-level fields that are removed from requests to it.
+    drop_params: top-level fields that are removed from JSON requests to it.
     request_usage: ask it for the usage of streams, which is otherwise estimated if it reports none. If
-        unset, true for `http://` servers, OpenAI, OpenRouter, DeepSeek and Azure's v1 API.
+        unset, true for your `http://` servers, OpenAI, OpenRouter, DeepSeek and Azure's v1 API.
     forward_headers: further client headers to pass on. A fallback, or a server with a key, gets only
         the APIs' own.
     proxy: for `https://`, the `http://` proxy to tunnel through, `environment` or `none`. If unset,

@@ -18,6 +18,7 @@ from tests.kit.offices import Office, in_virtual_time, prompts
 
 # An answer has 11 input and 7 output tokens, and so costs 0.25 USD.
 PRICE = {"input_price": 10_000, "output_price": 20_000}
+OUTPUT_PRICE = {"input_price": 0, "output_price": 10_000}
 MODEL = "models: [{name: m, servers: ['http://127.0.0.1:1']}]\n"
 
 
@@ -104,6 +105,37 @@ async def test_running_requests_count_towards_the_cap_and_the_rest_wait_for_our_
         replies = await asyncio.gather(*[office.later("work 1", max_tokens=100) for _ in range(6)])
     assert {reply.status for reply in replies} == {200}
     assert (len(prompts(own)), len(prompts(paid))) == (4, 2)
+
+
+@pytest.mark.parametrize("who_gives_up", ["gateway", "client"])
+@in_virtual_time
+async def test_an_answer_that_nobody_waits_for_counts_towards_the_cap(tmp_path, who_gives_up):
+    async with Office(tmp_path) as office:
+        own = await office.add()
+        paid = await office.add_fallback(spending=OUTPUT_PRICE | {"usd_per_day": 2})
+        await office.start(timeout_secs=3 if who_gives_up == "gateway" else 600)
+        await own.fall_ill("stopped")
+        for _ in range(4):
+            request = office.later("work 100", max_tokens=100)
+            await asyncio.sleep(20)
+            request.cancel()
+            await asyncio.sleep(1)
+    assert len(prompts(paid)) == 2
+    assert sum(each.usd for each in read_totals(tmp_path / "praxis.usage.db").values()) == 2
+
+
+@pytest.mark.parametrize(
+    ("change", "admitted"), [({"set_params": {"max_tokens": 100}}, 3), ({"drop_params": ["max_tokens"]}, 2)]
+)
+@in_virtual_time
+async def test_the_cap_reserves_the_output_limit_that_the_fallback_gets(tmp_path, change, admitted):
+    async with Office(tmp_path) as office:
+        own = await office.add()
+        paid = await office.add_fallback(spending=OUTPUT_PRICE | {"usd_per_day": 3}, **change)
+        await office.start()
+        await own.fall_ill("stopped")
+        await asyncio.gather(*[office.later("work 30", max_tokens=1) for _ in range(6)])
+    assert len(prompts(paid)) == admitted
 
 
 @pytest.mark.parametrize(

@@ -6,11 +6,11 @@ from typing import Final
 
 import msgspec
 
+from edge.config.params import OUTPUT_LIMITS
 from edge.filters.json_object import Members, encoded, read_members
 from edge.telemetry.model_text import text_tokens
 from edge.telemetry.usage_fields import INVALID, read_json
 
-_LIMITS: Final = ("max_tokens", "max_completion_tokens", "max_output_tokens")
 _CHOICES: Final = ("n", "n_cmpl")  # the second is llama.cpp's own name
 _TRUE: Final = ("true", "1", "1.0", "yes", "on", "t", "y")  # as pydantic, and so vLLM, reads a boolean
 _MAX_CONTAINERS: Final = 100_000  # decoding more would stall the other requests
@@ -26,10 +26,10 @@ def read_request(body: bytes | bytearray, bytes_per_token: int) -> tuple[bool, i
         prompts = len(request["prompt"]) if is_batch else 1
     else:
         members, prompt = _members(body), -(-len(body) // bytes_per_token)
-        names = ("stream", *_CHOICES, *_LIMITS)
+        names = ("stream", *_CHOICES, *OUTPUT_LIMITS)
         request = {name: _decoded(bytes(members.get(name, b"0"))[:32]) for name in names}
         prompts = 2 if bytes(members.get("prompt", b""))[:1] == b"[" else 1  # too many to count
-    stream, limit = request.get("stream"), max([_count(request.get(name)) for name in _LIMITS])
+    stream, limit = request.get("stream"), max([_count(request.get(name)) for name in OUTPUT_LIMITS])
     streams = stream is True or (isinstance(stream, str | int | float) and str(stream).lower() in _TRUE)
     return streams, prompt, limit, prompts, max([_count(request.get(name)) for name in _CHOICES]) or 1
 

@@ -77,13 +77,16 @@ class Usage(_FilterMetadata):
             meter = TokenMeter(request, _BYTES_PER_TOKEN, _LIKELY_OUTPUT_TOKENS)
             exchange.usage = meter
         spending = self.options.paid.get(model) if exchange.is_external else None
+        meter.paid_output = None
         if spending is None:
             self.journal.reserve(exchange, model, 0.0)
         elif self.journal.has_reached_cap(model, spending, self._wall()):
             return self._refuse(exchange, model)
         else:
             self.journal.capped.discard(model)
-            self.journal.reserve(exchange, model, spending.cost(*meter.likely_tokens()))
+            input_tokens, output_tokens = meter.likely_tokens(self.options.output_limits.get(model))
+            meter.paid_output = output_tokens
+            self.journal.reserve(exchange, model, spending.cost(input_tokens, output_tokens))
         request.fields.pop(b"accept-encoding", None)
         if meter.can_ask and ("*" in self._asked or exchange.cluster in self._asked):
             body = with_usage(request.body)

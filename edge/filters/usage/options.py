@@ -20,11 +20,13 @@ class Options(StrictModel):
     request_usage: the clusters that are asked for the usage of streams, or `*` for all. Where a stream
         reports none, its tokens are estimated.
     paid: by model, the price and the caps of its `external` candidates.
+    output_limits: by model, the `max_tokens` that `upstream_rewrite` sets for those, or 0 if it drops it.
     """
 
     file: FilePath | None = None
     request_usage: list[Text] = Field(default_factory=list, max_length=10_000)
     paid: dict[Text, Spending] = Field(default_factory=dict, max_length=1024)
+    output_limits: dict[Text, Annotated[int, Field(ge=0)]] = Field(default_factory=dict, max_length=1024)
 
     @rule
     def _check_file(self) -> None:
