@@ -9,8 +9,7 @@ from functools import partial
 from pathlib import Path, PurePath
 
 from forge import atomic, delete
-from forge.embedded.process import nested_mounts
-from forge.errors import OperationFailed
+from forge.host.embedded.mounted_files import save_mounted_files
 from forge.plan.gate import DeletionGate
 from forge.stack import undo
 from forge.state import activity
@@ -55,7 +54,7 @@ def delete_state(
 def _remove_files(store: StateStore, kept: Collection[str], *, has_kept_data: bool) -> None:
     for path in runtime_entries(store, kept):
         if path.is_dir() and not path.is_symlink():
-            _save_mounted_files(path)
+            save_mounted_files(path)
             shutil.rmtree(path, ignore_errors=True)
         else:
             path.unlink(missing_ok=True)
@@ -72,16 +71,6 @@ def _remove_files(store: StateStore, kept: Collection[str], *, has_kept_data: bo
     private = ("volumes", "secrets/_forge", OVERRIDES_FILE)
     if not any((store.directory / name).exists() for name in private):
         store.remove_gitignore()
-
-
-def _save_mounted_files(service: Path) -> None:
-    """The supervisor does this, unless the folder has moved or the machine has restarted."""
-    try:
-        nested_mounts.write_back(str(service / "root"))
-    except OSError as error:
-        what = f"cannot save what {service.name!r} wrote into its mounts"
-        hint = "make the mount's source writable, and run `praxis-forge down` again"
-        raise OperationFailed("FG0507", what, why=str(error), hint=hint) from error
 
 
 def _remove_if_empty(folder: Path) -> None:

@@ -1,0 +1,18 @@
+"""Save a service's writes beside a nested mount before its directory is deleted."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from forge.embedded.process import nested_mounts
+from forge.errors import OperationFailed
+
+
+def save_mounted_files(service: Path) -> None:
+    """Do what the supervisor cannot once the lab's folder has moved. Raises OperationFailed FG0507."""
+    try:
+        nested_mounts.write_back(str(service / "root"))
+    except OSError as error:
+        what = f"cannot save what {service.name!r} wrote into its mounts"
+        hint = "make the mount's source writable, and run `praxis-forge down` again"
+        raise OperationFailed("FG0507", what, why=str(error), hint=hint) from error
