@@ -37,10 +37,16 @@ class LossFinder:
         self._desired = desired
         self._observed = observed
         self._view_of = view_of
+        self._new_clusters: set[str] = set()
 
     def mark(self, changes: Iterable[Change], forced: Collection[Key] = ()) -> tuple[Change, ...]:
         """Return the changes with their losses. *forced* steps run even if nothing about them changed."""
         changes = tuple(changes)
+        self._new_clusters = {
+            change.key.name
+            for change in changes
+            if change.key.traits.is_cluster and change.verb in (Verb.CREATE, Verb.REPLACE)
+        }
         found = self._of_services(changes)
         for change in changes:
             if change.key.traits.in_sequence and change.verb is not Verb.KEEP:
@@ -89,7 +95,9 @@ class LossFinder:
         if not any(losses.output_loss(record.key, output) for output in record.outputs):
             return
         declared = self._declared_outputs
-        if change.verb is Verb.REPLACE:  # it runs its undo command first
+        if change.verb is Verb.REMOVE and change.key.cluster in self._new_clusters:
+            declared = frozenset()  # it goes with the old cluster, before another step can take them over
+        elif change.verb is Verb.REPLACE:  # it runs its undo command first
             declared = frozenset(output for output in declared if not output.is_undo)
         yield from step_losses.dropped_outputs(record, declared, self._live.lab)
         step = self._desired[change.key].resource if change.key in self._desired else None
