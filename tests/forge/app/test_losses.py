@@ -111,6 +111,15 @@ def test_an_undo_command_is_named_and_left_to_up(lab):
     assert (lab.folder / "rows").exists()
 
 
+def test_a_moved_step_is_undone_with_a_replaced_cluster_and_the_plan_says_so(lab):
+    step = {"type": "exec", "command": ["touch", "rows"], "undo": ["rm", "rows"]}
+    up(lab, {"type": "configmap", "name": "spacer"}, step)
+    write(lab, step, clusters=[{"name": "east", "stacks": ["base"], "nodes": {"workers": 1}}])
+    assert "its undo command may delete data" in losses(lab)
+    assert lab.up()[1].failed == {}
+    assert (lab.folder / "rows").exists()
+
+
 def test_a_delete_step_names_the_namespace(lab):
     shop = manifest(lab, "v1", "Namespace", "shop")
     up(lab, shop)
