@@ -25,6 +25,11 @@ def settings_match_driver(environment: Environment, source: Source) -> Iterator[
             message = f'existing cluster "{cluster.name}" needs a kubeconfig context'
             yield source.problem("FG0125", message, (*path, "driver"), help="add context: <name>")
         yield from _unsupported_keys(cluster, path, source)
+        nodes = (cluster.kind_config or {}).get("nodes")
+        if nodes and not isinstance(nodes, list | tuple):
+            fix = "list them as [{role: control-plane}], or use the cluster's own `nodes: {workers: N}`"
+            at = (*path, "kindConfig", "nodes")
+            yield source.problem("FG0104", "kindConfig.nodes must be a list", at, help=fix)
         if cluster.driver == "kind" and provider == "embedded":
             message = "the embedded runtime has no container engine for a KIND cluster"
             yield source.problem(

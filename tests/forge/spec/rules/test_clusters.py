@@ -16,6 +16,7 @@ from tests.forge.spec.reading import HEAD, told
         pytest.param("driver: embedded, nodeImage: x", ["FG0125 6:42 nodeImage is only for a KIND cluster, and this one has driver: embedded"], id="a node image on embedded"),
         pytest.param("driver: existing, context: c, kindConfig: {}", ["FG0125 6:54 kindConfig is only for a KIND cluster, and this one has driver: existing"], id="a KIND configuration elsewhere"),
         pytest.param("driver: kind, nodeImage: x, kindConfig: {networking: {}}", [], id="KIND with both"),
+        pytest.param("kindConfig: {nodes: 3}", ["FG0104 6:44 kindConfig.nodes must be a list"], id="a count for kind's nodes"),
         pytest.param("nodeImage: x", [], id="a node image where the driver is open"),
     ],
 )  # fmt: skip
