@@ -10,7 +10,7 @@ from datetime import datetime
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from grid.admin import certificates, documents, grants, site_secrets
+from grid.admin import certificates, documents, grants, host, host_documents, site_secrets
 from grid.admin.certificates import Issuer, Key, key_id, new_key, pem
 from grid.admin.documents import SiteOptions
 from grid.admin.folder import AdminError, GridFolder
@@ -53,6 +53,7 @@ class InviteOptions:
 
 def init(folder: GridFolder, site: str, image: str, options: SiteOptions, now: datetime) -> None:
     """Create the grid's CA, its gossip key and its first site."""
+    _refuse_other_platform(folder, site, options)
     if not folder.has(GRID_VALUES):
         ca = ensure_ca(folder, 1, now)
         for name in _SHARED_KEYS:
@@ -66,7 +67,7 @@ def init(folder: GridFolder, site: str, image: str, options: SiteOptions, now: d
             )
         folder.report(f"kept {folder.root / GRID_VALUES}")
     request(folder, site)
-    region = None if folder.has(f"{site}/values.yaml") else options.region or None
+    region = None if _has_joined(folder, site) else options.region or None
     invite(folder, site, InviteOptions(region=region), now, is_first=True)
     join(folder, site, options, now)
 
@@ -118,18 +119,22 @@ def invite(
         folder.write(name, write_invitation(site, key, certificate, seeds, keys, issuer))
     folder.report(f"invited key: {key_id(asked)}\nsigned by CA: {key_id(issuer[0])}")
     _report_grant(folder, site, granted, grant)
-    if not (seeds or is_first or folder.has(f"{site}/values.yaml")):
+    if not (seeds or is_first or _has_joined(folder, site)):
         folder.warn(f"{site} has no seed, so it will find no other site; run this again with --seed")
     if earlier and earlier.keys_id != keys.id:
         folder.report(f"next: if {site} has joined, run `grid-admin rotate-gossip {site} --step add` there")
     report_rotation(folder, trust, number)
 
 
+def _has_joined(folder: GridFolder, site: str) -> bool:
+    return folder.has(f"{site}/values.yaml") or host.is_host(folder, site)
+
+
 def _report_grant(folder: GridFolder, site: str, before: Grant, grant: Grant) -> None:
     folder.report(f"granted: {grants.describe(grant)}")
     if not grant.region:
         folder.report(f"{site} keeps the region that it first states; to decide it here, pass --region")
-    if grant != before and folder.has(f"{site}/values.yaml"):
+    if grant != before and _has_joined(folder, site):
         folder.report(f"next: run `grid-admin renew {site}` there, so that other sites see this grant")
     if grants.takes_back(before, grant):
         folder.warn(
@@ -140,65 +145,113 @@ def _report_grant(folder: GridFolder, site: str, before: Grant, grant: Grant) ->
 
 def _warn_of_other_place(folder: GridFolder, site: str, grant: Grant) -> None:
     """Warn if a site's values lack something that it was granted."""
-    name = f"{site}/values.yaml"
+    if host.is_host(folder, site):
+        name, parse, fields = f"{site}/{host_documents.SITE}", host_documents.stated_place, "the GridSite"
+    else:
+        name, parse, fields = f"{site}/values.yaml", documents.stated_place, "gridSite and siteLabels"
     with suppress(AdminError):  # the site may keep its values elsewhere
-        if grants.takes_back(grant, folder.read(name, documents.stated_place, "")):
+        if grants.takes_back(grant, folder.read(name, parse, "")):
             folder.warn(
-                f"{site} is granted {grants.describe(grant)}; set gridSite and siteLabels in "
-                f"{folder.root / name} to match"
+                f"{site} is granted {grants.describe(grant)}; set {fields} in {folder.root / name} to match"
             )
 
 
 def join(folder: GridFolder, site: str, options: SiteOptions, now: datetime) -> None:
-    """Write a site's Secrets and chart values from its invitation."""
-    trust, private, name = read_trust(folder), f"{site}/secrets", f"{site}/values.yaml"
+    """Write a site's Secrets from its invitation, and its chart values or the files of a machine."""
+    _refuse_other_platform(folder, site, options)
+    trust = read_trust(folder)
     invitation, issuer = _accept(folder, site, trust)
-    keys, cert_manager = _current_keys(folder, invitation, issuer[1]), options.cert_manager
+    keys = _current_keys(folder, invitation, issuer[1])
     check_expiry(folder, issuer[0], now)
     grant = invitation.grant()
-    if grant.region and options.region not in {"", grant.region} and not folder.has(name):
+    if grant.region and options.region not in {"", grant.region} and not _has_joined(folder, site):
         raise AdminError(
             f"{site} was invited into the region {grant.region}; omit --region, or get a new invitation"
         )
-    if folder.has(name):
-        cert_manager = folder.read(name, documents.uses_cert_manager, "correct it or delete it")
-        if options.cert_manager and not cert_manager:
-            raise AdminError(f"set certManager.enabled: true in {folder.root / name}, and run this again")
+    identity, unused = "site-tls", "site-ca"
+    if _uses_cert_manager(folder, site, options):
+        identity, unused = unused, identity
 
-    def create_secret(name: str, data: dict[str, bytes]) -> None:
-        folder.create(f"{private}/{name}.yaml", documents.secret(name, data))
-
-    folder.create(f"{private}/0-namespace.yaml", documents.namespace())  # kubectl applies files by name
-    create_secret("grid-swim-key", {"key": keys.gossip})
-    identity, unused = ("site-ca", "site-tls") if cert_manager else ("site-tls", "site-ca")
-    if folder.has(f"{private}/{unused}.yaml"):
-        folder.warn(f"delete {folder.root / private}/{unused}.yaml, which {identity}.yaml replaces")
-    create_secret(identity, _identities(site, trust, issuer, now)[identity])
+    site_secrets.create_secret(folder, site, "grid-swim-key", {"key": keys.gossip})
+    if folder.has(site_secrets.secret_file(site, unused)):
+        folder.warn(
+            f"delete {folder.root / site_secrets.secret_file(site, unused)}, which {identity}.yaml replaces"
+        )
+    site_secrets.create_secret(folder, site, identity, _identities(site, trust, issuer, now)[identity])
     site_secrets.warn_of_old_certificate(folder, site, identity, issuer[0], now)
-    for secret in ("edge-keys", "public-tls"):
-        if folder.has(name) and not folder.has(f"{private}/{secret}.yaml"):
-            folder.warn(f"{secret}.yaml is written anew; applying it undoes any change to that Secret")
+    if options.host is None:
+        _write_cluster_files(folder, invitation, options, keys, now)
+    else:
+        if options.host.has_edge:
+            edge_files = _edge_files(folder, site, options, keys, now)
+            for name in ("api-keys.json", "affinity-key"):
+                folder.create(f"{site}/secrets/{name}", edge_files["edge-keys"][name])
+        host.write_files(folder, invitation, trust, options, options.host)
+    site_secrets.warn_of_old_keys(folder, site, keys)
+    _warn_of_other_place(folder, site, grant)
 
+
+def _refuse_other_platform(folder: GridFolder, site: str, options: SiteOptions) -> None:
+    if options.host is None and host.is_host(folder, site):
+        raise AdminError(f"{site} runs without Kubernetes; pass --host with its address")
+    if options.host is not None and folder.has(f"{site}/values.yaml"):
+        raise AdminError(f"{site} has chart values, so it runs on Kubernetes; omit --host, or use a new name")
+
+
+def _uses_cert_manager(folder: GridFolder, site: str, options: SiteOptions) -> bool:
+    name = f"{site}/values.yaml"
+    if not folder.has(name):
+        return options.cert_manager
+    is_enabled = folder.read(name, documents.uses_cert_manager, "correct it or delete it")
+    if options.cert_manager and not is_enabled:
+        raise AdminError(f"set certManager.enabled: true in {folder.root / name}, and run this again")
+    return is_enabled
+
+
+def _write_cluster_files(
+    folder: GridFolder, invitation: Invitation, options: SiteOptions, keys: SharedKeys, now: datetime
+) -> None:
+    site = invitation.site
+    name = f"{site}/values.yaml"
+    folder.create(f"{site}/secrets/0-namespace.yaml", documents.namespace())  # kubectl applies files by name
+    for secret, data in _edge_files(folder, site, options, keys, now).items():
+        if folder.has(name) and not folder.has(site_secrets.secret_file(site, secret)):
+            folder.warn(f"{secret}.yaml is written anew; applying it undoes any change to that Secret")
+        site_secrets.create_secret(folder, site, secret, data)
+    folder.create_editable(name, documents.site_values(site, invitation.seeds, options, invitation.grant()))
+
+
+def _edge_files(
+    folder: GridFolder, site: str, options: SiteOptions, keys: SharedKeys, now: datetime
+) -> dict[str, dict[str, bytes]]:
+    """Create an edge's first API key and public certificate, and return the data of its two Secrets."""
+    private = f"{site}/secrets"
     folder.create(f"{private}/api-key.header", f"Authorization: Bearer {secrets.token_hex(24)}\n".encode())
     api_key = folder.read(f"{private}/api-key.header", lambda data: data.split()[2], "delete it")
-    affinity_key = keys.affinity.hex().encode()
-    create_secret("edge-keys", {"api-keys.json": documents.api_keys(api_key), "affinity-key": affinity_key})
-    site_secrets.warn_of_old_keys(folder, site, keys)
-
     if not folder.has(f"{site}/public.crt"):
         folder.create(f"{private}/public.key", pem(new_key()))
     key = folder.read(f"{private}/public.key", parse_key, _AT_THE_SITE)
     folder.create(f"{site}/public.crt", pem(certificates.leaf(key, options.hostname, None, now)))
     public = folder.read(f"{site}/public.crt", bytes, "delete it")
-    create_secret("public-tls", {"tls.crt": public, "tls.key": pem(key)})
+    return {
+        "edge-keys": {
+            "api-keys.json": documents.api_keys(api_key),
+            "affinity-key": keys.affinity.hex().encode(),
+        },
+        "public-tls": {"tls.crt": public, "tls.key": pem(key)},
+    }
 
-    values = documents.site_values(site, invitation.seeds, options, grant)
-    folder.create(name, values)
-    if folder.read(name, bytes, "delete it") != values:
-        folder.report(
-            f"{folder.root / name} differs from these options; edit it, or delete it and run this again"
+
+def update_trust(folder: GridFolder, site: str) -> None:
+    """Give a site without Kubernetes the grid's current CAs and revocations."""
+    if not host.is_host(folder, site):
+        raise AdminError(
+            f"{folder.root / site} has no {host_documents.NETWORK}; run this on that machine, or "
+            "`helm upgrade` for a site on Kubernetes"
         )
-    _warn_of_other_place(folder, site, grant)
+    trust = read_trust(folder)
+    _accept(folder, site, trust)
+    host.replace_trust(folder, site, trust)
 
 
 def renew(folder: GridFolder, site: str, now: datetime) -> None:
@@ -213,7 +266,7 @@ def renew(folder: GridFolder, site: str, now: datetime) -> None:
     held = {name: site_secrets.read_secret(folder, site, name) for name in in_use}
     site_secrets.replace_data(folder, site, {name: held[name] | identities[name] for name in in_use})
     for name in in_use:
-        folder.report(f"next: {site_secrets.apply_command(folder, site, name)}")
+        folder.report(site_secrets.how_to_apply(folder, site, name))
     if "site-tls" in held:
         _warn_of_replaced_key(folder, held["site-tls"].get("tls.crt", b""), issuer[0])
     _warn_of_other_place(folder, site, invitation.grant())
@@ -246,7 +299,7 @@ def rotate_gossip(folder: GridFolder, site: str, step: str) -> None:
         raise AdminError(f"run --step {GOSSIP_STEPS[done + 1]} at every site first")
     site_secrets.replace_data(folder, site, {"grid-swim-key": states[wanted]})
     then = "" if step == "finish" else f"; 30 s after every site has, run --step {GOSSIP_STEPS[wanted + 1]}"
-    folder.report(f"next: {site_secrets.apply_command(folder, site, 'grid-swim-key')}{then}")
+    folder.report(site_secrets.how_to_apply(folder, site, "grid-swim-key") + then)
 
 
 def new_ca(folder: GridFolder, now: datetime) -> None:

@@ -19,6 +19,23 @@ DOMAIN: Final = "grid.internal"
 
 
 @dataclass(frozen=True, slots=True)
+class HostOptions:
+    """A machine without Kubernetes. Other sites reach it at `address`, and it binds the IP `listen`."""
+
+    address: str
+    listen: str
+    role: str
+
+    @property
+    def has_edge(self) -> bool:
+        return self.role != "provider"
+
+    @property
+    def has_provider(self) -> bool:
+        return self.role != "edge"
+
+
+@dataclass(frozen=True, slots=True)
 class SiteOptions:
     """A site's settings. providers: each InferenceProvider's model and URL, by its name."""
 
@@ -26,6 +43,7 @@ class SiteOptions:
     providers: Mapping[str, tuple[str, str]]
     hostname: str
     cert_manager: bool
+    host: HostOptions | None = None
 
 
 def grid_values(ca: bytes, image: str) -> bytes:
@@ -42,17 +60,7 @@ trust:
 
 def site_values(site: str, seeds: tuple[str, ...], options: SiteOptions, grant: Grant) -> bytes:
     place = {"region": grant.region or options.region, "zone": grant.zone}
-    providers = {
-        name: {
-            "providerKind": "self_hosted",
-            "backendKind": "local",
-            "endpoint": url,
-            "models": [{"name": model}],
-            "healthCheck": {"path": "/health", "interval": "2s"},
-            "metricsConfig": {},
-        }
-        for name, (model, url) in options.providers.items()
-    }
+    providers = {name: provider_spec(model, url) for name, (model, url) in options.providers.items()}
     values = {
         **{chart: {"site": site} for chart in ("operator", "edge", "consumer")},
         "gridSite": {name: value for name, value in place.items() if value},
@@ -61,16 +69,27 @@ def site_values(site: str, seeds: tuple[str, ...], options: SiteOptions, grant: 
         "inferenceProviders": providers,
         "certManager": {"enabled": options.cert_manager},
     }
-    return b"# Values of the chart helm/site for this site.\n" + _dump(values)
+    return b"# Values of the chart helm/site for this site.\n" + dump(values)
+
+
+def provider_spec(model: str, url: str) -> dict[str, object]:
+    return {
+        "providerKind": "self_hosted",
+        "backendKind": "local",
+        "endpoint": url,
+        "models": [{"name": model}],
+        "healthCheck": {"path": "/health", "interval": "2s"},
+        "metricsConfig": {},
+    }
 
 
 def namespace() -> bytes:
     metadata = {"name": NAMESPACE, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}
-    return _dump({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
+    return dump({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
 
 
 def secret(name: str, data: Mapping[str, bytes]) -> bytes:
-    return _dump(
+    return dump(
         {
             "apiVersion": "v1",
             "kind": "Secret",
@@ -93,7 +112,7 @@ def secret_data(document: bytes) -> dict[str, bytes]:
 def with_data(document: bytes, data: Mapping[str, bytes]) -> bytes:
     """Replace the data of a Secret that `secret_data` accepts, keeping its labels and other fields."""
     encoded = {key: base64.b64encode(value).decode() for key, value in data.items()}
-    return _dump({**yaml.safe_load(document), "data": encoded})
+    return dump({**yaml.safe_load(document), "data": encoded})
 
 
 def uses_cert_manager(values: bytes) -> bool:
@@ -112,7 +131,7 @@ def api_keys(key: bytes) -> bytes:
     return json.dumps({"keys": [{"tenant": "admin", "sha256": hashlib.sha256(key).hexdigest()}]}).encode()
 
 
-def _dump(document: object) -> bytes:
+def dump(document: object) -> bytes:
     return yaml.dump(document, Dumper=_Dumper, sort_keys=False).encode()
 
 
@@ -120,6 +139,8 @@ class _Dumper(yaml.SafeDumper):
     """Also quotes what only Helm reads as a boolean or a number, such as a site named `y` or `1e3`."""
 
     def represent_str(self, data: str) -> yaml.ScalarNode:
+        if "\n" in data:
+            return self.represent_scalar("tag:yaml.org,2002:str", data, "|")
         is_ambiguous = data.lower() in {"y", "n"} or data[:1].isdigit()
         return self.represent_scalar("tag:yaml.org,2002:str", data, '"' if is_ambiguous else None)
 

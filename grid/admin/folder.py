@@ -11,6 +11,8 @@ SITE/request.pem             the site's public key
 SITE/invitation-N.json       the answer of CA N
 SITE/values.yaml             the site's chart values
 SITE/secrets/                its keys, and Secrets for `kubectl apply -f`
+
+A site without Kubernetes has the files of `grid.admin.host_documents` in place of values.yaml.
 """
 
 from __future__ import annotations
@@ -78,6 +80,14 @@ class GridFolder:
             self.report(f"kept {self.root / name}")
         else:
             self.write(name, data)
+
+    def create_editable(self, name: str, data: bytes) -> None:
+        """Write a file that is the administrator's from then on, and say if it has other content."""
+        self.create(name, data)
+        if self.read(name, bytes, "delete it") != data:
+            self.report(
+                f"{self.root / name} differs from these options; edit it, or delete it and run this again"
+            )
 
     def write(self, name: str, data: bytes) -> None:
         path = self.root / name

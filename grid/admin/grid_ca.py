@@ -19,6 +19,7 @@ GRID_VALUES = "grid.yaml"
 AT_THE_CA = "run this where the grid was created, or restore the file"
 _CA = "_ca/ca-{}.crt"
 _CA_KEY = "_ca/secrets/ca-{}.key"
+_SPREAD_TRUST = "run `helm upgrade` at every site (`grid-admin update-trust` without Kubernetes)"
 _WARN_BEFORE = timedelta(days=90)
 
 
@@ -60,7 +61,7 @@ def ensure_ca(folder: GridFolder, number: int, now: datetime) -> x509.Certificat
 def how_to_trust(folder: GridFolder, number: int) -> str:
     return (
         f"add {folder.root / _CA.format(number)} to trust.caBundle in {folder.root / GRID_VALUES}, indented "
-        "like the CA that is there; run `helm upgrade` at every site; then invite each site again"
+        f"like the CA that is there; {_SPREAD_TRUST}; then invite each site again"
     )
 
 
@@ -85,7 +86,7 @@ def report_rotation(folder: GridFolder, trust: NetworkTrust, number: int) -> Non
             f"next: invite {', '.join(waiting)} too, and keep the old CA in trust.caBundle"
             if waiting
             else "next: at each site, run `renew` and apply its Secret; only then remove the old CA from "
-            "trust.caBundle, and run `helm upgrade` at every site"
+            f"trust.caBundle, and {_SPREAD_TRUST}"
         )
 
 

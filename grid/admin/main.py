@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import ipaddress
 import re
 import sys
 from collections.abc import Sequence
@@ -10,10 +11,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from grid.admin import commands, grants
-from grid.admin.documents import SiteOptions
+from grid.admin.documents import HostOptions, SiteOptions
 from grid.admin.folder import AdminError, GridFolder
 from grid.contract.overlay import is_identifier
-from grid.mesh.addresses import split
+from grid.mesh.addresses import is_numeric, split
 from grid.mesh.site_trust import SITE_NAME
 from grid.telemetry.version import version
 
@@ -22,7 +23,8 @@ _COMMANDS = {
     "init": "create a grid: its CA, its gossip key and its first site",
     "request": "create a new site's key and its request to join; run it at that site",
     "invite": "answer a site's request; run it where the grid was created",
-    "join": "write an invited site's Secrets and chart values; run it at that site",
+    "join": "write an invited site's Secrets, and its chart values or a machine's files; run it at that site",
+    "update-trust": "give a site without Kubernetes the CAs and revocations in grid.yaml; run it there",
     "renew": "replace a site's certificate Secret, using a new key and its latest invitation",
     "rotate-gossip": "move a site's gossip Secret to the key of its latest invitation; run it at that site",
     "new-ca": "create the grid's next CA, to rotate to",
@@ -58,6 +60,8 @@ def _run(args: argparse.Namespace, folder: GridFolder, now: datetime) -> None:
             commands.invite(folder, args.site, _invite_options(args), now)
         case "join":
             commands.join(folder, args.site, _options(args), now)
+        case "update-trust":
+            commands.update_trust(folder, args.site)
         case "renew":
             commands.renew(folder, args.site, now)
         case "rotate-gossip":
@@ -94,7 +98,28 @@ def parser() -> argparse.ArgumentParser:
             add("--model", action="append", type=_model, help="NAME=URL of a model server; repeatable")
             add("--hostname", type=_hostname, default="api.example.com", help="the edge's name (%(default)s)")
             add("--cert-manager", action="store_true", help="let cert-manager issue the site's certificate")
+            _add_host_flags(command)
     return cli
+
+
+def _add_host_flags(command: argparse.ArgumentParser) -> None:
+    command.add_argument(
+        "--host",
+        type=_address,
+        metavar="ADDRESS",
+        help="run the site without Kubernetes, on this machine, which other sites reach at this IP or name",
+    )
+    command.add_argument(
+        "--listen",
+        type=_ip,
+        metavar="IP",
+        help="with --host, the address to bind (default: that of --host, or 0.0.0.0 for a name)",
+    )
+    command.add_argument(
+        "--role",
+        choices=("provider", "edge", "combined"),
+        help="with --host, whether it provides models, runs an edge, or both (default: combined)",
+    )
 
 
 def _options(args: argparse.Namespace) -> SiteOptions:
@@ -106,7 +131,39 @@ def _options(args: argparse.Namespace) -> SiteOptions:
                 f"two --model options would share the InferenceProvider {name}; add one to values.yaml"
             )
         providers[name] = model, url
-    return SiteOptions(args.region or "", providers, args.hostname, args.cert_manager)
+    return SiteOptions(args.region or "", providers, args.hostname, args.cert_manager, _host_options(args))
+
+
+def _host_options(args: argparse.Namespace) -> HostOptions | None:
+    if args.host is None:
+        if args.listen or args.role:
+            raise AdminError("--listen and --role need --host; on Kubernetes, set `gateways` in values.yaml")
+        return None
+    if args.cert_manager:
+        raise AdminError("--cert-manager needs Kubernetes; omit it or --host")
+    if args.role == "edge" and args.model:
+        raise AdminError("an edge provides no models; omit --model or --role")
+    default_listen = args.host if is_numeric(args.host) else "0.0.0.0"  # noqa: S104 (a name has no one address)
+    return HostOptions(args.host, args.listen or default_listen, args.role or "combined")
+
+
+def _ip(text: str) -> str:
+    try:
+        return str(ipaddress.ip_address(text))
+    except ValueError:
+        raise argparse.ArgumentTypeError("must be an IP address, without a port") from None
+
+
+def _address(text: str) -> str:
+    problem = "must be the IP address or DNS name at which other sites reach this machine, without a port"
+    if is_numeric(text):
+        if ipaddress.ip_address(text).is_unspecified or "%" in text:
+            raise argparse.ArgumentTypeError(problem)
+        return _ip(text)
+    labels = text.lower().split(".")
+    if len(text) > 253 or labels[-1].isdigit() or not all(map(SITE_NAME.fullmatch, labels)):
+        raise argparse.ArgumentTypeError(problem)
+    return text.lower()
 
 
 def _invite_options(args: argparse.Namespace) -> commands.InviteOptions:

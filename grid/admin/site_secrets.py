@@ -10,11 +10,16 @@ from cryptography import x509
 
 from grid.admin import documents
 from grid.admin.folder import AdminError, GridFolder
+from grid.admin.host import is_host
 from grid.admin.invitation import SharedKeys
 
 
 def secret_file(site: str, secret: str) -> str:
     return f"{site}/secrets/{secret}.yaml"
+
+
+def create_secret(folder: GridFolder, site: str, secret: str, data: Mapping[str, bytes]) -> None:
+    folder.create(secret_file(site, secret), documents.secret(secret, data))
 
 
 def read_secret(folder: GridFolder, site: str, secret: str) -> dict[str, bytes]:
@@ -33,9 +38,11 @@ def replace_data(folder: GridFolder, site: str, secrets: Mapping[str, Mapping[st
         folder.write(name, document)
 
 
-def apply_command(folder: GridFolder, site: str, secret: str) -> str:
+def how_to_apply(folder: GridFolder, site: str, secret: str) -> str:
     """Name one file, because the folder also has the first API key and public certificate."""
-    return f"`kubectl apply --server-side -f {folder.root / secret_file(site, secret)}`"
+    if is_host(folder, site):
+        return f"the operator of {site} reads {secret}.yaml by itself"
+    return f"next: `kubectl apply --server-side -f {folder.root / secret_file(site, secret)}`"
 
 
 def warn_of_old_keys(folder: GridFolder, site: str, keys: SharedKeys) -> None:

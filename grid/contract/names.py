@@ -27,6 +27,10 @@ ANNOTATION_REVISION = f"{GROUP}/overlay-revision"
 ANNOTATION_CONFIG_VERSION = f"{GROUP}/config-version"
 ANNOTATION_DIGEST = f"{GROUP}/overlay-content-digest"
 
+# The Secrets that the operator reads as files: the site's certificate, and credentials for probing providers.
+SITE_SECRET = "site-tls"  # noqa: S105 (a name)
+PROBE_SECRET = "grid-probe-credentials"  # noqa: S105 (a name)
+
 # Maximum length of a label value or DNS label (RFC 1123, 2.1; apimachinery's validation.go).
 MAX_NAME = 63
 _PART_LENGTH = 20

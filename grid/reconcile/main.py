@@ -1,6 +1,7 @@
 """Entry point of `grid-operator` and its `explain` subcommand.
 
-Exit codes: 0 after a signal, 1 if start-up or `explain` fails, 2 for invalid flags or environment.
+Exit codes: 0 after a signal, 1 if start-up or `explain` fails, 2 for invalid flags, environment
+or files.
 """
 
 from __future__ import annotations
@@ -18,12 +19,17 @@ import signal
 import socket
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 import aiohttp
 
+from grid.folder.api import FolderApi
+from grid.folder.declared import DeclaredResources, read_declared
+from grid.folder.follower import FolderFollower
+from grid.folder.layout import FolderError
 from grid.kube.api import KubeApi, KubeError
-from grid.kube.client import KubeClient, connect
+from grid.kube.client import connect
 from grid.kube.leader_election import LeaderElector
 from grid.mesh.interface import GossipMesh
 from grid.mesh.manager import MeshManager
@@ -45,7 +51,7 @@ from grid.reconcile.observe.metrics_scraper import ProviderScraper, session
 from grid.reconcile.observe.observer import Observer
 from grid.reconcile.observe.probe_credentials import ProbeCredentials
 from grid.reconcile.observe.replicas import ReplicaFinder
-from grid.reconcile.settings import OperatorSettings, SettingsInvalid, read_settings
+from grid.reconcile.settings import OperatorSettings, SettingsInvalid, folder_environment, read_settings
 from grid.seal.aead import NONCE_BYTES
 from grid.telemetry import admin, log_writer, logs
 from grid.telemetry.version import version
@@ -93,13 +99,23 @@ def main(argv: Sequence[str] | None = None) -> int:
     args = parser().parse_args(sys.argv[1:] if argv is None else argv)
     if args.command == "explain":
         return asyncio.run(_explain(args))
+    if args.dir is None and args.check:
+        return _fail("--check needs --dir", 2)
+    if args.dir is not None and args.context:
+        return _fail("--dir uses no cluster; omit --context", 2)
     pod = os.environ.get("POD_NAME") or socket.gethostname()
     try:
-        settings = read_settings(os.environ, f"{pod}-{os.getpid()}")
-    except SettingsInvalid as invalid:
+        env = os.environ if args.dir is None else folder_environment(args.dir, os.environ)
+        settings = read_settings(env, f"{pod}-{os.getpid()}")
+        declared = None if args.dir is None else read_declared(args.dir, settings.namespace)
+    except (SettingsInvalid, FolderError) as invalid:
         return _fail(str(invalid), 2)
+    if declared is not None and args.check:
+        return _print(f"{args.dir}: {len(declared.documents)} resources are valid\n")
     logs.configure(log_writer.stdout())
     _raise_file_limit()
+    if declared is not None:
+        return asyncio.run(_run_in_folder(settings, args.dir, declared))
     return asyncio.run(_run(settings, args.context, args.kubeconfig))
 
 
@@ -123,6 +139,13 @@ def parser() -> argparse.ArgumentParser:
         default=os.environ.get("KUBECONFIG", ""),
         help="kubeconfig file (default: $KUBECONFIG)",
     )
+    cli.add_argument(
+        "--dir",
+        type=Path,
+        metavar="FOLDER",
+        help="run without Kubernetes, on the folder that `grid-admin join --host` writes",
+    )
+    cli.add_argument("--check", action="store_true", help="with --dir, validate the folder's files and exit")
     cli.add_argument("--version", action="version", version=f"%(prog)s {version()}")
     commands = cli.add_subparsers(dest="command")
     purpose = "how a gateway's routing candidates are ranked"
@@ -155,7 +178,29 @@ async def _run(settings: OperatorSettings, context: str, kubeconfig: str) -> int
         await kube.close()
 
 
-async def _operate(settings: OperatorSettings, kube: KubeClient, http: aiohttp.ClientSession) -> int:
+async def _run_in_folder(settings: OperatorSettings, root: Path, declared: DeclaredResources) -> int:
+    try:
+        api = FolderApi(root)
+    except FolderError as error:
+        return _fail(str(error))
+    except OSError as error:
+        return _fail(f"cannot use {error.filename or root}: {error.strerror}")
+    with contextlib.closing(api):
+        follower = FolderFollower(root, api, declared)
+        try:
+            await follower.publish()
+        except FolderError as error:
+            return _fail(str(error))
+        async with session() as http:
+            return await _operate(settings, api, http, follower)
+
+
+async def _operate(
+    settings: OperatorSettings,
+    kube: KubeApi,
+    http: aiohttp.ClientSession,
+    follower: FolderFollower | None = None,
+) -> int:
     woken = asyncio.Event()
     elector = LeaderElector(
         kube,
@@ -184,7 +229,9 @@ async def _operate(settings: OperatorSettings, kube: KubeClient, http: aiohttp.C
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     try:
-        routes = [*_admin_routes(loop, elector), *([_partition_route(mesh)] if settings.mesh.faults else [])]
+        routes = _admin_routes(loop, elector, follower)
+        if settings.mesh.faults:
+            routes.append(_partition_route(mesh))
         is_public = not admin.may_bind(settings.admin_host)
         server = await admin.serve(routes, settings.admin_host, settings.admin_port, confined=is_public)
     except OSError as error:
@@ -196,6 +243,8 @@ async def _operate(settings: OperatorSettings, kube: KubeClient, http: aiohttp.C
     log.info("operator started", extra={"site": settings.site, "instance": settings.instance})
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(elector.run()), group.create_task(loop.run())]
+        if follower is not None:
+            tasks.append(group.create_task(follower.run()))
         await stop.wait()
         for task in tasks:
             task.cancel()
@@ -254,10 +303,17 @@ def assemble(
     return ReconcileLoop(observer, applier, mesh, metrics, elector, monotonic_now, woken)
 
 
-def _admin_routes(loop: ReconcileLoop, elector: LeaderElector) -> list[admin.AdminRoute]:
+def _admin_routes(
+    loop: ReconcileLoop, elector: LeaderElector, follower: FolderFollower | None
+) -> list[admin.AdminRoute]:
+    def not_ready() -> Iterator[str]:
+        yield from loop.not_ready()
+        if follower is not None:
+            yield from follower.problems
+
     return [
         admin.livez(),
-        admin.readyz(loop.not_ready),
+        admin.readyz(not_ready),
         admin.scrape(loop.metrics.metrics),
         admin.status(loop.status),
         admin.AdminRoute("/explain", lambda body: _handle_explain(loop, elector, body), "POST"),

@@ -10,6 +10,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
+from grid.contract.names import PROBE_SECRET as PROBE_SECRET  # noqa: PLC0414 (a re-export)
+from grid.contract.names import SITE_SECRET as SITE_SECRET  # noqa: PLC0414 (a re-export)
 from grid.contract.overlay import Overlay
 from grid.contract.status import GatewayStatus
 from grid.contract.topology import Upstream
@@ -22,10 +24,8 @@ from grid.scoring.health import HealthState
 from grid.scoring.signals import Signals
 from grid.seal.expiry import Expiry
 
-# The Secret with the site's certificate, in the operator's namespace, and its CA key.
-SITE_SECRET, CA_KEY = "site-tls", "ca.crt"
-# The optional mounted Secret with tokens and certificates for probing providers.
-PROBE_SECRET = "grid-probe-credentials"  # noqa: S105 (its name)
+# The key of the CA in SITE_SECRET.
+CA_KEY = "ca.crt"
 # Scrape outcomes without a response; ScrapeReason has the others.
 NO_ANSWER: Final = "no_answer"
 UNTRUSTED: Final = "untrusted"

@@ -6,12 +6,22 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from grid.contract.names import PROBE_SECRET
 from grid.contract.overlay import is_identifier
+from grid.folder import layout
 from grid.kube.leader_election import LeaseTiming
 from grid.mesh.addresses import is_numeric, split
 from grid.mesh.settings import GatewayService, MeshSettings
 from grid.reconcile.observe.probe_credentials import DEFAULT_FOLDER
 from grid.telemetry.admin import may_bind
+
+_FOLDER_VARIABLES = (
+    "GRID_SITE",
+    "GRID_ADMIN_ADDR",
+    "GRID_SWIM_BIND",
+    "GRID_SWIM_ADVERTISE",
+    "GRID_PROBE_EVERY_S",
+)
 
 
 class SettingsInvalid(Exception):
@@ -60,6 +70,34 @@ def read_settings(env: Mapping[str, str], instance: str) -> OperatorSettings:
         mesh=_mesh(env),
         probe_credentials=Path(env.get("GRID_PROBE_AUTH_DIR") or DEFAULT_FOLDER),
     )
+
+
+def folder_environment(root: Path, env: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables for a site's folder: its operator.env, under *env*. Raises SettingsInvalid."""
+    variables = {
+        "GRID_TLS_DIR": str(root / layout.TLS),
+        "GRID_PROBE_AUTH_DIR": str(root / layout.CREDENTIALS / PROBE_SECRET),
+    }
+    path = root / layout.SETTINGS
+    try:
+        lines = path.read_text("utf-8-sig", "replace").splitlines()
+    except OSError as error:
+        if not (isinstance(error, FileNotFoundError) and "GRID_SITE" in env):
+            raise SettingsInvalid(
+                f"cannot read {path}: {error.strerror}; --dir takes a site's folder, such as sites/east, as "
+                "`grid-admin join --host` writes it"
+            ) from None
+        lines = []
+    for number, line in enumerate(lines, 1):
+        setting = line.partition("#")[0].strip()
+        if not setting:
+            continue
+        name, equals, value = map(str.strip, setting.partition("="))
+        if not equals or name not in _FOLDER_VARIABLES:
+            raise SettingsInvalid(f"{path}:{number}: expected NAME=VALUE with {', '.join(_FOLDER_VARIABLES)}")
+        variables[name] = value.strip("\"'")
+    # There is no Pod to label, also if this machine is a container.
+    return variables | dict(env) | {"POD_NAME": ""}
 
 
 def _mesh(env: Mapping[str, str]) -> MeshSettings:

@@ -1,14 +1,16 @@
-"""KubeApi contract tests, run against both the real client and the fake."""
+"""KubeApi contract tests, run against the real client, a site's folder and the fake."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from grid.folder.api import FolderApi
 from grid.kube.api import CONFIG_MAP, EVENT, GRID_SITE, LEASE, KubeApi, KubeError, ResourceKind, WatchEvent
 from grid.kube.client import connect
 from tests.kit.embedded_api import SYSTEM, embedded_api, prepare
@@ -18,10 +20,14 @@ from tests.kit.resources import site
 DEADLINE_S = 30.0
 
 
-@pytest.fixture(params=["fake", "embedded API"])
+@pytest.fixture(params=["fake", "embedded API", "folder"])
 async def kube(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[KubeApi]:
     if request.param == "fake":
         yield FakeKube()
+        return
+    if request.param == "folder":
+        with closing(FolderApi(tmp_path)) as folder:
+            yield folder
         return
     async with embedded_api(tmp_path / "cluster") as api:
         await prepare(api.client)

@@ -1,0 +1,110 @@
+"""Write and update the folder of a site without Kubernetes."""
+
+from __future__ import annotations
+
+import sys
+import textwrap
+from pathlib import Path
+
+import yaml
+
+from grid.admin import documents, host_documents, systemd
+from grid.admin.documents import NAMESPACE, HostOptions, SiteOptions
+from grid.admin.folder import AdminError, GridFolder
+from grid.admin.grid_ca import GRID_VALUES
+from grid.admin.invitation import Invitation
+from grid.crd.network import NetworkTrust
+from grid.folder import layout, state
+from grid.folder.declared import read_declared
+from grid.folder.layout import FolderError
+from grid.folder.mounts import mount_secrets
+from grid.mesh.addresses import join
+from grid.mesh.site_trust import is_revoked
+
+_BY_HAND = f"copy `trust` from {GRID_VALUES} to its spec by hand"
+
+
+def is_host(folder: GridFolder, site: str) -> bool:
+    return folder.has(f"{site}/{layout.RESOURCES}")
+
+
+def write_files(
+    folder: GridFolder, invitation: Invitation, trust: NetworkTrust, options: SiteOptions, host: HostOptions
+) -> None:
+    """Write the resources, configurations and units that a site does not have yet."""
+    site = invitation.site
+    root = folder.root / site
+    files = host_documents.site_files(site, invitation.seeds, trust, invitation.grant(), options, host)
+    for name, unit in systemd.units(site, root.absolute(), sys.executable, host).items():
+        files[f"systemd/{name}"] = unit
+    for name, content in files.items():
+        folder.create_editable(f"{site}/{name}", content)
+    if not (root / layout.TLS).exists():
+        _prepare_state(root)
+    folder.report(f"seed for other sites: {join(host.address, host_documents.GOSSIP_PORT)}")
+    folder.report(f"next: `systemctl --user enable --now {root.absolute()}/systemd/*.service`")
+
+
+def _prepare_state(root: Path) -> None:
+    """Give the gateways their certificate and the folders that they watch, as they may start first."""
+    try:
+        state.prepare(root)
+        mount_secrets(root, read_declared(root, NAMESPACE).documents.values(), NAMESPACE)
+        for name in host_documents.WATCHED_FOLDERS:
+            (root / name).mkdir(parents=True, exist_ok=True)
+    except FolderError as error:
+        raise AdminError(str(error)) from None
+    except OSError as error:
+        raise AdminError(f"cannot write {root / layout.STATE}: {error.strerror}") from None
+
+
+def replace_trust(folder: GridFolder, site: str, trust: NetworkTrust) -> None:
+    """Replace the GridNetwork's `trust`, and keep the rest of its file, including comments."""
+    name = f"{site}/{host_documents.NETWORK}"
+    text = folder.read(name, bytes.decode, _BY_HAND)
+    network = folder.read(name, yaml.safe_load, _BY_HAND)
+    before = folder.read(name, _parse_trust, _BY_HAND)
+    for revoked in before.revoked_sites:
+        if not is_revoked(revoked.lower().removesuffix(f".{before.domain}"), trust):
+            raise AdminError(
+                f"{folder.root / GRID_VALUES} is older than {folder.root / name}: it does not revoke "
+                f"{revoked}; get the current file, or remove that name by hand to admit the site again"
+            )
+    if before == trust:
+        folder.report(f"kept {folder.root / name}")
+        return
+    network["spec"]["trust"] = host_documents.trust_spec(trust)
+    try:
+        changed = _with_trust(text, network["spec"]["trust"])
+        is_intact = yaml.safe_load(changed) == network
+    except (KeyError, yaml.YAMLError):
+        changed = text
+        is_intact = False
+    if not is_intact:
+        raise AdminError(f"cannot change only `trust` in {folder.root / name}; {_BY_HAND}")
+    folder.write(name, changed.encode())
+
+
+def _parse_trust(content: bytes) -> NetworkTrust:
+    return NetworkTrust.model_validate(yaml.safe_load(content)["spec"]["trust"])
+
+
+def _with_trust(text: str, trust: object) -> str:
+    """Replace the lines of `spec.trust` in a document in block style."""
+    _, spec = _entry(yaml.compose(text, yaml.SafeLoader), "spec")
+    key, last = _entry(spec, "trust")
+    # A block's own end lies after any comment that follows it.
+    while isinstance(last, yaml.CollectionNode) and not last.flow_style:
+        last = last.value[-1][1] if isinstance(last, yaml.MappingNode) else last.value[-1]
+    end = last.end_mark
+    lines = text.splitlines(keepends=True)
+    after = end.line + 1 if end.column else end.line
+    block = textwrap.indent(documents.dump({"trust": trust}).decode(), " " * key.start_mark.column)
+    return "".join([*lines[: key.start_mark.line], block, *lines[after:]])
+
+
+def _entry(mapping: yaml.Node | None, name: str) -> tuple[yaml.Node, yaml.Node]:
+    for key, value in mapping.value if mapping else ():
+        if key.value == name:
+            return key, value
+    raise KeyError(name)

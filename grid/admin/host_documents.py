@@ -1,0 +1,217 @@
+"""Render the files of a site without Kubernetes: what the chart `helm/site` gives one with it.
+
+operator.env, resources/     for `grid-operator --dir`
+edge.yaml, provider.yaml     the gateways' configurations
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from typing import Any, Final
+
+import yaml
+
+from grid.admin.documents import NAMESPACE, HostOptions, SiteOptions, dump, provider_spec
+from grid.contract.names import LABEL_AUTO_DISCOVER, OVERLAY_KEY, overlay_configmap
+from grid.contract.topology import TOPOLOGY_KEY
+from grid.crd.network import NetworkTrust
+from grid.folder import layout
+from grid.kube.api import GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, Document, ResourceKind
+from grid.mesh.addresses import join
+from grid.seal.grant import Grant
+
+NETWORK: Final = f"{layout.RESOURCES}/network.yaml"
+SITE: Final = f"{layout.RESOURCES}/site.yaml"
+PROVIDERS: Final = f"{layout.RESOURCES}/providers.yaml"
+
+GOSSIP_PORT: Final = 7946
+PROVIDER_PORT: Final = 8443
+EDGE_PORT: Final = 9443
+_OPERATOR_ADMIN_PORT: Final = 9900
+_EDGE_ADMIN_PORT: Final = 9901
+_EDGE_STATUS_PORT: Final = 9902
+_PROVIDER_ADMIN_PORT: Final = 9911
+
+_NETWORK_NAME: Final = "production"
+_EDGE_TOPOLOGY: Final = "grid-topology-edge"
+_CONFIGMAPS: Final = f"{layout.CONFIGMAPS}/{NAMESPACE}"
+_OVERLAY_FOLDER: Final = f"{_CONFIGMAPS}/{overlay_configmap(_NETWORK_NAME, 'edge')}"
+_EDGE_TOPOLOGY_FOLDER: Final = f"{_CONFIGMAPS}/{_EDGE_TOPOLOGY}"
+_ROUTES_FOLDER: Final = f"{_CONFIGMAPS}/grid-routes-{_NETWORK_NAME}"
+WATCHED_FOLDERS: Final = (_OVERLAY_FOLDER, _EDGE_TOPOLOGY_FOLDER, _ROUTES_FOLDER)
+
+
+def site_files(
+    site: str,
+    seeds: tuple[str, ...],
+    trust: NetworkTrust,
+    grant: Grant,
+    options: SiteOptions,
+    host: HostOptions,
+) -> dict[str, bytes]:
+    """Return the files by their name in the site's folder."""
+    files = {
+        layout.SETTINGS: _operator_settings(site, host),
+        SITE: dump(_site(site, grant, options, host)),
+    }
+    if host.has_provider:
+        files[PROVIDERS] = _providers(options)
+        files["provider.yaml"] = _provider_config(host)
+    if host.has_edge:
+        files["edge.yaml"] = _edge_config(site, host)
+    files[NETWORK] = dump(_network(site, seeds, trust, host))
+    return files
+
+
+def trust_spec(trust: NetworkTrust) -> Document:
+    return {"domain": trust.domain, "revokedSites": list(trust.revoked_sites), "caBundle": trust.ca_bundle}
+
+
+def stated_place(values: bytes) -> Grant:
+    """Return the region, zone and labels of the first GridSite in a file."""
+    site = dict(next(yaml.safe_load_all(values), None) or {})
+    spec = dict(site["spec"])
+    labels = dict(dict(site["metadata"]).get("labels") or {})
+    return Grant(spec.get("region") or "", spec.get("zone") or "", tuple(sorted(labels.items())))
+
+
+def _local_address(host: HostOptions, port: int) -> str:
+    """Return an address for this machine alone. Sites on different loopback addresses can share a machine."""
+    is_loopback = ipaddress.ip_address(host.listen).is_loopback
+    return join(host.listen if is_loopback else "127.0.0.1", port)
+
+
+def _operator_settings(site: str, host: HostOptions) -> bytes:
+    return f"""\
+# Read by `grid-operator --dir` when it starts.
+GRID_SITE={site}
+GRID_SWIM_BIND={join(host.listen, GOSSIP_PORT)}
+GRID_SWIM_ADVERTISE={join(host.address, GOSSIP_PORT)}
+GRID_ADMIN_ADDR={_local_address(host, _OPERATOR_ADMIN_PORT)}
+""".encode()
+
+
+def _resource(kind: ResourceKind, name: str, labels: dict[str, str], spec: Document) -> Document:
+    metadata: Document = {"name": name}
+    if labels:
+        metadata["labels"] = labels
+    return {"apiVersion": kind.api_version, "kind": kind.name, "metadata": metadata, "spec": spec}
+
+
+def _network(site: str, seeds: tuple[str, ...], trust: NetworkTrust, host: HostOptions) -> Document:
+    spec: Document = {"seeds": list(seeds)}
+    if host.has_edge:
+        edge = {
+            "name": "edge",
+            "namespace": NAMESPACE,
+            "localSiteName": site,
+            "profile": "external",
+            "statusEndpoint": f"https://{_local_address(host, _EDGE_STATUS_PORT)}/status",
+            "consumerConfig": {"enabled": True, "configMapName": _EDGE_TOPOLOGY},
+        }
+        spec["gatewayRefs"] = [edge]
+    if host.has_provider:
+        spec["providerGateway"] = {"name": "provider", "namespace": NAMESPACE}
+    spec["tls"] = {"swimKeyRef": {"name": "grid-swim-key", "namespace": NAMESPACE}}
+    spec["trust"] = trust_spec(trust)
+    return _resource(GRID_NETWORK, _NETWORK_NAME, {LABEL_AUTO_DISCOVER: "true"}, spec)
+
+
+def _site(site: str, grant: Grant, options: SiteOptions, host: HostOptions) -> Document:
+    spec: dict[str, Any] = {"gridNetworkRef": _NETWORK_NAME, "role": host.role}
+    if region := grant.region or options.region:
+        spec["region"] = region
+    if grant.zone:
+        spec["zone"] = grant.zone
+    if host.has_provider:
+        spec["gatewayEndpoint"] = {"address": join(host.address, PROVIDER_PORT)}
+    return _resource(GRID_SITE, site, dict(grant.labels), spec)
+
+
+def _providers(options: SiteOptions) -> bytes:
+    documents = []
+    for name, (model, url) in options.providers.items():
+        spec = {"gridNetworkRef": _NETWORK_NAME, **provider_spec(model, url)}
+        documents.append(dump(_resource(INFERENCE_PROVIDER, name, {}, spec)))
+    return b"# One InferenceProvider for each model server, separated by ---\n" + b"---\n".join(documents)
+
+
+def _edge_config(site: str, host: HostOptions) -> bytes:
+    return f"""\
+# The gateway for customers. It reloads this file when it changes.
+listeners:
+  - name: edge
+    address: "{join(host.listen, EDGE_PORT)}"
+    filter_chains: [main]
+    tls:
+      certificates: [{{cert_path: public.crt, key_path: secrets/public.key}}]
+filter_chains:
+  - name: main
+    filters:
+      - filter: request_id
+      - filter: access_log
+      - {{filter: api_key_auth, file: secrets/api-keys.json}}
+      - {{filter: json_body_field, field: model, header: X-Model}}
+      # Add filters such as quota or rate_limit here.
+      - filter: grid_route
+        overlay_file: {_OVERLAY_FOLDER}/{OVERLAY_KEY}
+        start_unready: true  # the operator may start later
+        expected_overlay_scope: {{network: {_NETWORK_NAME}, gateway: edge, local_site: "{site}"}}
+        overlay_age: {{degraded_after_seconds: 200}}
+        spread: least_request
+        affinity: {{session_header: X-Praxis-Session-ID, secret_file: secrets/affinity-key}}
+      - filter: circuit_breaker
+        clusters: [{{name: "*", consecutive_failures: 10, recovery_window_secs: 2}}]
+      - filter: credential_inject
+      - filter: load_balancer
+{_topology(_EDGE_TOPOLOGY_FOLDER)}
+admin:
+  address: "{_local_address(host, _EDGE_ADMIN_PORT)}"
+  status:
+    address: "{_local_address(host, _EDGE_STATUS_PORT)}"
+    tls:
+{_SITE_TLS}
+shutdown_timeout_secs: 120
+""".encode()
+
+
+def _provider_config(host: HostOptions) -> bytes:
+    return f"""\
+# The gateway in front of this site's models. It reloads this file when it changes.
+listeners:
+  - name: provider
+    address: "{join(host.listen, PROVIDER_PORT)}"
+    filter_chains: [main]
+    tls:
+{_SITE_TLS}
+filter_chains:
+  - name: main
+    filters:
+      - {{filter: peer_identity_trust, topology_peers: true}}
+      - filter: request_id
+      - filter: access_log
+      - {{filter: json_body_field, field: model, header: X-Model}}
+      - {{filter: provider_route, provider_id: provider}}
+      - filter: credential_inject
+      - filter: load_balancer
+{_topology(_ROUTES_FOLDER)}
+admin:
+  address: "{_local_address(host, _PROVIDER_ADMIN_PORT)}"
+shutdown_timeout_secs: 120
+""".encode()
+
+
+_SITE_TLS: Final = f"""\
+      certificates: [{{cert_path: {layout.TLS}/tls.crt, key_path: {layout.TLS}/tls.key}}]
+      client_ca: {{ca_path: {layout.TLS}/ca.crt}}
+      client_cert_mode: require"""
+
+
+def _topology(folder: str) -> str:
+    return f"""\
+topology:
+  files: [{folder}/{TOPOLOGY_KEY}]
+  optional: true  # the operator may start later; nothing is served until it has written the file
+  certs_dir: {layout.TLS}
+  credentials_dir: {layout.CREDENTIALS}
+  cluster_defaults: {{connection_timeout_ms: 3000, first_byte_timeout_ms: 120000, read_timeout_ms: 120000}}"""

@@ -1,0 +1,1 @@
+"""A site's folder in place of a Kubernetes API server, for a machine without Kubernetes."""

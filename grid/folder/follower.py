@@ -1,0 +1,69 @@
+"""Keep a FolderApi and the mounted Secrets in step with the administrator's files."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from grid.folder.api import FolderApi
+from grid.folder.declared import Contents, DeclaredResources, read_contents
+from grid.folder.layout import STATE, FolderError
+from grid.folder.mounts import mount_secrets
+from grid.kube.api import KubeError
+
+log = logging.getLogger(__name__)
+POLL_S: Final = 0.5
+
+
+@dataclass(slots=True)
+class FolderFollower:
+    """Polls the files, which also works on network file systems. `problems` says what is not in force."""
+
+    root: Path
+    api: FolderApi
+    declared: DeclaredResources
+    problems: tuple[str, ...] = ()
+    _last_read: Contents | None = None
+    _in_force: Contents | None = None
+
+    async def run(self) -> None:
+        """Follow edits until cancelled."""
+        while True:
+            await asyncio.sleep(POLL_S)
+            await self.poll()
+
+    async def poll(self) -> None:
+        """Read the files. A change counts once two reads agree, since an editor may be halfway through."""
+        contents = await asyncio.to_thread(read_contents, self.root)
+        is_settled = contents == self._last_read
+        self._last_read = contents
+        if not is_settled or contents == self._in_force:
+            return
+        await asyncio.to_thread(self.declared.update, contents)
+        problems = self.declared.problems
+        try:
+            await self.publish()
+        except FolderError as error:
+            problems += error.problems
+            self._in_force = None
+        else:
+            self._in_force = contents
+            log.info("files read", extra={"count": len(self.declared.documents)})
+        for problem in problems:
+            if problem not in self.problems:
+                log.error("edit refused, the resources in use stay", extra={"error": problem})
+        self.problems = problems
+
+    async def publish(self) -> None:
+        """Put the declared resources in force. Raises FolderError."""
+        documents = self.declared.documents
+        try:
+            await asyncio.to_thread(mount_secrets, self.root, documents.values(), self.declared.namespace)
+            await self.api.declare(documents)
+        except OSError as error:
+            raise FolderError(f"cannot write to {self.root / STATE}: {error.strerror}") from None
+        except KubeError as error:
+            raise FolderError(error.message) from None

@@ -1,0 +1,36 @@
+"""Where things are in a site's folder.
+
+operator.env                         the operator's settings
+resources/*.yaml, secrets/*.yaml     what an administrator declares
+state/                               what the operator writes; it holds keys, and git ignores it
+  objects/PLURAL/NAME.json           each object with its status
+  configmaps/NAMESPACE/NAME/KEY      overlays and topologies, for the gateways
+  tls/                               the Secret site-tls, with the networks' CAs
+  credentials/NAME/KEY               the Secrets that providers and probes name
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+SETTINGS: Final = "operator.env"
+RESOURCES: Final = "resources"
+SECRETS: Final = "secrets"
+STATE: Final = "state"
+LOCK: Final = f"{STATE}/lock"
+OBJECTS: Final = f"{STATE}/objects"
+CONFIGMAPS: Final = f"{STATE}/configmaps"
+TLS: Final = f"{STATE}/tls"
+CREDENTIALS: Final = f"{STATE}/credentials"
+
+# What Kubernetes allows. These also keep a name or a key from leaving its folder.
+NAME_PATTERN: Final = r"^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$"
+KEY_PATTERN: Final = r"^\.?[-_a-zA-Z0-9][-._a-zA-Z0-9]{0,250}$"
+
+
+class FolderError(Exception):
+    """The folder cannot be used. Each problem names a file and says what to do, and quotes no value."""
+
+    def __init__(self, *problems: str) -> None:
+        super().__init__("\n".join(problems))
+        self.problems = problems

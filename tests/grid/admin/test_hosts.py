@@ -1,0 +1,147 @@
+"""grid-admin writes and updates the folder of a site without Kubernetes."""
+
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+
+from edge.config.load import load_partial
+from grid.admin.main import main
+from grid.folder.declared import read_declared
+from tests.kit.sites import render
+
+SITES = Path("sites")
+NETWORK = SITES / "east/resources/network.yaml"
+
+
+def admin(command):
+    return main(shlex.split(command))
+
+
+def files():
+    return {path: path.read_bytes() for path in SITES.rglob("*") if path.is_file()}
+
+
+def revoke(*names):
+    values = yaml.safe_load((SITES / "grid.yaml").read_text())
+    values["trust"]["revokedSites"] = list(names)
+    (SITES / "grid.yaml").write_text(yaml.safe_dump(values))
+
+
+@pytest.fixture(autouse=True)
+def in_an_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("flags", "gateways", "bound"),
+    [
+        ("--host 10.0.0.1 --model m=http://127.0.0.1:8000", ["edge", "provider"], "10.0.0.1"),
+        ("--host fd00::1 --role provider", ["provider"], "[fd00::1]"),
+        ("--host gpu.example --role edge", ["edge"], "0.0.0.0"),
+        ("--host 203.0.113.1 --listen 10.0.0.1", ["edge", "provider"], "10.0.0.1"),
+    ],
+)
+def test_a_machine_gets_a_unit_and_a_configuration_for_each_part(flags, gateways, bound):
+    assert admin(f"init east {flags}") == 0
+    units = sorted(path.stem.removeprefix("grid-east-") for path in SITES.glob("east/systemd/*.service"))
+    assert units == sorted([*gateways, "operator"])
+    assert sorted(path.stem for path in SITES.glob("east/*.yaml")) == gateways
+    for name in gateways:
+        (listener,) = load_partial(SITES / f"east/{name}.yaml", {}).gateway.listeners
+        assert listener.address.rpartition(":")[0] == bound
+    assert f"GRID_SWIM_BIND={bound}:7946" in (SITES / "east/operator.env").read_text()
+    before = files()
+    assert admin(f"init east {flags}") == 0
+    assert files() == before
+
+
+def test_the_gateways_are_valid_before_the_operator_has_run():
+    admin("init east --host 127.0.0.1")
+    for name in ("edge", "provider"):
+        argv = [sys.executable, "-m", "edge", "-t", "-c", f"sites/east/{name}.yaml"]
+        subprocess.run(argv, check=True, capture_output=True)
+
+
+def test_git_would_commit_no_key():
+    subprocess.run(["git", "init", "-q"], check=True)
+    admin("init east --host 10.0.0.1")
+    listed = subprocess.check_output(["git", "ls-files", "--others", "--exclude-standard"], text=True).split()
+    assert str(NETWORK) in listed
+    assert [name for name in listed if "/secrets/" in name or "/state/" in name] == []
+    assert (SITES / "east/state").stat().st_mode & 0o077 == 0
+
+
+@pytest.mark.apiserver
+def test_a_machine_has_the_resources_and_filters_of_the_chart():
+    options = "init east --region eu --model m=http://a:1"
+    admin(f"{options} --host 10.0.0.1")
+    admin(f"{options} --dir cluster")
+    trust = yaml.safe_load((SITES / "grid.yaml").read_text())["trust"]
+    chart = render(Path("cluster"), "east", {"trust": trust})
+    for document in read_declared(SITES / "east", "grid-system").documents.values():
+        if document["kind"] != "Secret":
+            document["spec"].pop("gatewayEndpoint", None)  # the Service's address
+            for gateway in document["spec"].get("gatewayRefs", ()):
+                del gateway["statusEndpoint"]  # optional in the chart
+            assert document == chart[document["kind"], document["metadata"]["name"]]
+    for name in ("edge", "provider"):
+        texts = (SITES / f"east/{name}.yaml").read_text(), chart["ConfigMap", name]["data"]["praxis.yaml"]
+        chains = [yaml.safe_load(text)["filter_chains"][0]["filters"] for text in texts]
+        assert [each["filter"] for each in chains[0]] == [each["filter"] for each in chains[1]]
+
+
+def test_a_unit_quotes_its_folder():
+    admin("init east --host 10.0.0.1 --dir 'my 100% $ites'")
+    unit = Path("my 100% $ites/east/systemd/grid-east-operator.service").read_text()
+    assert f'--dir "{Path.cwd()}/my 100%% $$ites/east"\n' in unit
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "message"),
+    [
+        ("init east --host 10.0.0.1", "join east", "pass --host"),
+        ("init east", "join east --host 10.0.0.1", "omit --host"),
+        ("init east", "update-trust east", "helm upgrade"),
+        ("request east", "init east --role edge", "need --host"),
+        ("request east", "init east --host a --cert-manager", "needs Kubernetes"),
+        ("request east", "init east --host a --role edge --model m=http://a", "provides no models"),
+    ],
+)
+def test_a_command_that_contradicts_the_site_changes_nothing(capsys, first, second, message):
+    assert admin(first) == 0
+    before = files()
+    assert admin(second) == 1
+    assert message in capsys.readouterr().err
+    assert files() == before
+
+
+@pytest.mark.parametrize("address", ["0.0.0.0", "10.0.0.1:7946", "10.0.0.256", "http://a", ""])
+def test_a_host_needs_an_address_that_others_can_dial(capsys, address):
+    with pytest.raises(SystemExit):
+        admin(f"init east --host '{address}'")
+    assert "at which other sites reach this machine" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("after", ["", "  # mine too\n  gridId: mine\n"])
+def test_update_trust_changes_only_the_trust(after):
+    admin("init east --host 10.0.0.1")
+    NETWORK.write_text(f"# mine\n{NETWORK.read_text()}{after}")
+    revoke("west")
+    expected = files()
+    expected[NETWORK] = expected[NETWORK].replace(b"revokedSites: []", b"revokedSites:\n    - west")
+    assert admin("update-trust east") == 0
+    assert files() == expected
+
+
+def test_an_old_grid_file_undoes_no_revocation(capsys):
+    admin("init east --host 10.0.0.1")
+    revoke("west")
+    admin("update-trust east")
+    revoke()
+    assert admin("update-trust east") == 1
+    assert "does not revoke west" in capsys.readouterr().err
+    assert "- west" in NETWORK.read_text()
