@@ -5,11 +5,19 @@ The final HTTP chunk is omitted too, for clients that only check the framing.
 
 from __future__ import annotations
 
+import json
 from typing import Final
+
+import msgspec
 
 from edge.wire.errors import error_body
 
 _DONE: Final = b"data: [DONE]"
+_MEMBERS: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
+_TRUE: Final = (b"true", b'"true"')
+_SHORT_REST: Final = 1024  # bytes
+_BACKSLASH: Final = ord("\\")
+_STREAM_FIELD: Final = b'name="stream"\r\n\r\ntrue'
 
 
 def is_event_stream(content_type: bytes | None) -> bool:
@@ -18,9 +26,37 @@ def is_event_stream(content_type: bytes | None) -> bool:
 
 
 def asks_for_stream(body: bytes | bytearray) -> bool:
-    """Search a request instead of parsing it. Inside a string the quotes would be escaped."""
+    """Whether a request's own `stream` is true, in JSON or in a form. A nested one does not count."""
     at = body.rfind(b'"stream"')
-    return at >= 0 and b"true" in body[at + 8 : at + 16]
+    if at < 0:
+        return False
+    if body.startswith(b"--"):
+        return _STREAM_FIELD in body
+    # SDKs put the field after the prompt. If the rest closes one object, the prompt need not be parsed.
+    if len(body) - at <= _SHORT_REST and body[at - 1] != _BACKSLASH:
+        try:
+            return _is_stream_true(b"{" + bytes(body[at:]))
+        except (ValueError, RecursionError):
+            pass
+    try:
+        return _is_stream_true(body)
+    except (ValueError, RecursionError):
+        return _parse_leniently(body).get("stream") in (True, "true")
+
+
+def _is_stream_true(text: bytes | bytearray) -> bool:
+    """Read the field of a JSON object. Raises ValueError or RecursionError."""
+    value = _MEMBERS(text).get("stream")
+    return value is not None and bytes(value) in _TRUE
+
+
+def _parse_leniently(body: bytes | bytearray) -> dict[str, object]:
+    """Parse JSON that msgspec rejects for a lone surrogate. Anything but an object counts as empty."""
+    try:
+        found = json.loads(body, strict=False)
+    except (ValueError, RecursionError):
+        return {}
+    return found if isinstance(found, dict) else {}
 
 
 def is_between_events(tail: bytes) -> bool:
