@@ -19,7 +19,13 @@ from edge.chain import Exchange, Request, Response, Traits, refuse
 from edge.config.paths import normalise
 from edge.filters.context import FilterContext
 from edge.filters.json_body_field.options import Options
-from edge.filters.json_body_field.other_models import FORM_FIELDS, chooses_model, without_other_models
+from edge.filters.json_body_field.other_models import (
+    FORM_FIELDS,
+    chooses_model,
+    has_model_tool,
+    lists_tools,
+    without_other_models,
+)
 from edge.filters.multipart import find_field, is_multipart
 from edge.routing.response_ids import match_path
 
@@ -112,11 +118,15 @@ class JsonFieldReader:
 
     def _refuse_aliases(self, members: dict[str, msgspec.Raw]) -> None:
         """Raise ValueError if a backend could read another top-level key as this field."""
-        for key in members:
+        for key, value in members.items():
+            if key in self._safe_keys:
+                continue
             if key != self.name and self._is_alias(key):
                 raise ValueError(f"'{self.name}' must appear once, in exactly this spelling")
             if self.guards_model and chooses_model(key):
                 self.found_other_models = True
+            elif self.guards_model and lists_tools(key):
+                self.found_other_models |= has_model_tool(value)
             elif len(self._safe_keys) < _CACHE_SIZE and len(key) <= _MAX_CACHED_KEY:
                 self._safe_keys.add(key)
 

@@ -287,3 +287,37 @@ async def test_a_web_page_needs_a_key(tmp_path, header, has_keys, status):
         await office.start(has_keys=has_keys)
         assert (await office.ask("hi", header)).status == status
     assert len(prompts(own)) == (status == 200)
+
+
+SCHEMA = {"type": "object", "properties": {"model": {"type": "string"}}}
+CLIENT_TOOLS = [
+    {"type": "function", "function": {"name": "fusion", "parameters": SCHEMA}},
+    {"type": "function", "name": "flat", "parameters": {"model": "an old-style schema"}},
+    {"name": "Task", "input_schema": SCHEMA},
+    {"type": "web_search"},
+]
+
+
+@pytest.mark.parametrize(
+    ("field", "tool"),
+    [
+        ("tools", {"type": "advisor_20260301", "name": "advisor", "model": "costly"}),
+        ("tools", {"type": "image_generation", "Model": "costly"}),
+        ("tools", {"type": "openrouter:next", "parameters": {"analysis_models": ["costly"]}}),
+        ("tools", {"type": "openrouter:fusion"}),
+        ("Tools", {"type": "openrouter:advisor"}),
+        ("plugins", {"id": "fusion"}),
+        ("plugins", {"id": "auto-router", "allowed_models": ["costly"]}),
+    ],
+)
+@in_virtual_time
+async def test_no_tool_runs_another_model(tmp_path, field, tool):
+    async with Office(tmp_path) as office:
+        own = await office.add()
+        await office.start()
+        for tools in (CLIENT_TOOLS, [tool, *CLIENT_TOOLS], [tool]):
+            assert (await office.ask(**{field: tools}, tool_choice="auto")).status == 200
+        assert (await office.ask(**{field: [{}] * 4097})).status == 400
+    bodies = [json.loads(each.body) for each in own.backend.received]
+    assert [body.get(field) for body in bodies] == [CLIENT_TOOLS, CLIENT_TOOLS, None]
+    assert ["tool_choice" in body for body in bodies] == [True, True, field != "tools"]
