@@ -26,6 +26,7 @@ from edge.config.short_form import is_short_form
 from edge.filters.api_key_auth.key_file import parse_keys, render_keys
 from edge.filters.api_key_auth.options import MAX_FILE_BYTES, ApiKey, parse_time
 from edge.filters.context import FilterConfigError, SecretReader
+from edge.filters.grid_route.options import Options as RouteOptions
 from grid import atomic
 
 _LIFETIME = re.compile(r"([0-9]{1,9})([smhd])")
@@ -56,6 +57,32 @@ def configured_key_file(config: Path, environ: Mapping[str, str]) -> Path:
     if len(files) > 1:
         raise KeysUnchanged(f"{config} names several key files: choose one with --keys-file")
     return Path(files.pop())
+
+
+def configured_models(config: Path, environ: Mapping[str, str]) -> set[str] | None:
+    """Return the models that clients can name; None if the configuration is unreadable or does not say."""
+    try:
+        chains = load_partial(config, environ).gateway.filter_chains
+    except ConfigRejected:
+        return None
+    names: set[str] = set()
+    for chain in chains:
+        for entry in chain.filters:
+            if entry.filter == "router":
+                return None
+            if entry.filter != "grid_route":
+                continue
+            try:
+                options = RouteOptions.model_validate(
+                    entry.options, context=LoadContext(environ, config.parent)
+                )
+            except ValidationError:
+                return None
+            if options.overlay_file is not None:
+                return None
+            names.update(candidate.name for candidate in options.candidates)
+            names.update(options.logical_models)
+    return names or None
 
 
 def expiry_time(given: str, now: float) -> str:

@@ -33,7 +33,15 @@ from edge.admin.secret_check import find_missing_secrets
 from edge.arguments import build_parser
 from edge.config.load import load, load_partial
 from edge.config.problems import ConfigRejected
-from edge.key_store import KeysUnchanged, configured_key_file, create_key, expiry_time, list_keys, revoke_keys
+from edge.key_store import (
+    KeysUnchanged,
+    configured_key_file,
+    configured_models,
+    create_key,
+    expiry_time,
+    list_keys,
+    revoke_keys,
+)
 from edge.overlay_reload import count_reload, watch_overlays
 from edge.reports import configured_usage_file, key_report, usage_report
 from edge.server.build import build
@@ -107,7 +115,20 @@ def _edit_keys(args: argparse.Namespace, config: Path) -> int:
     expires = None if args.expires is None else expiry_time(args.expires, time.time())
     key = create_key(file, args.tenant, expires, args.models)
     sys.stderr.write(f"Added the key's hash to {file}. The key itself cannot be shown again.\n")
+    if args.models:
+        _warn_of_unknown_models(args.models, config)
     return _print(f"{key}\n")
+
+
+def _warn_of_unknown_models(models: list[str], config: Path) -> None:
+    """It is no error, since the model may be added later."""
+    known = configured_models(config, os.environ)
+    if known is None:
+        return
+    for model in models:
+        if model not in known:
+            listed = ", ".join(sorted(known))
+            sys.stderr.write(f"praxis-edge: warning: {config} has no model {model!r}; it has {listed}\n")
 
 
 def _show_usage(args: argparse.Namespace, config: Path) -> int:

@@ -166,3 +166,12 @@ def test_an_unclear_limit_creates_no_key(run, option, value):
     code, key, told = run("key", "create", "alice", option, value)
     assert (code, key, Path("keys.json").exists()) == (1, "", False)
     assert option in told
+
+
+def test_a_model_that_the_configuration_lacks_gets_a_warning(run):
+    code, key, told = run("key", "create", "alice", "--models", "m,typo")
+    assert (code, stored()) == (0, [entry("alice", key)])
+    assert told.splitlines()[1:] == ["praxis-edge: warning: praxis.yaml has no model 'typo'; it has m"]
+    assert "warning" not in run("key", "create", "bob", "--models", "m")[2]
+    Path("praxis.yaml").unlink()
+    assert "warning" not in run("key", "create", "eve", "--models", "x", "--keys-file", "keys.json")[2]
