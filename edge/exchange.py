@@ -11,8 +11,8 @@ from edge.routing.load import ActiveAttempt
 from edge.routing.mcp_message import McpMessage
 from edge.telemetry.model_calls import runs_model
 from edge.telemetry.token_usage import Tokens, UsageReader
-from edge.wire.errors import error_response
-from edge.wire.faults import Cause, End, LocalFault, RemoteFault
+from edge.wire.errors import SPENDING_RETRY_S, error_response
+from edge.wire.faults import SPENDING_STOPS, Cause, End, LocalFault, RemoteFault
 from edge.wire.handler import WAIT, Handler, Peer
 from edge.wire.load_balancing import KeyFrom
 from edge.wire.messages import Reply, Request, Response
@@ -66,7 +66,7 @@ class Exchange(Handler):
         "_checkpoint",
         "_proceed",
         "_resume_at",
-        "_skip_cause",
+        "_skip_fault",
         "active_attempt",
         "allowed_models",
         "allowed_origin",
@@ -120,7 +120,7 @@ class Exchange(Handler):
         self._chain = chain
         self.configuration = chain  # routes the request: its own chain, or a later one after `follow`
         self._checkpoint: _Checkpoint | None = None
-        self._skip_cause: Cause | None = None
+        self._skip_fault: RemoteFault | None = None
         self._proceed: Callable[[Response | Cluster], None] | None = None
         self._resume_at = 0
         self.request = request
@@ -155,7 +155,7 @@ class Exchange(Handler):
         self.is_external = False  # grid_route: the candidate is a third party's API
         self.is_unjudged = False  # grid_route: the attempt's outcome is not on the health board yet
         self.was_shed = False  # grid_route: the attempt's 503 came from a server that is only busy
-        self.probe_path = b""  # grid_route: the path as the client sent it, if the candidate may be probed
+        self.probe_path = b""  # grid_route: the path as the client sent it, where a probe may go
         self.take_back: Callable[[Exchange, Reply], bool] | None = None  # grid_route: see `takes_back`
         self.record: Callable[[], str] | None = None  # grid_route, jwt_auth: further JSON log fields
         self.rewriter = None  # grid_route: replaces Responses API IDs
@@ -230,7 +230,8 @@ class Exchange(Handler):
             return
         outcome: Response | Cluster
         try:
-            outcome = rest() or self._run_body(self._resume_at)
+            response = rest()
+            outcome = self._run_body(self._resume_at) if response is None else self._skip_or_respond(response)
         except Exception:
             log.exception("filter failed")
             outcome = refuse(self, 500, "internal_error")
@@ -256,9 +257,9 @@ class Exchange(Handler):
         if proceed is not None and self.end is None:
             proceed(WAIT)
 
-    def skip_candidate(self, cause: Cause) -> None:
+    def skip_candidate(self, cause: Cause, *, is_unproven: bool = False) -> None:
         """Fail over from a per-attempt filter. The response it returns is used if no candidate is left."""
-        self._skip_cause = cause
+        self._skip_fault = RemoteFault(cause, unsent=True, is_unproven=is_unproven)
 
     def clear_route(self) -> None:
         """Discard an earlier filter's candidate and its credential, before routing the request elsewhere."""
@@ -287,12 +288,17 @@ class Exchange(Handler):
             if self._chain is not chain:  # the router has called `follow`
                 return response or self._run_body(0)
             if response is not None:
-                cause, self._skip_cause = self._skip_cause, None
-                if cause is None:
-                    self._resume_at = index + 1
-                    return response
-                return self._next_attempt(RemoteFault(cause, unsent=True)) or response
+                self._resume_at = index + 1
+                return self._skip_or_respond(response)
         return self.upstream or refuse(self, 404, "no_route")
+
+    def _skip_or_respond(self, response: Response) -> Response | Cluster:
+        """Return a body filter's response, unless it called `skip_candidate` and another one is left."""
+        fault = self._skip_fault
+        if fault is None:
+            return response
+        self._skip_fault = None
+        return self._next_attempt(fault) or response
 
     def _next_attempt(self, fault: RemoteFault) -> Response | Cluster | None:
         """Restore the request and run the per-attempt filters for the next candidate, if there is one."""
@@ -342,6 +348,10 @@ class Exchange(Handler):
         """Build a 502, 503 or 504 response that reveals no topology."""
         self.fault = fault
         self.unsent = fault.unsent
+        for attempt in self.attempts:
+            # The server that was tried last was only the last resort after the paid API.
+            if fault.unsent and attempt.cause in SPENDING_STOPS:
+                return refuse(self, 503, f"upstream_{attempt.cause.value}", retry_after_s=SPENDING_RETRY_S)
         retry_after = 1 if fault.status == 503 else None
         return refuse(self, fault.status, f"upstream_{fault.cause.value}", retry_after_s=retry_after)
 

@@ -46,6 +46,7 @@ BY_CAUSE: Final = {
     Cause.BUSY: FailurePolicy(is_local=True),
     Cause.DECLINED: FailurePolicy(),  # judged by the refusal itself
     Cause.SPENDING_CAP: FailurePolicy(is_local=True),
+    Cause.SPENDING_UNSAVED: FailurePolicy(is_local=True),
     Cause.TENANT_CIRCUIT_OPEN: FailurePolicy(is_local=True),
     Cause.UNSENT: FailurePolicy(breaker="cluster"),
     Cause.REJECTED: FailurePolicy(Sign.NOT_READY),

@@ -1,17 +1,50 @@
 """Turn the servers' states into the candidates that one request avoids.
 
-This is where money is protected: with least-request, a provider outside the grid replaces the own ones only
-when those are failing or down, unless the operator lets load spill there.
+This is where money is protected. A failure that a client may have caused never moves a request to a provider
+outside the grid. Nor does load, unless the operator lets it spill there.
 """
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
+from edge.routing.gates import open_to_new, resident
 from edge.routing.health import State
 from edge.routing.health_board import HealthBoard
 from edge.routing.select import RouteQuery, SelectionPolicy, has_own
 from edge.routing.snapshot import Route
+from grid.contract.overlay import Candidate
 
 StableIds = tuple[str, ...]
+
+
+@dataclass(slots=True)
+class _Troubles:
+    """A route's candidates by what one request knows against them.
+
+    unable: failing or down.
+    doubted: this tenant met a failure there that nothing has confirmed.
+    undecided: doubted, awaiting a probe, or behind a circuit that requests opened.
+    shedding: busy, or has declined this request.
+    """
+
+    unable: StableIds = ()
+    busy: StableIds = ()
+    failing_own: StableIds = ()
+    doubted: StableIds = ()
+    undecided: StableIds = ()
+    shedding: StableIds = ()
+
+
+def is_own(candidate: Candidate, route: Route) -> bool:
+    """Return whether a request to *candidate* is known to cost no money.
+
+    A static candidate need not say. Beside one that is marked `external`, that means that it is not.
+    """
+    if not candidate.may_be_external:
+        return True
+    is_unmarked = candidate.external is None and candidate.tier is None
+    return is_unmarked and any(each.external for each in route.candidates)
 
 
 def suspects(route: Route, board: HealthBoard) -> StableIds:
@@ -23,32 +56,87 @@ def exclusions(
     route: Route, query: RouteQuery, policy: SelectionPolicy, board: HealthBoard, now: float
 ) -> list[StableIds]:
     """Return the sets of candidates to leave out, strictest first. The first that leaves one applies."""
-    unable: list[str] = []
-    busy: list[str] = []
-    external: list[str] = []
-    failing_own: list[str] = []
-    is_undecided = False
-    for each in route.candidates:
-        state = board.avoided_as(each.cluster, now)
+    troubles = _find_troubles(route, query, board, now)
+    unable = troubles.unable
+    not_unable = troubles.undecided
+    if query.load is None and not policy.spills_outside:  # the other spreads know nothing of load
+        not_unable += troubles.shedding
+    paid = _paid_in_place_of(not_unable, route, policy, unable)
+    if paid:
+        preferred = [unable + paid + troubles.busy, unable + paid]
+        # After an open circuit, the client is told of that, not of another server that is down.
+        last_resorts = [] if query.circuit_open else [paid]
+    elif _only_load_would_pay(route, query, policy, troubles):
+        # While an own candidate is left, selection keeps load away from third parties by itself.
+        external = [each.stable_id for each in route.candidates if each.may_be_external]
+        preferred = [unable + tuple([each for each in external if query.declined or each in troubles.busy])]
+        last_resorts = []
+    else:
+        preferred = [unable + troubles.busy, unable]
+        # A third party is never probed, so clients may have made it look unable.
+        last_resorts = [troubles.failing_own, ()]
+    if troubles.doubted:
+        preferred = [each + troubles.doubted for each in preferred] + preferred
+    return preferred + last_resorts
+
+
+def _find_troubles(route: Route, query: RouteQuery, board: HealthBoard, now: float) -> _Troubles:
+    troubles = _Troubles()
+    for candidate in route.candidates:
+        key = candidate.stable_id
+        state = board.avoided_as(candidate.cluster, now)
         if state is State.SERVING:
-            state = board.avoided_as(each.stable_id, now)
+            state = board.avoided_as(key, now)
+        doubt = board.doubt_of(key, query.tenant, now)
+        if doubt is not None and doubt.is_final and state is not State.DOWN:
+            state = State.FAILING
+        if state is State.FAILING or state is State.DOWN:
+            troubles.unable += (key,)
+            if state is State.FAILING and is_own(candidate, route):
+                troubles.failing_own += (key,)
+            continue
         if state is State.BUSY:
-            busy.append(each.stable_id)
-        elif state is not State.SERVING:
-            unable.append(each.stable_id)
-        elif board.holds_requests(each.stable_id) and each.stable_id not in query.tried:
-            is_undecided = True
-        if each.may_be_external:
-            external.append(each.stable_id)
-        elif state is State.FAILING:
-            failing_own.append(each.stable_id)
-    if is_undecided:
-        return [(*unable, *busy, *external), (*unable, *external), tuple(unable)]
-    if query.load is not None and not policy.spills_outside:
-        failed = [each for each in query.tried if each not in query.declined or each in unable]
-        has_idle = has_own(route, (*query.tried, *unable, *busy), policy)
-        if not has_idle and has_own(route, (*failed, *unable), policy):
-            # While an own candidate is left, selection keeps load away from third parties by itself.
-            return [(*unable, *[each for each in external if query.declined or each in busy])]
-    # A third party is never probed, so a single client may have made it look unable.
-    return [(*unable, *busy), tuple(unable), tuple(failing_own), ()]
+            troubles.busy += (key,)
+        if key in query.declined or (state is State.BUSY and key not in query.tried):
+            troubles.shedding += (key,)
+        if key in query.circuit_open:
+            troubles.undecided += (key,)
+        elif key in query.tried:
+            continue
+        elif query.load is not None and board.holds_requests(key):  # least-request waits for the probe
+            troubles.undecided += (key,)
+        elif doubt is not None:
+            troubles.undecided += (key,)
+            troubles.doubted += (key,)
+    return troubles
+
+
+def _paid_in_place_of(
+    avoided: StableIds, route: Route, policy: SelectionPolicy, unable: StableIds
+) -> StableIds:
+    """Return the third parties that would get the request only because an own candidate is *avoided*."""
+    if not avoided:
+        return ()
+    paid: StableIds = ()
+    is_behind_own = False
+    avoids_own = False
+    for candidate in open_to_new(resident(route.candidates, policy.sites)):
+        if not is_own(candidate, route):
+            if is_behind_own:
+                paid += (candidate.stable_id,)
+        elif candidate.stable_id not in unable:
+            is_behind_own = True
+            avoids_own |= candidate.stable_id in avoided
+    return paid if avoids_own else ()
+
+
+def _only_load_would_pay(
+    route: Route, query: RouteQuery, policy: SelectionPolicy, troubles: _Troubles
+) -> bool:
+    """Return whether the own candidates that work are all busy, and the operator lets no load spill."""
+    if query.load is None or policy.spills_outside:
+        return False
+    if has_own(route, (*query.tried, *troubles.unable, *troubles.busy), policy):
+        return False
+    failed = [each for each in query.tried if each not in query.declined]
+    return has_own(route, (*failed, *troubles.unable), policy)

@@ -6,8 +6,9 @@
     down      cannot be reached
 
 A client's request can cause an error or a long silence at a sound server. Such evidence only makes the server
-suspect, and the gateway's own probe decides. Where no probe can be sent, errors count once several tenants
-have met them.
+suspect, and the gateway's own probe decides. Where no probe can be sent, it counts once several tenants have
+met it. Until then the state does not change, and only the tenant that met it prefers other servers. If the
+gateway has no other tenant, nothing more can be learned, so that tenant may go to a paid API too.
 
 A server that is not serving is avoided for a while. Then a probe or one request tries it again. Times are
 monotonic seconds.
@@ -50,6 +51,7 @@ class Sign(StrEnum):
     SILENCE = "silence"  # no answer or event within the timeout
     ABANDONED = "abandoned"  # the client left before any answer or event
     UNREACHABLE = "unreachable"
+    CIRCUIT_OPEN = "circuit_open"  # not sent, after failures that clients' requests may have caused
 
 
 @dataclass(slots=True)
@@ -60,6 +62,7 @@ class Evidence:
     has_company: other requests are open at the server.
     can_probe: the gateway can test the server with a request of its own.
     retry_after_s: the wait that the server asked for; 0 if none.
+    is_only_tenant: the gateway has seen no other tenant.
     """
 
     sign: Sign
@@ -69,12 +72,29 @@ class Evidence:
     has_company: bool = False
     can_probe: bool = False
     retry_after_s: float = 0.0
+    is_only_tenant: bool = False
+
+
+@dataclass(slots=True)
+class Doubt:
+    """One tenant's reason to prefer other servers: it met a failure that nothing has confirmed yet.
+
+    is_final: no probe and no other tenant could confirm it, so for this tenant the server is failing.
+    """
+
+    since: float
+    until: float
+    avoid_s: float
+    is_final: bool
 
 
 class ServerHealth:
     """The state of one model at one cluster, or of a whole cluster if `model` is empty.
 
     suspicion: the evidence that a probe has yet to confirm or refute.
+    doubts: the unconfirmed failures, by the tenant that met them.
+    is_cut_off: an open circuit keeps requests away, so only a probe can notice that it is unreachable.
+    good_path: the path at which it last succeeded, and so where a probe goes.
     avoid_until: when it may be tried again.
     listed_at: since when Grid had reported it as up, at its last failure.
     progress_at: when it last began or completed an answer.
@@ -86,10 +106,14 @@ class ServerHealth:
         self.state = State.SERVING
         self.cause = ""
         self.suspicion: Sign | None = None
+        self.doubts: dict[str | None, Doubt] = {}
+        self.is_cut_off = False
+        self.good_path = b""
         self.avoid_until = 0.0
         self.listed_at = 0.0
         self.progress_at = -math.inf
         self._failed_at = -math.inf
+        self._probed_at = -math.inf
         self._avoid_s = 0.0
         self._asked_for_time = False
         self._errors = 0
@@ -99,16 +123,25 @@ class ServerHealth:
 
     @property
     def is_troubled(self) -> bool:
-        return self.state is not State.SERVING or self.suspicion is not None
+        return self.state is not State.SERVING or self.suspicion is not None or bool(self.doubts)
 
     @property
     def holds_requests(self) -> bool:
-        """Whether requests should wait for the probe. Impatient clients are too weak a reason for that."""
-        return self.suspicion is not None and self.suspicion is not Sign.ABANDONED
+        """Whether requests should wait for the probe. Impatient clients or an old error are too weak."""
+        if self.suspicion is None:
+            return False
+        return self.suspicion is not Sign.ABANDONED and self.suspicion is not Sign.CIRCUIT_OPEN
+
+    def doubt_of(self, tenant: str | None, now: float) -> Doubt | None:
+        doubt = self.doubts.get(tenant)
+        if doubt is None or now >= doubt.until:
+            return None
+        return doubt
 
     def observe(self, evidence: Evidence, now: float) -> None:
         """Take the outcome of a client's request."""
         sign = evidence.sign
+        self.is_cut_off = sign is Sign.CIRCUIT_OPEN
         if sign is Sign.SUCCESS:
             self.progress(evidence.sent_at, now, is_complete=True)
         elif sign is Sign.UNREACHABLE:
@@ -123,16 +156,21 @@ class ServerHealth:
             self._observe_unavailable(evidence, now)
         elif sign is Sign.ERROR:
             self._observe_error(evidence, now)
+        elif sign is Sign.CIRCUIT_OPEN:
+            self._observe_open_circuit(evidence, now)
         elif self.progress_at <= evidence.sent_at:  # otherwise only this request was slow
             self._observe_no_answer(evidence, now)
 
     def progress(self, sent_at: float, now: float, *, is_complete: bool) -> None:
         """Note a good answer or its start. One that was asked for before a failure does not undo it."""
         self.progress_at = now
+        self.is_cut_off = False
         self._abandoned = 0
         if is_complete:
             self._errors = 0
             self.suspicion = None
+        if self.doubts:
+            self.drop_doubts(sent_at)
         if self.state is State.SERVING:
             return
         is_newer = sent_at >= self._failed_at
@@ -162,8 +200,15 @@ class ServerHealth:
         else:
             self._avoid(State.FAILING, failure, now, _AFTER_ERRORS_S)
 
-    def start_trial(self, now: float) -> None:
+    def drop_doubts(self, until: float) -> None:
+        """Forget the doubts that arose up to the time *until*."""
+        self.doubts = {tenant: doubt for tenant, doubt in self.doubts.items() if doubt.since > until}
+
+    def start_trial(self, now: float, tenant: str | None = None) -> None:
         """Hold other requests back while one tries an avoided server."""
+        doubt = self.doubts.get(tenant)
+        if doubt is not None:
+            doubt.until = max(doubt.until, now + min(doubt.avoid_s, _MAX_TRIAL_S))
         if self.state is State.SERVING or (self.state is State.BUSY and not self._asked_for_time):
             return
         self.avoid_until = max(self.avoid_until, now + min(self._avoid_s, _MAX_TRIAL_S))
@@ -179,6 +224,7 @@ class ServerHealth:
 
     def _end_suspicion(self) -> None:
         self.suspicion = None
+        self.doubts.clear()
         self._errors = 0
         self._abandoned = 0
 
@@ -189,6 +235,19 @@ class ServerHealth:
         else:
             self._suspect(evidence, now, BRIEFLY_S)
 
+    def _observe_open_circuit(self, evidence: Evidence, now: float) -> None:
+        """The breaker keeps away the further errors that would call for a probe, so ask for one now."""
+        if not evidence.can_probe or self.suspicion is not None or self.state is State.FAILING:
+            return
+        has_recent_news = now - max(self.progress_at, self._probed_at) < _AFTER_ERRORS_S
+        if self._errors > 0:
+            self.suspicion = Sign.ERROR
+        elif not has_recent_news:
+            self.suspicion = Sign.CIRCUIT_OPEN
+        else:
+            return
+        self._probed_at = now
+
     def _observe_error(self, evidence: Evidence, now: float) -> None:
         if self._errors == 0:
             self._erring_tenant = evidence.tenant
@@ -197,8 +256,12 @@ class ServerHealth:
             self._several_tenants_erred = True
         self._errors += 1
         keeps_failing = self._errors >= _ERRORS_IN_A_ROW or self.state is State.FAILING
-        if keeps_failing and (evidence.can_probe or self._several_tenants_erred):
+        if not keeps_failing:
+            return
+        if evidence.can_probe or evidence.is_only_tenant:
             self._suspect(evidence, now, _AFTER_ERRORS_S)
+        elif self._several_tenants_erred:
+            self._avoid(State.FAILING, evidence, now, _AFTER_ERRORS_S)
 
     def _observe_no_answer(self, evidence: Evidence, now: float) -> None:
         if evidence.sign is Sign.SILENCE:
@@ -209,9 +272,18 @@ class ServerHealth:
             self.suspicion = Sign.ABANDONED
 
     def _suspect(self, evidence: Evidence, now: float, avoid_s: float) -> None:
-        if not evidence.can_probe:
+        """Take a failure that the request itself may have caused."""
+        has_other_witness = any(tenant != evidence.tenant for tenant in self.doubts)
+        is_final = evidence.is_only_tenant and not evidence.can_probe
+        is_everyone = is_final and evidence.tenant is None  # without keys, all clients are one tenant
+        is_confirmed = has_other_witness or is_everyone or self.state is State.FAILING
+        if is_confirmed and not evidence.can_probe:
+            self.doubts.clear()
             self._avoid(State.FAILING, evidence, now, avoid_s)
-        elif self.suspicion is not Sign.SILENCE:
+            return
+        avoid_s = evidence.retry_after_s or avoid_s
+        self.doubts[evidence.tenant] = Doubt(now, now + avoid_s, avoid_s, is_final)
+        if evidence.can_probe and self.suspicion is not Sign.SILENCE:
             self.suspicion = evidence.sign
 
     def _avoid(self, state: State, evidence: Evidence, now: float, default_s: float) -> None:

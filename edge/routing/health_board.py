@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from edge.routing.health import ServerHealth, State
+from edge.routing.health import Doubt, ServerHealth, State
 from grid.contract.overlay import MAX_ALL_CANDIDATES
 
 _FORGET_S: Final = 60.0  # a server that no request tries has probably left the overlay
@@ -16,11 +16,13 @@ class HealthBoard:
     """The servers' states, which outlive a reload. Call `publish` after changing one.
 
     troubled: the servers that are suspect or not serving. While it is empty, routing ignores the board.
+    tenants: the first two whose requests were judged, which tells whether there are several.
     on_change: told each change of state once, with the previous state.
     """
 
     def __init__(self) -> None:
         self.troubled: dict[str, ServerHealth] = {}
+        self.tenants: set[str | None] = set()
         self.on_change: Callable[[ServerHealth, State], None] | None = None
         self._servers: dict[str, ServerHealth] = {}
         self._published: dict[str, State] = {}
@@ -33,6 +35,10 @@ class HealthBoard:
             found = ServerHealth(cluster, model)
             self._servers[key] = found
         return found
+
+    def note_tenant(self, tenant: str | None) -> None:
+        if len(self.tenants) < 2:
+            self.tenants.add(tenant)
 
     def publish(self, key: str, server: ServerHealth) -> None:
         """Make the server's state count for routing, and report it if it has changed."""
@@ -56,20 +62,22 @@ class HealthBoard:
         server.mark_down(cause, now)
         self.publish(cluster, server)
 
-    def start_trial(self, key: str, now: float) -> None:
+    def start_trial(self, key: str, now: float, tenant: str | None = None) -> None:
         server = self.troubled.get(key)
         if server is not None:
-            server.start_trial(now)
+            server.start_trial(now, tenant)
 
     def expire(self, listed_at: Mapping[str, float], now: float) -> None:
         """Drop the failures that are old, or that Grid has since seen the server recover from."""
         for key, server in list(self.troubled.items()):
-            if server.state is State.SERVING:
-                continue
             if listed_at.get(key, 0.0) > server.listed_at:
+                server.clear("listed again by Grid")
                 self.restore(key, "listed again by Grid")
-            elif now > server.avoid_until + _FORGET_S:
+            elif server.state is not State.SERVING and now > server.avoid_until + _FORGET_S:
                 self.restore(key, "no recent failure")
+            elif server.doubts and all(now > doubt.until + _FORGET_S for doubt in server.doubts.values()):
+                server.drop_doubts(now)
+                self.publish(key, server)
 
     def avoided_as(self, key: str, now: float) -> State:
         """Return the state for which new requests avoid a server; SERVING if they do not."""
@@ -77,6 +85,10 @@ class HealthBoard:
         if server is None or now >= server.avoid_until:
             return State.SERVING
         return server.state
+
+    def doubt_of(self, key: str, tenant: str | None, now: float) -> Doubt | None:
+        server = self.troubled.get(key)
+        return None if server is None else server.doubt_of(tenant, now)
 
     def holds_requests(self, key: str) -> bool:
         server = self.troubled.get(key)

@@ -76,6 +76,8 @@ class RouteQuery:
     load, prefix: inputs of least-request spreading.
     may_rebind: this request made the session's binding, and no provider has served it yet.
     declined: those of `tried` that only refused the request, which does not show that they are unable.
+    circuit_open: those of `tried` whose breaker is open after failures that requests may have caused.
+    tenant: whose request it is.
     """
 
     kind: str
@@ -88,6 +90,8 @@ class RouteQuery:
     prefix: bytes | None = None
     may_rebind: bool = False
     declined: Collection[str] = ()
+    circuit_open: Collection[str] = ()
+    tenant: str | None = None
 
 
 ANYWHERE: Final = SelectionPolicy()

@@ -75,6 +75,7 @@ REFUSALS = (
     "unsupported_protocol_version",
     "upgrade_not_supported",
     "upstream_spending_cap",
+    "upstream_spending_unsaved",
     "uri_too_long",
 )
 

@@ -10,6 +10,8 @@ from edge.wire.messages import Response
 LONGEST_RETRY_S: Final = 120
 """Beyond this Retry-After, SDKs are told not to retry: Anthropic's would sleep for all of it."""
 
+SPENDING_RETRY_S: Final = 5  # an own server may be back long before the cap ends
+
 MESSAGES: Final = {
     "backend_full": "The backend is full. Try again later.",
     "bad_request": "The request could not be understood.",
@@ -40,6 +42,7 @@ MESSAGES: Final = {
     "upstream_response_too_large": "The upstream response is larger than allowed.",
     "upstream_reset": "The upstream closed the connection before completing its response.",
     "upstream_spending_cap": "No server is available, and the fallback has reached its spending cap.",
+    "upstream_spending_unsaved": "No server is available, and the fallback's spending cannot be recorded.",
     "upstream_tls_failed": "The upstream could not be reached securely.",
     "upstream_total_timeout": "The request took longer than allowed.",
     "upstream_unsent": "No upstream is available. Try again later.",

@@ -47,6 +47,7 @@ class Cause(StrEnum):
         "declined"  # the server refused without doing any work, and the operator allows another attempt
     )
     SPENDING_CAP = "spending_cap"  # the money for this third party is used up
+    SPENDING_UNSAVED = "spending_unsaved"  # it has a cap, and the usage file cannot be written
     TENANT_CIRCUIT_OPEN = "tenant_circuit_open"  # the breaker is open for this tenant only
     TOO_LARGE = "response_too_large"
 
@@ -54,6 +55,7 @@ class Cause(StrEnum):
 TIMEOUTS = frozenset(
     (Cause.CONNECT_TIMEOUT, Cause.FIRST_BYTE_TIMEOUT, Cause.IDLE_TIMEOUT, Cause.TOTAL_TIMEOUT)
 )
+SPENDING_STOPS = frozenset((Cause.SPENDING_CAP, Cause.SPENDING_UNSAVED))
 UNAVAILABLE = frozenset(
     (
         Cause.NO_ENDPOINT,
@@ -63,6 +65,7 @@ UNAVAILABLE = frozenset(
         Cause.BUSY,
         Cause.DECLINED,
         Cause.SPENDING_CAP,
+        Cause.SPENDING_UNSAVED,
         Cause.TENANT_CIRCUIT_OPEN,
     )
 )
@@ -75,12 +78,14 @@ class RemoteFault:
     unsent: certainly no backend has worked on the request, so failover is safe.
     endpoint: "host:port" if one was chosen; for logs, never for clients.
     is_limited: a provider gateway rejected the request because of a rate or concurrency limit.
+    is_unproven: a circuit is open, after failures that clients' requests may have caused.
     """
 
     cause: Cause
     unsent: bool
     endpoint: str | None = None
     is_limited: bool = False
+    is_unproven: bool = False
 
     @property
     def status(self) -> int:

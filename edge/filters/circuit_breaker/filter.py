@@ -34,6 +34,7 @@ class Circuit:
 
     breaker: BreakerState = field(default_factory=BreakerState)
     tenant: str | None = None
+    is_proven: bool = False  # the latest failure is one that no request can cause
     asked_at: float = 0.0  # when a request last met it open
     listed_at: float = 0.0  # `Exchange.listed_at` of the latest request
 
@@ -110,9 +111,8 @@ class CircuitBreaker(_FilterMetadata):
         if wait_s is None:
             self.in_flight[exchange] = rule, len(exchange.attempts)
             return None
-        exchange.skip_candidate(
-            Cause.NO_ENDPOINT if rule.circuit.tenant is None else Cause.TENANT_CIRCUIT_OPEN
-        )
+        cause = Cause.NO_ENDPOINT if rule.circuit.tenant is None else Cause.TENANT_CIRCUIT_OPEN
+        exchange.skip_candidate(cause, is_unproven=not rule.circuit.is_proven)
         return refuse(exchange, 503, "circuit_open", retry_after_s=wait_s, fields=_STATE)
 
     def _admit_probe(self, exchange: Exchange, rule: CircuitRule) -> int | None:
@@ -170,6 +170,7 @@ class CircuitBreaker(_FilterMetadata):
             is_one_tenant = outcome == "tenant" and (
                 not breaker.failures or circuit.tenant == exchange.tenant
             )
+            circuit.is_proven = outcome == "cluster"
             after = record(breaker, rule.settings, self.now(), ok=ok, probe=decides)
             self._update(rule, after, exchange.tenant if is_one_tenant else None)
 

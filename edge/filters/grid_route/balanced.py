@@ -218,7 +218,6 @@ class BalancedFailover(RequestFailover):
         exchange.active_attempt = ActiveAttempt(
             self._balancing.load, backend, now, asks_for_stream(request.body)
         )
-        exchange.probe_path = request.path if self._may_probe(target) else b""
         has_choice = exchange.decision is not _BOUND and exchange.decision is not _CROWDED
         ceiling = candidate.max_concurrency or (candidate.learned_concurrency if has_choice else 0)
         self._sent_ceiling = ceiling > 0 and target.trusts_unsent and not self._is_pinned
@@ -226,16 +225,3 @@ class BalancedFailover(RequestFailover):
             request.fields[CEILING] = b"%d" % ceiling
         else:
             request.fields.pop(CEILING, None)
-
-    def _may_probe(self, target: RouteTarget) -> bool:
-        """Only an own server with an alternative is probed. Grid checks the providers of an overlay."""
-        is_static = self._routing.age is None
-        if (
-            not is_static
-            or target.is_hop
-            or target.candidate.may_be_external
-            or self._exchange.mcp is not None
-        ):
-            return False
-        route = self._snapshot.routes.get((INFERENCE_MODEL, self._model))
-        return route is not None and len(route.candidates) > 1

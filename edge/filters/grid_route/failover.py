@@ -44,6 +44,7 @@ class RequestFailover:
     __slots__ = (
         "_attempts",
         "_began_at",
+        "_circuit_open",
         "_declined",
         "_exchange",
         "_is_pinned",
@@ -79,6 +80,7 @@ class RequestFailover:
         self._turn = -1
         self._is_renamed = self._is_retry = False
         self._is_pinned = False
+        self._circuit_open: tuple[str, ...] = ()
         self._declined: tuple[str, ...] = ()
         self._unreached: tuple[str, ...] = ()
 
@@ -140,7 +142,9 @@ class RequestFailover:
         failed, now = self._target.candidate, routing.now()
         policy, budget = BY_CAUSE[fault.cause], routing.retry_budget
         routing.judge.on_unsent(self._exchange, fault)
-        if fault.cause is Cause.DECLINED or fault.cause is Cause.FULL or fault.is_limited:
+        if routing.judge.awaits_proof(self._exchange, fault):
+            self._circuit_open += (failed.stable_id,)
+        elif fault.cause is Cause.DECLINED or fault.cause is Cause.FULL or fault.is_limited:
             self._declined += (failed.stable_id,)
         elif policy.sign is Sign.UNREACHABLE:
             self._unreached += (failed.stable_id,)
@@ -221,9 +225,11 @@ class RequestFailover:
         """Build the route query. A request advances round robin once, however many attempts it makes."""
         routing, model = self._routing, self._model
         query = RouteQuery(INFERENCE_MODEL if self._exchange.mcp is None else MCP_TOOL, model)
+        query.tenant = self._exchange.tenant
         if self._attempts is not None:
             query.tried = self._attempts.tried
             query.declined = self._declined
+            query.circuit_open = self._circuit_open
         route = self._snapshot.routes.get((query.kind, model))
         if route is not None and (routing.is_round_robin or route.ramping):
             if self._turn < 0:
@@ -252,7 +258,7 @@ class RequestFailover:
         board = routing.judge.board
         if board.troubled:
             board.start_trial(target.cluster, now)
-            board.start_trial(target.stable_id, now)
+            board.start_trial(target.stable_id, now, exchange.tenant)
         if (self._snapshot.is_derived or self._is_renamed) and exchange.model is not None:
             self._name_model(target.candidate.name)
         self._target = target
@@ -263,6 +269,7 @@ class RequestFailover:
         exchange.credential = target.credential
         exchange.sent_at = now
         exchange.is_unjudged = True
+        exchange.probe_path = exchange.request.path
         exchange.is_external = target.candidate.external is True
         if routing.retried_clusters or exchange.take_back is not None:
             may_retry = target.cluster in routing.retried_clusters and not self._is_pinned
@@ -271,11 +278,7 @@ class RequestFailover:
             for name in CLIENT_DETAILS:
                 exchange.request.fields.pop(name, None)
         if target.is_hop:
-            fields = exchange.request.fields
-            fields[CANDIDATE] = target.candidate_header
-            fields[GRID] = target.grid
-            fields[REQUEST_ID] = routing.new_id().encode()
-            fields[REVISION] = target.revision
+            target.address_hop(exchange.request.fields, routing.new_id())
         elif self._is_retry:  # the previous target may have been a provider gateway
             fields = exchange.request.fields
             for name in (CANDIDATE, GRID, REQUEST_ID, REVISION):

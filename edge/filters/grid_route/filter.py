@@ -30,6 +30,7 @@ from edge.filters.grid_route.shared_bindings import BindingBacklog, SharedBindin
 from edge.filters.grid_route.sources import overlay_file, read_secrets, static_snapshot
 from edge.filters.grid_route.state import Balancing, RoutingState
 from edge.filters.grid_route.stored_responses import StoredResponses
+from edge.filters.grid_route.targets import RouteTarget
 from edge.filters.model_field import replace_model_or_refuse
 from edge.filters.shared_load import load_of
 from edge.overlay_reload import OverlayFile
@@ -49,6 +50,7 @@ from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
 _STRIPPED: Final = (b"x-ai-routing-", b"x-grid-peer-")
 _CHAT: Final = b"/v1/chat/completions"  # the busiest path skips the Responses API check
 _MODELS: Final = b"/v1/models"
+_SPENDING_REFUSALS: Final = ("upstream_spending_cap", "upstream_spending_unsaved")
 _CACHE_SIZE: Final = 1024
 _MAX_NAME: Final = 64  # bytes
 
@@ -212,7 +214,19 @@ class GridRoute(_FilterMetadata):
             discourage_long_retry(reply, self.routing.wall())
         if exchange.unsent and reply.local:
             reply.status = exchange.status = 503
-            reply.set(b"retry-after", b"1")
+            if exchange.refusal not in _SPENDING_REFUSALS:
+                reply.set(b"retry-after", b"1")
+
+    def find_target(self, model: str, stable_id: str) -> RouteTarget | None:
+        """Return a candidate's target for a probe; None if it is gone or closed."""
+        snapshot = self.view.snapshot
+        if snapshot is None:
+            return None
+        route = snapshot.routes.get((INFERENCE_MODEL, model))
+        held = None if route is None else route.choices.held.get(stable_id)
+        if held is None or held.candidate is None:
+            return None
+        return self.routing.target(snapshot, held.candidate)
 
     @property
     def watched_file(self) -> OverlayFile | None:
@@ -288,7 +302,7 @@ def _build_state(
     return RoutingState(
         PlacementRules(policy, read_secrets(options, context), limits),
         state.get_or_create(filter_id, SessionBindings, SessionBindings),
-        Judge(state.health, overlays, memory, state.outbound, context.now, context.wall),
+        Judge(state.health, overlays, view, memory, state.outbound, context.now, context.wall),
         view,
         restrictions,
         frozenset(options.provider_hop_clusters).union(

@@ -9,37 +9,44 @@ from edge.chain import Chain, Exchange, Reply
 from edge.filters.failure_policy import BY_CAUSE, final_sign, parse_retry_after
 from edge.filters.grid_route.probe_request import ProbeTarget, api_of
 from edge.filters.grid_route.prober import Prober
+from edge.routing.avoidance import is_own
 from edge.routing.error_text import error_event, event_sign, status_sign
 from edge.routing.health import Evidence, Sign, State
 from edge.routing.health_board import HealthBoard
 from edge.routing.load import Load
-from edge.routing.overlay_store import OverlayStore
+from edge.routing.overlay_store import OverlayStore, OverlayView
 from edge.telemetry.model_calls import is_free
-from edge.wire.faults import RemoteFault
+from edge.wire.faults import Cause, RemoteFault
 from edge.wire.own_request import Outbound
 from edge.wire.sse import is_event_stream
+from grid.contract.names import INFERENCE_MODEL
 
 _SUCCESS: Final = Sign.SUCCESS  # on Python 3.11 an Enum member lookup costs as much as a call
 
 
 class ProbeMemory:
-    """What probing keeps across reloads, by stable ID. good_paths: where the server last succeeded."""
+    """What probing keeps across reloads.
+
+    probers: by stable ID.
+    streams: the stable ID of each open stream, for the spreads that do not track load.
+    """
 
     def __init__(self) -> None:
         self.probers: dict[str, Prober] = {}
-        self.good_paths: dict[str, bytes] = {}
+        self.streams: dict[Exchange, str] = {}
 
 
 class Judge:
     """One grid_route's link to the health board. Each attempt is judged once.
 
-    load: None unless the filter routes by least-request, which probes need.
+    load: None unless the filter routes by least-request.
     """
 
     def __init__(
         self,
         board: HealthBoard,
         overlays: OverlayStore,
+        view: OverlayView,
         memory: ProbeMemory,
         outbound: Outbound,
         now: Callable[[], float],
@@ -48,14 +55,28 @@ class Judge:
         self.board = board
         self.load: Load | None = None
         self._overlays = overlays
+        self._view = view
         self._memory = memory
         self._outbound = outbound
         self._now = now
         self._wall = wall
 
     def on_unsent(self, exchange: Exchange, fault: RemoteFault) -> None:
-        sign = Sign.SHED if fault.is_limited else BY_CAUSE[fault.cause].sign
+        sign = BY_CAUSE[fault.cause].sign
+        if fault.is_limited:
+            sign = Sign.SHED
+        elif self.awaits_proof(exchange, fault):
+            sign = Sign.CIRCUIT_OPEN
         self._record(exchange, sign, fault.cause.value)
+
+    def awaits_proof(self, exchange: Exchange, fault: RemoteFault) -> bool:
+        """Return whether *fault* is an open circuit that a probe or another tenant may yet refute."""
+        if not fault.is_unproven:
+            return False
+        if self._probe_path(exchange):
+            return True
+        self.board.note_tenant(exchange.tenant)
+        return fault.cause is Cause.TENANT_CIRCUIT_OPEN and len(self.board.tenants) > 1
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
         """Judge a failure, or a response that is not streamed, before the client can ask again."""
@@ -76,8 +97,12 @@ class Judge:
         self._note_progress(exchange, is_complete=False)
         if exchange.active_attempt is not None:
             exchange.active_attempt.streams_for = exchange.candidate
+        elif exchange.candidate is not None:
+            self._memory.streams[exchange] = exchange.candidate
 
     def on_end(self, exchange: Exchange) -> None:
+        if self._memory.streams:
+            self._memory.streams.pop(exchange, None)
         if not exchange.is_unjudged:
             return
         sign = final_sign(exchange)
@@ -114,11 +139,12 @@ class Judge:
         if key is None or not exchange.is_unjudged or is_free(exchange.request):
             return
         server = self.board.server(key, exchange.cluster or "", exchange.model or "")
+        self.board.note_tenant(exchange.tenant)
         server.progress(exchange.sent_at, self._now(), is_complete=is_complete)
         if self.board.troubled:
             self.board.publish(key, server)
-        if is_complete and exchange.probe_path:
-            self._memory.good_paths[key] = exchange.probe_path
+        if is_complete:
+            server.good_path = exchange.probe_path
 
     def _record(self, exchange: Exchange, sign: Sign | None, cause: str, retry_after_s: float = 0.0) -> None:
         cluster, key = exchange.cluster, exchange.candidate
@@ -128,10 +154,16 @@ class Judge:
         model, path = exchange.model or "", self._probe_path(exchange)
         if sign is Sign.UNREACHABLE:
             key, model, path = cluster, "", b""
-        attempt = exchange.active_attempt
-        has_company = attempt is not None and attempt.has_company()
+        self.board.note_tenant(exchange.tenant)
         evidence = Evidence(
-            sign, cause, exchange.sent_at, exchange.tenant, has_company, bool(path), retry_after_s
+            sign,
+            cause,
+            exchange.sent_at,
+            exchange.tenant,
+            has_company=sign is Sign.UNAVAILABLE and self._has_company(exchange),
+            can_probe=bool(path),
+            retry_after_s=retry_after_s,
+            is_only_tenant=len(self.board.tenants) == 1,
         )
         server = self.board.server(key, cluster, model)
         server.observe(evidence, self._now())
@@ -139,20 +171,43 @@ class Judge:
         exchange.was_shed = sign is Sign.UNAVAILABLE and server.state is State.BUSY
         self.board.publish(key, server)
         chain = exchange.configuration
-        if path and self.load is not None and isinstance(chain, Chain):
-            self._probe(key, ProbeTarget(chain, cluster, model, path), self.load)
+        if path and isinstance(chain, Chain):
+            self._probe(key, ProbeTarget(chain, key, cluster, model, path))
+
+    def _has_company(self, exchange: Exchange) -> bool:
+        """Return whether other requests are known to be open at the attempt's server."""
+        if exchange.active_attempt is not None:
+            return exchange.active_attempt.has_company()
+        return exchange.candidate in self._memory.streams.values()
 
     def _probe_path(self, exchange: Exchange) -> bytes:
         """Return the path at which to probe the attempt's server; empty if it cannot be probed."""
-        if not exchange.probe_path or self._outbound.connector is None:
+        key = exchange.candidate
+        if key is None or self._outbound.connector is None or not self._may_probe(exchange):
             return b""
-        path = self._memory.good_paths.get(exchange.candidate or "", exchange.probe_path)
+        server = self.board.server(key, exchange.cluster or "", exchange.model or "")
+        path = server.good_path or exchange.probe_path
         return path if api_of(path) else b""
 
-    def _probe(self, key: str, target: ProbeTarget, load: Load) -> None:
-        prober = self._memory.probers.get(key)
+    def _may_probe(self, exchange: Exchange) -> bool:
+        """Only an own model server is probed, and only if the request has an alternative to it."""
+        snapshot = self._view.snapshot
+        if snapshot is None or exchange.mcp is not None:
+            return False
+        route = snapshot.routes.get((INFERENCE_MODEL, exchange.model or ""))
+        if route is None:
+            return False
+        if len(route.candidates) == 1 and exchange.logical_model is None:
+            return False
+        return any(each.stable_id == exchange.candidate and is_own(each, route) for each in route.candidates)
+
+    def _probe(self, key: str, target: ProbeTarget) -> None:
+        memory = self._memory
+        prober = memory.probers.get(key)
         if prober is None:
-            prober = Prober(key, target, self.board, load, self._outbound, self._now)
-            self._memory.probers[key] = prober
+            memory.probers = {other: each for other, each in memory.probers.items() if not each.is_idle}
+            prober = Prober(target, self.board, memory.streams.values(), self._outbound, self._now)
+            memory.probers[key] = prober
         prober.target = target
+        prober.load = self.load
         prober.wake()

@@ -349,7 +349,6 @@ class Options(StrictModel):
     @model_validator(mode="after")
     def _load_options_apply(self) -> Options:
         given = {
-            "spill_to_external": self.spill_to_external,
             "prefix_affinity": self.prefix_affinity,
             "queue": self.queue != QueueOptions(),
             "a candidate's weight": any(each.weight != 1 for each in self.candidates),

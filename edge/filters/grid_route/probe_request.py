@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
+import uuid
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, Protocol, runtime_checkable
 
 from edge.chain import Chain, Exchange, Request
-from edge.filters.grid_route.options import Options
+from edge.filters.grid_route.targets import RouteTarget
 from edge.wire.handler import Peer
 from edge.wire.pool import Cluster
 
@@ -26,23 +27,33 @@ _BODIES: Final[dict[bytes, dict[str, object]]] = {
 _FORWARDING_FILTERS: Final = ("headers", "credential_inject", "upstream_rewrite", "load_balancer")
 
 
+@runtime_checkable
+class _Router(Protocol):
+    def find_target(self, model: str, stable_id: str) -> RouteTarget | None: ...
+
+
 @dataclass(frozen=True, slots=True)
 class ProbeTarget:
     """A model at a cluster, with the chain that forwards to it and the path that clients use."""
 
     chain: Chain
+    stable_id: str
     cluster: str
     model: str
     path: bytes
 
-    def is_configured(self) -> bool:
-        """Return whether the chain still routes the model to the cluster."""
+    def find(self) -> RouteTarget | None:
+        """Return how the chain forwards to the candidate; None if it no longer routes there."""
         for step in self.chain.steps:
-            options = getattr(step.filter, "options", None)
-            candidates = options.candidates if isinstance(options, Options) else []
-            if any(each.name == self.model and each.cluster == self.cluster for each in candidates):
-                return True
-        return False
+            if isinstance(step.filter, _Router):
+                found = step.filter.find_target(self.model, self.stable_id)
+                if found is not None:
+                    return found
+        return None
+
+    def is_behind_gateway(self) -> bool:
+        found = self.find()
+        return found is not None and found.is_hop
 
     def paths(self) -> list[bytes]:
         """Return `path`, then the paths to try if the server does not have that one."""
@@ -60,13 +71,19 @@ def api_of(path: bytes) -> bytes:
 
 def build_probe(target: ProbeTarget, path: bytes, now: Callable[[], float]) -> tuple[Cluster, Request] | None:
     """Return the probe with the server's credential, path and model name; None if the chain refuses it."""
+    route_target = target.find()
+    if route_target is None:
+        return None
     request = Request(path)
     request.method = b"POST"
     request.fields = {b"content-type": b"application/json", b"user-agent": b"praxis-edge-probe"}
     request.body = json.dumps({"model": target.model, **_BODIES[api_of(path)]}).encode()
+    if route_target.is_hop:
+        route_target.address_hop(request.fields, str(uuid.uuid4()))
     exchange = Exchange(target.chain, request, Peer(""), now)
     exchange.cluster = target.cluster
     exchange.model = target.model
+    exchange.credential = route_target.credential
     forwarding = Chain(step for step in target.chain.steps if step.name in _FORWARDING_FILTERS)
     for hook in (*forwarding.head, *forwarding.body):
         if hook(exchange) is not None:

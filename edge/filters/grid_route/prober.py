@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -21,25 +21,30 @@ from edge.wire.own_request import Outbound, OwnRequest
 _PATIENCE_S: Final = 10.0
 _PATIENCE_AFTER_ABANDONED_S: Final = 30.0  # no request has waited for its whole timeout
 _LONGEST_PAUSE_S: Final = 4.0  # less than the time for which a failed probe keeps clients away
+_FORBIDDEN: Final = 403  # from a provider gateway: it does not accept this edge or candidate
 _NO_SUCH_PATH: Final = (404, 405, 501)
 
 
 class Prober:
-    """The probes of one model at one server. It is idle while the server is neither suspect nor failing."""
+    """The probes of one model at one server. It is idle while the server is neither suspect nor failing.
+
+    load: None unless the filter routes by least-request.
+    streams: otherwise, a live view of the open streams' stable IDs.
+    """
 
     def __init__(
         self,
-        key: str,
         target: ProbeTarget,
         board: HealthBoard,
-        load: Load,
+        streams: Collection[str],
         outbound: Outbound,
         now: Callable[[], float],
     ) -> None:
         self.target = target
-        self._key = key
+        self.load: Load | None = None
+        self._key = target.stable_id
         self._board = board
-        self._load = load
+        self._streams = streams
         self._outbound = outbound
         self._now = now
         self._timer: asyncio.TimerHandle | None = None
@@ -53,6 +58,10 @@ class Prober:
     @property
     def _server(self) -> ServerHealth:
         return self._board.server(self._key, self.target.cluster, self.target.model)
+
+    @property
+    def is_idle(self) -> bool:
+        return self._timer is None and self._late is None
 
     def wake(self) -> None:
         """Start probing if the server needs it, and no probe is running or planned."""
@@ -74,7 +83,7 @@ class Prober:
         chain = self.target.chain.in_force()
         if isinstance(chain, Chain):
             self.target = replace(self.target, chain=chain)
-        if chain is None or not self.target.is_configured():
+        if chain is None or self.target.find() is None:
             self._conclude(None, "reconfigured")
             return
         patience_s = _PATIENCE_AFTER_ABANDONED_S if server.suspicion is Sign.ABANDONED else _PATIENCE_S
@@ -121,6 +130,8 @@ class Prober:
                 self._send(other_paths, failure)
             else:
                 self._conclude(failure)
+        elif outcome == _FORBIDDEN and self.target.is_behind_gateway():
+            self._conclude(self._failure(Sign.NOT_READY, f"status {outcome}"))
         else:
             sign = event_sign(event) if event else status_sign(outcome, body)
             cause = "error event" if event else f"status {outcome}"
@@ -130,7 +141,7 @@ class Prober:
         sign = BY_CAUSE[cause].sign
         if sign is Sign.SILENCE:
             self._conclude_silence()
-        elif sign is Sign.ERROR:
+        elif sign is Sign.ERROR or (sign is Sign.UNREACHABLE and self._server.is_cut_off):
             self._conclude(self._failure(sign, cause.value))
         else:  # a client's request finds out without harm whether the server can be reached
             self._conclude(None, "could not be probed")
@@ -143,17 +154,21 @@ class Prober:
     def _conclude_silence(self) -> None:
         """An unanswered probe proves nothing while it may be queued behind work that goes on."""
         server = self._server
-        backend = self._load.backend(server.cluster)
-        if server.state is State.FAILING:
-            is_working = False
-        elif server.suspicion is Sign.SILENCE:  # a silent stream would have timed out as well
-            is_working = backend.is_streaming(self._key)
-        else:
-            is_working = self._load.has_work_from_before(backend, self._sent_at)
-        if is_working or server.progress_at > self._sent_at:
+        if self._may_be_working(server) or server.progress_at > self._sent_at:
             self._conclude(None)
         else:
             self._conclude(self._failure(Sign.SILENCE, "no answer"))
+
+    def _may_be_working(self, server: ServerHealth) -> bool:
+        if server.state is State.FAILING:
+            return False
+        has_timed_out = server.suspicion is Sign.SILENCE  # a silent stream would have timed out as well
+        if self.load is None:  # older requests are not tracked, so only a timeout rules them out
+            return self._key in self._streams or not has_timed_out
+        backend = self.load.backend(self._key if self.target.is_behind_gateway() else server.cluster)
+        if has_timed_out:
+            return backend.is_streaming(self._key)
+        return self.load.has_work_from_before(backend, self._sent_at)
 
     def _failure(self, sign: Sign, cause: str) -> Evidence:
         return Evidence(sign, f"{cause} to a probe", self._sent_at)

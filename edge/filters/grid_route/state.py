@@ -115,7 +115,8 @@ class RoutingState:
         board = self.judge.board
         if board.troubled:
             board.expire(self.overlays.listed_at, now)
-        route = snapshot.routes.get((query.kind, query.name)) if board.troubled or query.declined else None
+        may_avoid = board.troubled or query.declined or query.circuit_open
+        route = snapshot.routes.get((query.kind, query.name)) if may_avoid else None
         if route is None:
             return place(snapshot, query, session, self.rules, self.bindings, now, usable=usable)
         if query.load is not None:

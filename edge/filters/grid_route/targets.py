@@ -57,6 +57,13 @@ class RouteTarget:
     selected: Cell | None
     log_fields: dict[BindingOutcome, str] = field(default_factory=dict)
 
+    def address_hop(self, fields: dict[bytes, bytes], request_id: str) -> None:
+        """Set the headers by which a provider gateway finds the candidate."""
+        fields[CANDIDATE] = self.candidate_header
+        fields[GRID] = self.grid
+        fields[REQUEST_ID] = request_id.encode()
+        fields[REVISION] = self.revision
+
 
 @dataclass(slots=True, eq=False)
 class ModelTargets:

@@ -12,6 +12,7 @@ from tests.edge.filters.grid_route.test_filter import REFUSED, WORLD, Lab, code
 from tests.kit.certs import Authority
 from tests.kit.eventually import eventually
 from tests.kit.filter_bench import run_reply
+from tests.kit.overlays import candidate
 from tests.kit.two_hops import response
 
 BREAKER = {
@@ -172,3 +173,30 @@ def test_a_known_model_without_a_provider_is_unavailable(tmp_path):
     assert codes == ["no_eligible_provider", "no_eligible_provider", "model_not_found"]
     lab.bench.clock.at += 3600
     assert code(lab.ask(route)[1]) == "model_not_found"
+
+
+def own_and_paid():
+    own = candidate("site-0", cluster="site-0", external=False)
+    return [own, candidate("site-1", cluster="site-1", rank=1, external=True, selection_tier="unknown")]
+
+
+@pytest.mark.parametrize("spread", ["deterministic", "least_request"])
+@pytest.mark.parametrize("is_broken", [False, True])
+@pytest.mark.parametrize("status", [500, 503, 504])
+async def test_a_probe_through_the_provider_gateway_decides_whether_to_pay(hops, spread, is_broken, status):
+    async def answer(request, wire):
+        await wire.send(response(status if is_broken or request.body == BAD else 200))
+
+    async with hops:
+        own = await hops.add_provider(answer, token="secret")
+        paid = await hops.add_backend()
+        await hops.start_edge(filters=[BREAKER], candidates=own_and_paid(), route={"spread": spread})
+        board = hops.edge.process.state.health
+        for _ in range(4):
+            await hops.post(body=BAD)
+            await eventually(lambda: not any(each.suspicion for each in board.troubled.values()), "a verdict")
+        assert bool(paid.received) == is_broken
+        assert await hops.statuses(1, tenant=b"other") == [200]
+        assert bool(paid.received) == is_broken
+    probes = [each for each in own.received if each.fields.get(b"user-agent") == b"praxis-edge-probe"]
+    assert {each.fields[b"authorization"] for each in probes} == {b"Bearer secret"}

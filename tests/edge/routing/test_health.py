@@ -11,6 +11,7 @@ def seen(sign, **more):
     return Evidence(sign, sign.value, **{"sent_at": 0.0, "tenant": "acme", **more})
 
 
+KEYLESS = {"tenant": None, "is_only_tenant": True}
 ERROR = seen(Sign.ERROR)
 PROBED_ERROR = seen(Sign.ERROR, can_probe=True)
 
@@ -22,9 +23,17 @@ PROBED_ERROR = seen(Sign.ERROR, can_probe=True)
         pytest.param([seen(Sign.SHED)], State.BUSY, False, id="queue full"),
         pytest.param([seen(Sign.UNAVAILABLE, has_company=True)], State.BUSY, False, id="503 beside running work"),
         pytest.param([seen(Sign.SUCCESS), seen(Sign.UNAVAILABLE)], State.BUSY, False, id="503 beside a success"),
-        pytest.param([seen(Sign.UNAVAILABLE)], State.FAILING, False, id="503 from an idle server"),
+        pytest.param([seen(Sign.UNAVAILABLE)] * 50, State.SERVING, False, id="one tenant's 503 from an idle server"),
+        pytest.param([seen(Sign.UNAVAILABLE), seen(Sign.UNAVAILABLE, tenant="other")], State.FAILING, False, id="two tenants' 503"),
         pytest.param([seen(Sign.UNAUTHORIZED, can_probe=True)], State.FAILING, False, id="no client causes a 401"),
-        pytest.param([seen(Sign.SILENCE)], State.FAILING, False, id="a timeout, without probes"),
+        pytest.param([seen(Sign.SILENCE)] * 50, State.SERVING, False, id="one tenant's timeouts, without probes"),
+        pytest.param([seen(Sign.SILENCE), seen(Sign.SILENCE, tenant="other")], State.FAILING, False, id="two tenants' timeouts"),
+        pytest.param([PROBED_ERROR, seen(Sign.CIRCUIT_OPEN, can_probe=True)], State.SERVING, True, id="an error opened a circuit"),
+        pytest.param([seen(Sign.CIRCUIT_OPEN, can_probe=True)], State.SERVING, True, id="an open circuit, and no news"),
+        pytest.param([seen(Sign.SUCCESS), seen(Sign.CIRCUIT_OPEN, can_probe=True)], State.SERVING, False, id="an open circuit beside a success"),
+        pytest.param([seen(Sign.UNAVAILABLE, **KEYLESS)], State.FAILING, False, id="503 from an idle server, without keys"),
+        pytest.param([seen(Sign.SILENCE, **KEYLESS)], State.FAILING, False, id="a timeout, without keys or probes"),
+        pytest.param([seen(Sign.ERROR, **KEYLESS)] * 5, State.FAILING, False, id="errors, without keys or probes"),
         pytest.param([seen(Sign.SILENCE, can_probe=True)], State.SERVING, True, id="a timeout"),
         pytest.param([seen(Sign.SUCCESS), seen(Sign.SILENCE)], State.SERVING, False, id="one slow request"),
         pytest.param([PROBED_ERROR] * 5, State.SERVING, True, id="errors in a row"),

@@ -37,11 +37,15 @@ class Ask:
 
 
 class Rules(logging.Handler):
-    """broken: the first breach of each rule. seen: how often each situation arose."""
+    """broken: the first breach of each rule. seen: how often each situation arose.
+
+    keeps_rank: the gateway uses the first server that works.
+    """
 
     def __init__(self, *, may_spill):
         super().__init__()
         self.may_spill = may_spill
+        self.keeps_rank = False
         self.broken = {}
         self.seen = Counter()
         self.asks = {}
@@ -85,6 +89,7 @@ class Rules(logging.Handler):
         else:
             self._check_avoidance(ask, server)
             self._check_turns(ask, server)
+            self._check_rank(ask, server)
         ask.sent_to.append(server)
 
     def _check_what_holds_now(self, ask, server):
@@ -121,6 +126,13 @@ class Rules(logging.Handler):
             self._errors[server, ask.model] += 1
             is_few = self._errors[server, ask.model] <= TOLERATED_ERRORS
             self.check(is_few, "a failing server is avoided", f"{server.name}: {server.ailment}")
+
+    def _check_rank(self, ask, server):
+        first = self.servers[ask.model][0]
+        is_fresh = now() - self._configured_at < MOMENT_S
+        if self.keeps_rank and ask.tenant != "eve" and not is_fresh:
+            is_in_place = server is first or self.was_ill(first)
+            self.check(is_in_place, "no client moves the others' requests", f"{ask.prompt} at {server.name}")
 
     def _check_turns(self, ask, server):
         lines = set()
@@ -160,7 +172,9 @@ class Rules(logging.Handler):
         self.check(answer, "an unsent request gets an answer", ask.prompt)
         self.seen["refused at shutdown"] += b'"draining"' in answer
         self.seen["refused after a revocation"] += answer.startswith(b"HTTP/1.1 401")
-        if answer.startswith(b"HTTP/1.1 5") and now() < self.stopped_at:
+        if ask.tenant == "eve" and b'"circuit_open"' in answer:  # what the operator's breaker is for
+            self.seen["refused by its own circuit"] += 1
+        elif answer.startswith(b"HTTP/1.1 5") and now() < self.stopped_at:
             idle = [server.name for server in self.servers[ask.model] if self._has_been_idle(server)]
             self.check(not idle, "nothing fails while a server has room", f"{ask.prompt}, {idle}")
 
@@ -188,8 +202,7 @@ class Rules(logging.Handler):
         is_change = self._logged.get(subject, "serving") == record.previous_state != record.state
         self.check(is_change and record.reason, "each change is logged once, with its cause", subject)
         self._logged[subject] = record.state
-        server = self._by_cluster.get(record.cluster)  # None for a fallback, which is never probed
-        if server is not None and record.state in ("failing", "down"):
-            self.check(
-                self.was_ill(server), "no client changes a server's state", f"{subject}: {record.reason}"
-            )
+        server = self._by_cluster.get(record.cluster)  # None for a fallback, which is always sound
+        if record.state in ("failing", "down"):
+            is_true = server is not None and self.was_ill(server)
+            self.check(is_true, "no client changes a server's state", f"{subject}: {record.reason}")

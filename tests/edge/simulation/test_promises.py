@@ -4,7 +4,8 @@ from collections import Counter
 
 import pytest
 
-from tests.edge.simulation.world import play
+from tests.edge.simulation.full_world import FullWorld
+from tests.edge.simulation.world import World, play
 
 SITUATIONS = {
     *("busy", "failing", "down", "probe", "paid", "second attempt"),
@@ -14,14 +15,24 @@ SITUATIONS = {
 
 def test_the_promises_hold_in_every_situation(tmp_path_factory):
     seen = Counter()
-    for seed in range(12):
+    for seed in range(14):
         rules = play(seed, tmp_path_factory.mktemp("world"))
         assert rules.broken == {}, f"seed {seed}"
         seen += rules.seen
     assert set(seen) >= SITUATIONS
 
 
+def test_the_promises_hold_in_the_full_form(tmp_path_factory):
+    seen = Counter()
+    for seed in range(12):
+        rules = play(seed, tmp_path_factory.mktemp("world"), FullWorld)
+        assert rules.broken == {}, f"seed {seed}"
+        seen += rules.seen
+    assert set(seen) >= {"failing", "down", "probe", "paid", "refused by its own circuit"}
+
+
 @pytest.mark.long
+@pytest.mark.parametrize("kind", [World, FullWorld])
 @pytest.mark.parametrize("seed", range(12, 300))
-def test_the_promises_hold_for_many_seeds(seed, tmp_path):
-    assert play(seed, tmp_path).broken == {}
+def test_the_promises_hold_for_many_seeds(seed, kind, tmp_path):
+    assert play(seed, tmp_path, kind).broken == {}

@@ -1,4 +1,4 @@
-"""A real gateway from the short form, its servers, its clients and its operator, seeded and in virtual time."""
+"""A real gateway, its servers, its clients and its operator, seeded and in virtual time."""
 
 # ruff: noqa: TID251 - every task is awaited or cancelled in `run`
 import asyncio
@@ -20,6 +20,10 @@ SHUTDOWN_S = 8
 
 
 class World:
+    """A gateway that is configured in the short form."""
+
+    slots = SLOTS
+
     def __init__(self, seed, folder):
         self.chance = random.Random(seed)
         self.folder = folder
@@ -27,13 +31,14 @@ class World:
         self.ceiling = self.chance.choice((SLOTS, SLOTS, None))
         self.keys = {name: create_key(folder / "keys.json", name) for name in ("ann", "bob", "eve", "tmp")}
         self.clients = []
+        self.is_quiet = False
 
     async def run(self):
         async with AsyncExitStack() as stack:
             self.own = []
             for number in range(3):
                 habits = HABITS[self.chance.choice(sorted(HABITS))]
-                server = ModelServer(f"own-{number}", habits, SLOTS, self.rules.on_request)
+                server = ModelServer(f"own-{number}", habits, self.slots, self.rules.on_request)
                 self.own.append(await stack.enter_async_context(server))
             self.paid = []
             for number in range(2):
@@ -48,6 +53,7 @@ class World:
                 self._ail,
                 self._poison,
                 self._stall,
+                self._stall_the_fallback,
                 self._hang_up,
                 self._burst,
                 self._reconfigure,
@@ -67,6 +73,9 @@ class World:
         servers = {"a": [shared, other][: self.chance.choice((1, 2))], "b": [shared]}
         fallback = self.chance.choice(self.paid)
         self.rules.configured(servers, fallback, self.ceiling)
+        return self._render(servers, fallback)
+
+    def _render(self, servers, fallback):
         models = []
         for name, listed in servers.items():
             models.append(
@@ -86,7 +95,8 @@ class World:
     async def _steady_traffic(self):
         while True:
             await asyncio.sleep(self.chance.expovariate(1.0))
-            self._send(self.chance.choice(("ann", "bob", "eve")), self.chance.choice(MODELS), "work 0.5")
+            if not self.is_quiet:
+                self._send(self.chance.choice(("ann", "bob", "eve")), self.chance.choice(MODELS), "work 0.5")
 
     async def _watch(self):
         while True:
@@ -107,8 +117,20 @@ class World:
             await asyncio.sleep(0.02)
 
     async def _stall(self):
+        self.is_quiet = self.chance.random() < 0.5
         self._send("eve", self.chance.choice(MODELS), "endless")
         await asyncio.sleep(TIMEOUT_S + 1)
+        self.is_quiet = False
+
+    async def _stall_the_fallback(self):
+        (server,) = self.rules.servers["b"]
+        await server.fall_ill("stopped")
+        self.rules.on_tick()
+        self.is_quiet = True  # or other answers would show that the fallback works
+        await asyncio.sleep(2)
+        await self._send("eve", "b", "endless")
+        self.is_quiet = False
+        await server.restart()
 
     async def _hang_up(self):
         model = self.chance.choice(MODELS)
@@ -177,9 +199,9 @@ class World:
         self.rules.on_answer(ask, answer)
 
 
-def play(seed, folder):
+def play(seed, folder, kind=World):
     """Run one seed, and return its `Rules` with what they saw."""
-    world = World(seed, folder)
+    world = kind(seed, folder)
     state = random.getstate()
     random.seed(seed)  # the gateway's tie-breaks
     try:

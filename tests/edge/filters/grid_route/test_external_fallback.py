@@ -1,4 +1,4 @@
-"""With least-request, a third party's API serves only while the own servers are down, unless load may spill."""
+"""A third party's API serves only while the own servers are down, unless load may spill."""
 
 import pytest
 from pydantic import ValidationError
@@ -52,6 +52,37 @@ def test_where_requests_go_after_the_servers_answers(lab, statuses, spills, then
     assert {lab.ask(route)[0].cluster for _ in range(4)} == expected
 
 
+@pytest.mark.parametrize("spread", ["deterministic", "round_robin", "rendezvous"])
+@pytest.mark.parametrize("spills", [False, True])
+def test_no_spread_pays_for_a_busy_server_unless_load_may_spill(lab, spread, spills):
+    route = lab.filter(**static(A, affinity=None, spread=spread, spill_to_external=spills))
+    assert answer(lab, route, 429) == A
+    assert {lab.ask(route)[0].cluster for _ in range(4)} == {PAID if spills else A}
+
+
+@pytest.mark.parametrize("spread", ["deterministic", "least_request"])
+@pytest.mark.parametrize("statuses", [(503,), (504,), (500,) * 5])
+@pytest.mark.parametrize("has_other_tenant", [False, True])
+def test_without_probes_only_a_sole_tenant_pays_for_its_failures(lab, spread, statuses, has_other_tenant):
+    route = lab.filter(**static(A, affinity=None, spread=spread))
+
+    def ask_as_other():
+        exchange = lab.bench.exchange(route)
+        exchange.model, exchange.tenant = "shared-model", "other"
+        route.on_body(exchange)
+        run_reply(exchange, 200, {})
+        run_end(exchange)
+        return exchange.cluster
+
+    if has_other_tenant:
+        ask_as_other()
+    lab.bench.clock.at += 1
+    for status in statuses:
+        assert answer(lab, route, status) == A
+    assert lab.ask(route)[0].cluster == (A if has_other_tenant else PAID)
+    assert ask_as_other() == A
+
+
 def test_a_failover_prefers_a_busy_server_to_the_api(lab):
     route = lab.filter(**static(A, B))
     busy = answer(lab, route, 429)
@@ -64,8 +95,9 @@ def test_a_failover_prefers_a_busy_server_to_the_api(lab):
     [RemoteFault(Cause.FULL, unsent=True), RemoteFault(Cause.REJECTED, unsent=True, is_limited=True)],
     ids=["our own connection limit", "a provider gateway's rate limit"],
 )
-def test_a_limit_is_no_reason_to_pay(lab, fault):
-    exchange, _ = lab.ask(lab.filter(**static(A)))
+@pytest.mark.parametrize("spread", ["deterministic", "least_request"])
+def test_a_limit_is_no_reason_to_pay(lab, fault, spread):
+    exchange, _ = lab.ask(lab.filter(**static(A, affinity=None, spread=spread)))
     assert exchange.next_upstream(fault) is None
 
 
