@@ -161,7 +161,7 @@ def _usage(short: ShortForm, upstreams: list[Upstream], default_file: str) -> Pl
         "request_usage": [each.name for each in upstreams if each.is_asked_for_usage],
     }
     if "usage_file" not in short.model_fields_set:
-        usage["file"] = default_file
+        usage["file"] = Sourced(("usage_file",), default_file)
     elif short.usage_file is not None:
         usage["file"] = Sourced(("usage_file",), short.usage_file)
     paid = {}

@@ -25,6 +25,10 @@ class Spending(StrictModel):
     usd_per_day: Usd | None = None
     usd_per_month: Usd | None = None
 
+    @property
+    def has_cap(self) -> bool:
+        return self.usd_per_day is not None or self.usd_per_month is not None
+
     def cost(self, input_tokens: int, output_tokens: int) -> float:
         """Return the price of so many tokens, in USD."""
         return (input_tokens * self.input_price + output_tokens * self.output_price) / 1e6

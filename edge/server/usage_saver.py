@@ -28,17 +28,20 @@ class UsageSaver:
         self._wall = wall
         self._has_prices: dict[Journal, bool] = {}
         self._failing: set[Path] = set()
-        self._stopped = asyncio.Event()
+        self._is_stopped = False
+        self._is_due = asyncio.Event()
 
     def follow(self, config: RuntimeConfig) -> None:
         for usage in _usage_filters(config):
+            usage.journal.save_soon = self._is_due.set
             had_prices = self._has_prices.get(usage.journal, False)
             self._has_prices[usage.journal] = had_prices or bool(usage.options.paid)
 
     async def run(self) -> None:
-        """Save regularly, and a last time after `stop`."""
+        """Save regularly, at once when a paid request waits for it, and a last time after `stop`."""
         while True:
-            is_last = self._stopped.is_set()
+            is_last = self._is_stopped
+            self._is_due.clear()
             for journal in tuple(self._has_prices):
                 if journal.file is not None:
                     await self._save(journal, journal.file)
@@ -46,13 +49,15 @@ class UsageSaver:
                 return
             with suppress(TimeoutError):
                 async with asyncio.timeout(_SAVE_INTERVAL_S):
-                    await self._stopped.wait()
+                    await self._is_due.wait()
 
     def stop(self) -> None:
-        self._stopped.set()
+        self._is_stopped = True
+        self._is_due.set()
 
     async def _save(self, journal: Journal, file: Path) -> None:
         rows = journal.take_unsaved()
+        waiting = journal.take_waiting()
         try:
             if rows:
                 await asyncio.to_thread(add_usage, file, rows)
@@ -65,6 +70,9 @@ class UsageSaver:
             if file not in self._failing:
                 self._failing.add(file)
                 log.warning("usage is not being saved", extra={"file": str(file), "reason": str(error)})
+        is_saved = not rows
+        for go_on in waiting:
+            go_on(is_saved)
 
 
 def restore_usage(config: RuntimeConfig, ledger: UsageLedger) -> None:

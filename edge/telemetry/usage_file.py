@@ -15,6 +15,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 if TYPE_CHECKING:
     import sqlite3
 
+ROUNDING_USD: Final = 1e-9
+"""What floating point may leave of a charge that was taken back."""
+
 _VERSION: Final = 1
 _LOCK_WAIT_S: Final = 5.0
 _CREATE: Final = """
@@ -36,11 +39,12 @@ _ADD: Final = """
         estimated_tokens = estimated_tokens + excluded.estimated_tokens,
         usd = usd + excluded.usd
 """
-_TOTALS: Final = """
+_TOTALS: Final = f"""
     SELECT min(day), tenant, key, model, is_paid, sum(requests), sum(input_tokens), sum(output_tokens),
         sum(cache_read_tokens), sum(cache_write_tokens), sum(estimated_tokens), sum(usd)
-    FROM usage WHERE day >= ? GROUP BY tenant, key, model, is_paid ORDER BY tenant, key, model, is_paid
-"""
+    FROM usage WHERE day >= ? GROUP BY tenant, key, model, is_paid
+    HAVING sum(requests) > 0 OR sum(usd) > {ROUNDING_USD} ORDER BY tenant, key, model, is_paid
+"""  # noqa: S608 - only a constant is inserted
 _SPENT: Final = "SELECT day, model, sum(usd) FROM usage WHERE day >= ? AND usd > 0 GROUP BY day, model"
 
 

@@ -2,24 +2,34 @@
 
 import asyncio
 import json
+import shutil
 import sqlite3
 from contextlib import closing
 
 import pytest
 
+from edge.config.load import load_partial
 from edge.config.problems import ConfigRejected
 from edge.config.spending import Spending
 from edge.filters.usage.journal import Journal
 from edge.key_store import create_key, list_keys
 from edge.main import main
+from edge.server.build import build
 from edge.telemetry.usage_file import Account, Amounts, add_usage, read_totals
-from tests.kit.edges import built, write
+from tests.kit.edges import built, outside, write
+from tests.kit.model_servers import ModelServer
 from tests.kit.offices import Office, in_virtual_time, prompts
 
 # An answer has 11 input and 7 output tokens, and so costs 0.25 USD.
 PRICE = {"input_price": 10_000, "output_price": 20_000}
 OUTPUT_PRICE = {"input_price": 0, "output_price": 10_000}
 MODEL = "models: [{name: m, servers: ['http://127.0.0.1:1']}]\n"
+PAID_MODEL = """
+    models:
+      - name: m
+        servers: ['http://127.0.0.1:1']
+        fallback: {url: 'http://127.0.0.1:2', spending: {input_price: 1, output_price: 1}}
+"""
 
 
 def usage(folder, capfd, *arguments):
@@ -214,3 +224,79 @@ async def test_a_key_is_held_to_its_models_and_its_expiry(tmp_path):
         (listed,) = json.loads((await office.get(b"/v1/models", limited)).body)["data"]
     assert [reply.status for reply in replies] == [403, 200, 401, 200]
     assert (listed["id"], listed["context_length"], listed["max_model_len"]) == ("other", 8192, 8192)
+
+
+@in_virtual_time
+async def test_at_the_cap_the_client_is_told_so(tmp_path):
+    async with Office(tmp_path) as office:
+        own, _ = await office.add(), await office.add_fallback(spending=PRICE | {"usd_per_day": 0})
+        await office.start()
+        await own.fall_ill("stopped")
+        answers = set()
+        for _ in range(30):  # before and after the health check notices
+            reply = await office.ask()
+            answers.add((reply.status, json.loads(reply.body)["error"]["code"], reply.fields[b"retry-after"]))
+            await asyncio.sleep(0.4)
+    assert answers == {(503, "upstream_spending_cap", b"5")}
+
+
+@in_virtual_time
+async def test_a_gateway_that_is_killed_as_a_paid_request_arrives_has_counted_it(tmp_path):
+    spending = OUTPUT_PRICE | {"usd_per_day": 1}
+    (tmp_path / "after").mkdir()
+
+    def keep_the_file_as_it_is(*_):
+        shutil.copy(tmp_path / "praxis.usage.db", tmp_path / "after")
+
+    async with Office(tmp_path) as office, ModelServer("paid", on_request=keep_the_file_as_it_is) as paid:
+        own = await office.add()
+        office.model["fallback"] = {"url": paid.url, "spending": spending}
+        await office.start()
+        await own.fall_ill("stopped")
+        assert (await office.ask(max_tokens=100)).status == 200
+    (corrected,) = read_totals(tmp_path / "praxis.usage.db").values()
+    assert (corrected.requests, corrected.usd) == (1, pytest.approx(0.07))
+
+    async with Office(tmp_path / "after") as office:
+        own, paid = await office.add(), await office.add_fallback(spending=spending)
+        await office.start()
+        await own.fall_ill("stopped")
+        assert (await office.ask()).status == 503
+    assert not prompts(paid)
+
+
+@in_virtual_time
+async def test_a_capped_api_gets_nothing_while_the_charge_cannot_be_saved(tmp_path):
+    file = tmp_path / "praxis.usage.db"
+    async with Office(tmp_path) as office:
+        own, paid = await office.add(), await office.add_fallback(spending=PRICE | {"usd_per_day": 100})
+        await office.start()
+        await own.fall_ill("stopped")
+        file.write_bytes(b"not a database" * 100)
+        refused = await office.ask("refused")
+        file.unlink()
+        served = await office.ask("served")
+    assert (refused.status, json.loads(refused.body)["error"]["code"]) == (503, "upstream_spending_unsaved")
+    assert (served.status, prompts(paid)) == (200, ["served"])
+    (total,) = read_totals(file).values()
+    assert (total.requests, total.usd) == (1, pytest.approx(0.25))
+
+
+@in_virtual_time
+async def test_a_paid_request_that_was_never_sent_leaves_no_charge(tmp_path):
+    async with Office(tmp_path) as office:
+        own, paid = await office.add(), await office.add_fallback(spending=PRICE | {"usd_per_day": 100})
+        await office.start()
+        await own.fall_ill("stopped")
+        await paid.fall_ill("stopped")
+        replies = await asyncio.gather(*[office.later(max_tokens=count) for count in (1, 7, 33)])
+    assert {reply.status for reply in replies} == {503}
+    assert read_totals(tmp_path / "praxis.usage.db") == {}
+
+
+def test_a_folder_that_cannot_be_written_points_to_usage_file(tmp_path):
+    file = write(tmp_path / "conf", PAID_MODEL)
+    loaded = load_partial(file, {})
+    shutil.rmtree(file.parent)  # root can write to a read-only one
+    with pytest.raises(ConfigRejected, match=r"usage_file: .*praxis\.usage\.db .* a writable directory"):
+        build(loaded, outside([]))

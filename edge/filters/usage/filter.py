@@ -2,6 +2,9 @@
 
 It runs for each attempt, because upstreams differ in whether they accept `stream_options` and in what they
 cost. `edge.server.usage_saver` writes the file.
+
+A request to a capped API is charged its likely cost, and leaves once that is in the file. Its end corrects
+the charge. So a gateway that is killed forgets no money.
 """
 
 from __future__ import annotations
@@ -12,7 +15,8 @@ from functools import partial
 from pathlib import Path
 from typing import ClassVar, Final
 
-from edge.chain import Exchange, Response, Traits, refuse
+from edge.chain import WAIT, Exchange, Response, Traits, refuse
+from edge.config.spending import Spending
 from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.metering.fields import with_usage
 from edge.filters.metering.meter import TokenMeter
@@ -21,6 +25,7 @@ from edge.filters.usage.journal import Journal, day_of, first_of_month
 from edge.filters.usage.options import Options
 from edge.telemetry.model_calls import runs_model
 from edge.telemetry.usage_file import Account, Amounts, UsageFileError, is_writable, read_spent
+from edge.wire.errors import SPENDING_RETRY_S
 from edge.wire.faults import Cause
 
 log = logging.getLogger("edge.usage")
@@ -60,40 +65,75 @@ class Usage(_FilterMetadata):
         file = None if options.file is None else Path(options.file)
         if options.paid and file is not None and not is_writable(file):
             raise FilterConfigError(
-                f"{file} and its directory must be writable, to keep what was spent", "file"
+                f"{file} and its directory must be writable, to keep what was spent: "
+                "set this to a path in a writable directory",
+                "file",
             )
         open_journal = partial(_open_journal, file, context.wall())
         return cls(options, context.state.get_or_create(f"usage:{file}", Journal, open_journal), context.wall)
 
     def on_body(self, exchange: Exchange) -> Response | None:
-        request, model = exchange.request, exchange.model or ""
         self.journal.release(exchange)  # an earlier attempt's
         if isinstance(exchange.rewriter, _OwnRemover):
             exchange.rewriter = None
-        if not runs_model(request, exchange.model):
+        if not runs_model(exchange.request, exchange.model):
             return None
         meter = exchange.usage
         if not isinstance(meter, TokenMeter):
-            meter = TokenMeter(request, _BYTES_PER_TOKEN, _LIKELY_OUTPUT_TOKENS)
+            meter = TokenMeter(exchange.request, _BYTES_PER_TOKEN, _LIKELY_OUTPUT_TOKENS)
             exchange.usage = meter
-        spending = self.options.paid.get(model) if exchange.is_external else None
         meter.paid_output = None
-        if spending is None:
-            self.journal.reserve(exchange, model, 0.0)
-        elif self.journal.has_reached_cap(model, spending, self._wall()):
-            return self._refuse(exchange, model)
-        else:
-            self.journal.capped.discard(model)
-            input_tokens, output_tokens = meter.likely_tokens(self.options.output_limits.get(model))
-            meter.paid_output = output_tokens
-            self.journal.reserve(exchange, model, spending.cost(input_tokens, output_tokens))
+        spending = self._spending(exchange)
+        if spending is not None:
+            return self._begin_paid(exchange, meter, spending)
+        self._begin(exchange, meter)
+        return None
+
+    def _spending(self, exchange: Exchange) -> Spending | None:
+        """Return the price and the caps of the attempt's upstream; None if it has no price."""
+        if not exchange.is_external:
+            return None
+        return self.options.paid.get(exchange.model or "")
+
+    def _begin(self, exchange: Exchange, meter: TokenMeter) -> None:
+        """Count the attempt, and ask the upstream for an answer whose usage can be read."""
+        self.journal.begin(exchange)
+        request = exchange.request
         request.fields.pop(b"accept-encoding", None)
         if meter.can_ask and ("*" in self._asked or exchange.cluster in self._asked):
             body = with_usage(request.body)
             if body is not None:
                 request.body = body
                 exchange.rewriter = _OwnRemover()
-        return None
+
+    def _begin_paid(self, exchange: Exchange, meter: TokenMeter, spending: Spending) -> Response | None:
+        """Refuse the attempt at a cap. Below one, it waits until its likely cost is in the file."""
+        model = exchange.model or ""
+        if self.journal.has_reached_cap(model, spending, self._wall()):
+            if model not in self.journal.capped:
+                self.journal.capped.add(model)
+                log.warning("spending cap reached", extra={"cluster": exchange.cluster, "model": model})
+            return _skip_paid_api(exchange, Cause.SPENDING_CAP)
+        self.journal.capped.discard(model)
+        input_tokens, output_tokens = meter.likely_tokens(self.options.output_limits.get(model))
+        meter.paid_output = output_tokens
+        self._begin(exchange, meter)
+        if not spending.has_cap:
+            return None
+        likely_usd = spending.cost(input_tokens, output_tokens)
+        self.journal.charge_ahead(exchange, self._account(exchange), likely_usd)
+        must_wait = self.journal.after_next_save(partial(self._resume, exchange))
+        return WAIT if must_wait else None
+
+    def _resume(self, exchange: Exchange, is_saved: bool) -> None:
+        exchange.resume(partial(self._leave_if_saved, exchange, is_saved))
+
+    def _leave_if_saved(self, exchange: Exchange, is_saved: bool) -> Response | None:
+        """A charge that is only in memory would be lost at a restart, and no other gateway sees it."""
+        if is_saved:
+            return None
+        self.journal.release(exchange)
+        return _skip_paid_api(exchange, Cause.SPENDING_UNSAVED)
 
     def on_end(self, exchange: Exchange) -> None:
         meter = exchange.usage
@@ -102,24 +142,24 @@ class Usage(_FilterMetadata):
         input_tokens, output_tokens = meter.settle(exchange)
         if exchange.observer is None and not input_tokens:
             return
-        model = exchange.model or ""
         amounts = Amounts(
             1, input_tokens, output_tokens, meter.cache_read, meter.cache_write, sum(meter.estimated)
         )
-        spending = self.options.paid.get(model) if exchange.is_external else None
+        spending = self._spending(exchange)
         if spending is not None:
             amounts.usd = spending.cost(input_tokens, output_tokens)
-        key_id = "" if exchange.api_key is None else exchange.api_key[:_KEY_ID_BYTES].hex()
-        account = Account(day_of(self._wall()), exchange.tenant or "", key_id, model, exchange.is_external)
-        self.journal.add(account, amounts)
+        self.journal.add(self._account(exchange), amounts)
 
-    def _refuse(self, exchange: Exchange, model: str) -> Response:
-        """Move on to another candidate. The response applies if there is none."""
-        if model not in self.journal.capped:
-            self.journal.capped.add(model)
-            log.warning("spending cap reached", extra={"cluster": exchange.cluster, "model": model})
-        exchange.skip_candidate(Cause.SPENDING_CAP)
-        return refuse(exchange, 503, "upstream_spending_cap", retry_after_s=5)
+    def _account(self, exchange: Exchange) -> Account:
+        key_id = "" if exchange.api_key is None else exchange.api_key[:_KEY_ID_BYTES].hex()
+        day = day_of(self._wall())
+        return Account(day, exchange.tenant or "", key_id, exchange.model or "", exchange.is_external)
+
+
+def _skip_paid_api(exchange: Exchange, cause: Cause) -> Response:
+    """Move on to another candidate. The response applies if there is none."""
+    exchange.skip_candidate(cause)
+    return refuse(exchange, 503, f"upstream_{cause.value}", retry_after_s=SPENDING_RETRY_S)
 
 
 def _open_journal(file: Path | None, wall: float) -> Journal:

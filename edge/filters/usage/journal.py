@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import time
-from collections import defaultdict
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
 from edge.chain import Exchange
 from edge.config.spending import Spending
-from edge.telemetry.usage_file import Account, Amounts, Spent
+from edge.telemetry.usage_file import ROUNDING_USD, Account, Amounts, Spent
 
 _MAX_UNSAVED_ROWS: Final = 100_000
 _OTHER: Final = "*"
+
+AfterSave = Callable[[bool], None]
+"""Told whether the rows were saved."""
 
 
 def day_of(wall: float) -> str:
@@ -26,32 +29,49 @@ def first_of_month(wall: float) -> str:
 class Journal:
     """One process's view of a usage file, kept across reloads. It does no I/O.
 
-    running: the requests that are not counted yet, each with the model and USD that it has reserved.
     capped: the models whose cap has been reported as reached.
+    save_soon: asks for the unsaved rows to be written; None while nothing writes the file.
     """
 
     def __init__(self, file: Path | None, spent: Spent) -> None:
         self.file = file
-        self.running: dict[Exchange, tuple[str, float]] = {}
         self.capped: set[str] = set()
+        self.save_soon: Callable[[], None] | None = None
+        self._running: dict[Exchange, tuple[Account, float] | None] = {}  # with what each was charged ahead
         self._unsaved: dict[Account, Amounts] = {}
+        self._waiting: list[AfterSave] = []
         self._spent: Spent = spent  # as last read from the file, plus this process's since then
-        self._reserved: defaultdict[str, float] = defaultdict(float)
 
-    def reserve(self, exchange: Exchange, model: str, usd: float) -> None:
-        self.running[exchange] = (model, usd)
-        if usd:
-            self._reserved[model] += usd
+    def begin(self, exchange: Exchange) -> None:
+        self._running[exchange] = None
+
+    def charge_ahead(self, exchange: Exchange, account: Account, usd: float) -> None:
+        """Count a running request's likely cost as spent, until `release`."""
+        self._running[exchange] = (account, usd)
+        self.add(account, Amounts(usd=usd))
 
     def release(self, exchange: Exchange) -> bool:
-        """End a request's reservation, and return whether it had one."""
-        reservation = self.running.pop(exchange, None)
-        if reservation is None:
+        """Take back what a request was charged ahead, and return whether it had begun."""
+        if exchange not in self._running:
             return False
-        model, usd = reservation
-        if usd:
-            self._reserved[model] = max(0.0, self._reserved[model] - usd)
+        charge = self._running.pop(exchange)
+        if charge is not None:
+            account, usd = charge
+            self.add(account, Amounts(usd=-usd))
         return True
+
+    def after_next_save(self, go_on: AfterSave) -> bool:
+        """Have *go_on* called once the present rows were saved or failed to be. False if nothing saves."""
+        if self.save_soon is None:
+            return False
+        self._waiting.append(go_on)
+        self.save_soon()
+        return True
+
+    def take_waiting(self) -> list[AfterSave]:
+        waiting = self._waiting
+        self._waiting = []
+        return waiting
 
     def add(self, account: Account, amounts: Amounts) -> None:
         if self.file is None:
@@ -62,9 +82,9 @@ class Journal:
         _add_cost(self._spent, account, amounts)
 
     def has_reached_cap(self, model: str, spending: Spending, wall: float) -> bool:
-        """Return whether the money that is spent or reserved has reached the day's or the month's cap."""
+        """Return whether what is spent or charged ahead has reached the day's or the month's cap."""
         today, month_began = day_of(wall), first_of_month(wall)
-        in_day = in_month = self._reserved[model]
+        in_day = in_month = ROUNDING_USD
         for (day, spent_on), usd in self._spent.items():
             if spent_on == model and day >= month_began:
                 in_month += usd
