@@ -70,21 +70,21 @@ class ApiKeyAuth(_FilterMetadata):
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> ApiKeyAuth:
         in_file = _read(context, options.file) if options.file else []
-        tenants, header = _by_digest([*options.keys, *in_file]), options.header.lower().encode()
-        file_digests = frozenset(_by_digest(in_file))
+        keys = [*options.keys, *in_file]
+        header = options.header.lower().encode()
         limit = options.failure_limit
         return cls(
-            tenants,
-            header,
-            header == _AUTHORIZATION,
-            options.demo_tenant,
-            context.filter_id,
-            file_digests,
-            limit,
-            limit.block_address,
-            token_buckets(context, context.filter_id, limit.rate, limit.burst, _MAX_ADDRESSES),
-            _limits([*options.keys, *in_file]),
-            context.wall,
+            tenants=_by_digest(keys),
+            header=header,
+            is_bearer=header == _AUTHORIZATION,
+            demo_tenant=options.demo_tenant,
+            filter_id=context.filter_id,
+            file_digests=frozenset(_by_digest(in_file)),
+            failure_limit=limit,
+            blocks_addresses=limit.block_address,
+            failures=token_buckets(context, context.filter_id, limit.rate, limit.burst, _MAX_ADDRESSES),
+            limits=_limits(keys),
+            wall=context.wall,
         )
 
     def revoke(self, digests: Iterable[bytes]) -> None:
@@ -105,10 +105,11 @@ class ApiKeyAuth(_FilterMetadata):
         match = self.known.get(sent) or self._look_up(sent)
         if match is None or (self.blocks_addresses and self._is_blocked(exchange)):
             return self._reject(exchange)
-        exchange.tenant = match[0]
-        exchange.api_key = match[2]
-        _strip_key(fields, match[1])
-        return self._apply_limits(exchange, match[2]) if self.limits else None
+        tenant, key, digest = match
+        exchange.tenant = tenant
+        exchange.api_key = digest
+        _strip_key(fields, key)
+        return self._apply_limits(exchange, digest) if self.limits else None
 
     def on_recheck(self, exchange: Exchange) -> Response | None:
         digest = exchange.api_key
@@ -124,9 +125,10 @@ class ApiKeyAuth(_FilterMetadata):
         if limits is None:
             exchange.key_models = None
             return None
-        if self.wall() >= limits[0]:
+        expires_at, models = limits
+        if self.wall() >= expires_at:
             return refuse(exchange, 401, "unauthorized", "The API key has expired.", fields=_CHALLENGE)
-        exchange.key_models = limits[1]
+        exchange.key_models = models
         return None
 
     def _without_key(self, exchange: Exchange) -> Response | None:
@@ -143,7 +145,8 @@ class ApiKeyAuth(_FilterMetadata):
 
     def _reject(self, exchange: Exchange) -> Response:
         """Count a failure. Respond with 401, or 429 once the address is over its limit."""
-        limit, client = self.failure_limit, address_key(exchange.address, _IPV6_HOST_BITS)
+        limit = self.failure_limit
+        client = address_key(exchange.address, _IPV6_HOST_BITS)
         if self.failures.take(client, limit.rate, limit.burst, _MAX_ADDRESSES, exchange.started_at) >= 0:
             return refuse(exchange, 401, "unauthorized", fields=_CHALLENGE)
         message = "Too many incorrect API keys from this address."
