@@ -407,6 +407,7 @@ class Exchange(Handler):
         self.ended_at = self.clock()
         self.end = end
         self.sent_bytes = sent_bytes
+        attempt = self.active_attempt
         self._end_attempt()
         usage = self.usage
         if usage is not None:
@@ -414,6 +415,9 @@ class Exchange(Handler):
                 usage.observe(tail, is_framed=False)
             usage.finish()
             self.tokens = usage.tokens
+            if attempt is not None and not usage.has_failed:
+                prompt_tokens = 0 if usage.tokens is None else usage.tokens[0]
+                attempt.learn(prompt_tokens, usage.cache_read, self.clock())
         for on_end in self._chain.end:
             try:
                 on_end(self)

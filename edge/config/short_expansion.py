@@ -25,7 +25,8 @@ from edge.config.short_upstreams import (
     forwarding_filters,
 )
 
-_ATTEMPTS_S = 120  # 15 servers may each use up the connect timeout of 5 s before the fallback's turn
+_MIN_ATTEMPTS_S = 120
+_ATTEMPT_S = 8  # every server may use up the connect timeout of 5 s before the fallback's turn
 _MAX_QUEUED = 4096
 # Other paths would lend the upstream's key for fine-tuning, batches or loading adapters.
 _INFERENCE_PATHS = (
@@ -132,6 +133,7 @@ def _admission(short: ShortForm) -> Iterator[Plain]:
 
 
 def _route(short: ShortForm, upstreams: list[Upstream], candidates: list[Plain]) -> Plain:
+    most_servers = max(len(model.servers) for model in short.models)
     route = {
         "filter": "grid_route",
         "local_site": SITE,
@@ -139,9 +141,11 @@ def _route(short: ShortForm, upstreams: list[Upstream], candidates: list[Plain])
         "spill_to_external": short.fallback_when_busy,
         "session_affinity": {"enabled": True, "portable": True, "shared": short.store is not None},
         "prefix_affinity": short.prefix_affinity,
-        "max_attempts": max(len(model.servers) for model in short.models) + 1,
-        "attempts_secs": _ATTEMPTS_S,
+        "max_attempts": most_servers + 1,
+        "attempts_secs": max(_MIN_ATTEMPTS_S, _ATTEMPT_S * most_servers),
     }
+    if short.prefix_scopes:
+        route["prefix_scopes"] = short.prefix_scopes
     if any("max_concurrency" in candidate for candidate in candidates):
         route["queue"] = {"timeout_secs": short.timeout_secs, "max_requests": _MAX_QUEUED}
     if any(model.fallback or len(model.servers) > 1 for model in short.models):

@@ -23,7 +23,7 @@ from edge.config.values import ModelName, TenantName, VariableName, require_ip, 
 from grid.contract.overlay import MAX_CONCURRENCY, MAX_WEIGHT
 
 QUOTA_WINDOWS_S = {"tokens_per_minute": 60, "tokens_per_day": 86_400}
-_MAX_SERVERS = 15  # with a fallback, the most attempts that grid_route makes
+_MAX_SERVERS = 256
 
 TokenLimits = dict[TenantName, Annotated[int, Field(ge=0, le=10**13)] | None]
 
@@ -120,7 +120,7 @@ class Model(StrictModel):
 
     name: its name in requests and at `/v1/models`.
     model: its name at the servers and the fallback that set none; `name` if unset.
-    servers: the servers that share its requests, up to 15. The least busy gets the next.
+    servers: the servers that share its requests, up to 256. The one that can start soonest gets the next.
     fallback: the API that serves while all `servers` are down or failing.
     context_length: the tokens that fit in its context, which `/v1/models` tells clients.
     """
@@ -153,7 +153,9 @@ class ShortForm(StrictModel):
     tokens_per_minute, tokens_per_day: the input and output tokens that each tenant may use: a number, or
         numbers by tenant with a `default`. Null in that mapping is unlimited.
     fallback_when_busy: also use a fallback while all servers are full, slow to start streams or shed load.
-    prefix_affinity: send requests that open with the same messages to the same server, which has them cached.
+    prefix_affinity: prefer the server that has the opening of a request's prompt in its cache.
+    prefix_scopes: a scope's name for each tenant that may share cached prompts with the others of that scope.
+        Any other tenant's prompts match only its own.
     timeout_secs: seconds allowed for a place in the queue, for the answer to start, between its parts, and
         to finish after SIGTERM.
     usage_file: the file that keeps usage across restarts. If unset, it is beside this file, with the ending
@@ -172,7 +174,8 @@ class ShortForm(StrictModel):
     tokens_per_minute: TokenLimits | None = None
     tokens_per_day: TokenLimits | None = None
     fallback_when_busy: bool = False
-    prefix_affinity: bool = False
+    prefix_affinity: bool = True
+    prefix_scopes: dict[TenantName, TenantName] = Field(default_factory=dict)
     timeout_secs: Annotated[int, Field(ge=1, le=3600)] = 600
     usage_file: FilePath | None = None
     stream_keepalive_secs: Annotated[int, Field(ge=1, le=3600)] | None = 15
@@ -229,6 +232,8 @@ def conflicts(short: ShortForm) -> Iterator[tuple[Path, str]]:
             yield (name,), "needs a default for the other tenants; null is unlimited"
     if short.fallback_when_busy and not any(model.fallback for model in short.models):
         yield ("fallback_when_busy",), "needs a model with a fallback"
+    if short.prefix_scopes and not (short.prefix_affinity and short.keys_file):
+        yield ("prefix_scopes",), "needs prefix_affinity, and keys_file, whose keys identify the tenants"
     if short.keepalive_before_headers and short.stream_keepalive_secs is None:
         yield ("keepalive_before_headers",), "needs stream_keepalive_secs"
     has_prices = any(model.fallback and model.fallback.spending for model in short.models)

@@ -1,4 +1,4 @@
-"""Count the requests in flight at each backend across worker processes."""
+"""Count the requests in flight and the queued prompt tokens at each backend across worker processes."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ from edge.shared_memory import SharedTable
 class SharedLoad(Load):
     """A Load whose counts include the other workers'. A dead worker's requests end with it."""
 
-    def __init__(self, table: SharedTable) -> None:
+    def __init__(self, table: SharedTable, tokens: SharedTable) -> None:
         super().__init__()
         self._table = table
+        self._tokens = tokens
 
     def in_flight(self, backend: Backend) -> int:
         row = self._table.row(backend.key, 0.0)
@@ -24,6 +25,15 @@ class SharedLoad(Load):
         if row >= 0:
             self._table.set(row, backend.in_flight)
 
+    def queued_tokens(self, backend: Backend) -> float:
+        row = self._tokens.row(backend.key, 0.0)
+        return backend.prefill.tokens if row < 0 else self._tokens.total(row)
+
+    def publish_tokens(self, backend: Backend) -> None:
+        row = self._tokens.row(backend.key, 0.0)
+        if row >= 0:
+            self._tokens.set(row, backend.prefill.tokens)
+
 
 def load_of(context: FilterContext) -> Load:
     """Return the filter's load, which outlives a reload as its requests do."""
@@ -31,4 +41,5 @@ def load_of(context: FilterContext) -> Load:
     if shared is None:
         return context.state.get_or_create(context.filter_id, Load, Load)
     table = shared.table(f"{context.filter_id}/load", MAX_BACKENDS, held=True)
-    return context.state.get_or_create(context.filter_id, SharedLoad, lambda: SharedLoad(table))
+    tokens = shared.table(f"{context.filter_id}/prefill", MAX_BACKENDS, held=True)
+    return context.state.get_or_create(context.filter_id, SharedLoad, lambda: SharedLoad(table, tokens))

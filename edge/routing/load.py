@@ -1,13 +1,17 @@
-"""What one gateway sees of its backends' load: requests in flight, slow first tokens and refusals.
+"""What one gateway sees of its backends: requests in flight, waiting prompts, slow first tokens and refusals.
 
 Grid's figures are seconds old, and these are current. Times are monotonic seconds.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from typing import Final
 
+from edge.routing.demand import Demand
+from edge.routing.prefill import PrefillQueue
+from edge.routing.server_profile import Prefill, ServerProfile
 from grid.contract.overlay import MAX_CANDIDATES
 
 # A stream that waits this many times as long as is usual at its backend is in a queue.
@@ -17,6 +21,8 @@ _NEW_SAMPLE_SHARE: Final = 0.1
 _FULL_S: Final = 0.05
 _SCOUT_AFTER_S: Final = 0.5
 _SCOUT_VALID_S: Final = 3.0
+# A shorter prompt weighs little more than its request does, and is not worth the work of counting.
+_MIN_COUNTED_BYTES: Final = 1536
 MAX_BACKENDS: Final = 2 * MAX_CANDIDATES
 
 
@@ -25,20 +31,38 @@ class Backend:
 
     unanswered: the streams without a first event, oldest first.
     usual_s: the mean wait for a first event of streams that had none ahead of them; 0 before the first.
+    answered_at: when a stream last got its first event.
+    prefill: the prompt tokens that wait.
     open: all attempts, oldest first.
     scout: a stream that was sent while an earlier one was late, and so shows whether there is a queue.
     """
 
-    __slots__ = ("full_until", "in_flight", "key", "open", "scout", "unanswered", "usual_s")
+    __slots__ = (
+        "answered_at",
+        "full_until",
+        "in_flight",
+        "key",
+        "last_sent_at",
+        "open",
+        "prefill",
+        "profile",
+        "scout",
+        "unanswered",
+        "usual_s",
+    )
 
     def __init__(self, key: str) -> None:
         self.key = key
         self.in_flight = 0
         self.unanswered: dict[ActiveAttempt, None] = {}
         self.usual_s = 0.0
+        self.answered_at = -math.inf
+        self.last_sent_at = 0.0
         self.full_until = 0.0
         self.open: dict[ActiveAttempt, None] = {}
         self.scout: ActiveAttempt | None = None
+        self.profile = ServerProfile()
+        self.prefill = PrefillQueue(self.profile)
 
     def is_backed_up(self, now: float, slow_after_s: float) -> bool:
         """Return whether a stream has waited for its first event unusually long, and over *slow_after_s*."""
@@ -46,6 +70,10 @@ class Backend:
             return False
         waited_s = now - next(iter(self.unanswered)).sent_at
         return waited_s > slow_after_s and waited_s > _SLOW_FACTOR * self.usual_s
+
+    def busy_since(self) -> float:
+        """Return when it got its last request, or 0 if none is open."""
+        return self.last_sent_at if self.open else 0.0
 
     def is_streaming(self, stable_id: str) -> bool:
         """Return whether a stream of this candidate has begun and is still open."""
@@ -86,6 +114,21 @@ class Load:
     def count(self, backend: Backend, change: int) -> None:
         backend.in_flight += change
 
+    def waiting_tokens(self, backend: Backend, now: float) -> float:
+        """Return the prompt tokens that the backend has yet to prefill."""
+        queue = backend.prefill
+        before = queue.tokens
+        queue.expire(now)
+        if queue.tokens != before:
+            self.publish_tokens(backend)
+        return self.queued_tokens(backend) - queue.progress(now)
+
+    def queued_tokens(self, backend: Backend) -> float:
+        return backend.prefill.tokens
+
+    def publish_tokens(self, backend: Backend) -> None:
+        """Tell other workers that the backend's queued tokens have changed."""
+
     def has_work_from_before(self, backend: Backend, moment: float) -> bool:
         """Return whether a request that was sent before *moment* may still be open, in any worker."""
         if self.in_flight(backend) > backend.in_flight:
@@ -99,18 +142,36 @@ class ActiveAttempt:
     streams_for: the candidate's stable ID, once its stream has begun.
     """
 
-    __slots__ = ("_backend", "_is_first", "_load", "sent_at", "streams_for")
+    __slots__ = ("_backend", "_is_first", "_load", "_prefill", "sent_at", "streams_for")
 
     def __init__(self, load: Load, backend: Backend, now: float, is_stream: bool) -> None:
         self._load, self._backend, self.sent_at = load, backend, now
         self._is_first = not backend.unanswered
         self.streams_for: str | None = None
+        self._prefill: Prefill | None = None
         load.count(backend, 1)
         backend.open[self] = None
+        backend.last_sent_at = now
         if is_stream:
             if backend.is_backed_up(now, _SCOUT_AFTER_S) and backend.current_scout(now) is None:
                 backend.scout = self
             backend.unanswered[self] = None
+
+    def count_prompt(self, demand: Demand) -> None:
+        """Queue the tokens that the backend lacks, until the first event."""
+        backend = self._backend
+        held = demand.send_to(backend.key)
+        if demand.size < _MIN_COUNTED_BYTES:
+            return
+        self._prefill = backend.profile.begin(demand.size, held, self in backend.unanswered, self.sent_at)
+        backend.prefill.expire(self.sent_at)
+        backend.prefill.add(self._prefill, self.sent_at)
+        self._load.publish_tokens(backend)
+
+    def learn(self, prompt_tokens: int, cached_tokens: int, now: float) -> None:
+        """Correct the backend's estimates by the usage that it reported, which is 0 if it reported none."""
+        if self._prefill is not None:
+            self._backend.profile.learn(self._prefill, prompt_tokens, cached_tokens, now)
 
     def has_company(self) -> bool:
         """Return whether other requests are open at the backend."""
@@ -119,22 +180,29 @@ class ActiveAttempt:
     def answered(self, now: float) -> None:
         """Note the first event. Streams that it overtook are slow for their own reasons, not queued."""
         backend = self._backend
+        backend.answered_at = now
         while self in backend.unanswered:
             del backend.unanswered[next(iter(backend.unanswered))]
+        if self._prefill is not None:
+            backend.prefill.finish(self._prefill, now)
+            self._load.publish_tokens(backend)
         if self._is_first:
             share = _NEW_SAMPLE_SHARE if backend.usual_s else 1.0
             backend.usual_s += share * (now - self.sent_at - backend.usual_s)
 
     def end(self, now: float) -> None:
-        self._leave(0.0)
+        self._leave(now, 0.0)
         if self._load.on_room is not None:
             self._load.on_room(now - self.sent_at)
 
     def back_off(self, now: float) -> None:
         """End an attempt without offering its slot at once: the backend is full, or may be dying."""
-        self._leave(now + _FULL_S)
+        self._leave(now, now + _FULL_S)
 
-    def _leave(self, full_until: float) -> None:
+    def _leave(self, now: float, full_until: float) -> None:
+        if self._prefill is not None:
+            self._backend.prefill.remove(self._prefill, now)
+            self._load.publish_tokens(self._backend)
         self._load.count(self._backend, -1)
         self._backend.unanswered.pop(self, None)
         self._backend.open.pop(self, None)

@@ -1,94 +1,73 @@
-"""Key a request by the opening of its conversation, which later turns repeat and a provider has cached.
+"""Cut a prompt into blocks, and name each by a keyed hash of all the text up to its end.
 
-The opening runs through the first user message, because many conversations share one system prompt. What a
-server leaves out of the prompt is left out here too. Only a keyed hash of it leaves this module.
+Two prompts thus have the same keys as far as they open alike. Blocks grow with their offset, so a prompt of a
+megabyte has about 60 and a match is known to within an eighth. Only the hashes leave this module.
 """
 
 from __future__ import annotations
 
-import json
+from hashlib import blake2b
 from typing import Final
 
-import msgspec
-
 from edge.routing.affinity import AffinitySecret, lp
+from edge.routing.prompt_text import prompt_parts
 
-_VERSION: Final = b"praxis-prefix-v1"
-_MAX_TEXT_BYTES: Final = 8192  # of a plain prompt, which has no messages and grows at its end
-_MAX_MESSAGES: Final = 16
-_BILLING_LINE: Final = "x-anthropic-billing-header:"  # Claude Code has changed it with every request
-
-
-class _Body(msgspec.Struct):
-    """The prompt's fields in Chat Completions, Completions, Messages and Responses."""
-
-    system: msgspec.Raw = msgspec.Raw()
-    instructions: msgspec.Raw = msgspec.Raw()
-    messages: msgspec.Raw = msgspec.Raw()
-    input: msgspec.Raw = msgspec.Raw()
-    prompt: msgspec.Raw = msgspec.Raw()
+_VERSION: Final = b"praxis-prefix-v2"
+_KEY_BYTES: Final = 8
+_MIN_BLOCK_BYTES: Final = 512
+_BLOCK_DIVISOR: Final = 8
+# Prompts usually part where a message ends, so a block ends there too, unless it would be very small.
+_SMALL_BLOCK_DIVISOR: Final = 16
 
 
-class _Message(msgspec.Struct):
-    role: str = ""
+class Prompt:
+    """A prompt's blocks. ends: the offset at which each ends. size: the whole prompt's bytes."""
+
+    __slots__ = ("ends", "keys", "size")
+
+    def __init__(self, keys: list[bytes], ends: list[int], size: int) -> None:
+        self.keys = keys
+        self.ends = ends
+        self.size = size
+
+    def bytes_in(self, blocks: int) -> int:
+        """Return the size of the first *blocks* blocks."""
+        return self.ends[blocks - 1] if blocks else 0
 
 
-_read_body: Final = msgspec.json.Decoder(_Body).decode
-_read_list: Final = msgspec.json.Decoder(list[msgspec.Raw]).decode
-_read_message: Final = msgspec.json.Decoder(_Message).decode
-
-
-def prefix_key(secret: AffinitySecret, tenant: str, model: str, body: bytes | bytearray) -> bytes | None:
-    """Return the request's 32-byte key, or None if *body* has no readable prompt."""
-    try:
-        found = _read_body(body)
-        prompt = found.messages or found.input or found.prompt
-        if not prompt:
-            return None
-        parts = [_canonical(found.system), bytes(found.instructions), *_opening(prompt)]
-    except (ValueError, RecursionError):
+def read_prompt(secret: AffinitySecret, scope: str, model: str, body: bytes | bytearray) -> Prompt | None:
+    """Return the blocks of *body*'s prompt, or None if it has none. Different scopes share no key."""
+    parts = prompt_parts(body)
+    if not parts:
         return None
-    return secret.sign(b"".join(map(lp, (_VERSION, tenant.encode(), model.encode(), *parts))))
+    hash_key = secret.sign(lp(_VERSION) + lp(scope.encode()) + lp(model.encode()))
+    hashed = blake2b(key=hash_key, digest_size=_KEY_BYTES)
+    text = memoryview(b"".join(parts))
+    ends = _block_ends(parts)
+    keys: list[bytes] = []
+    start = 0
+    for end in ends:
+        hashed.update(text[start:end])
+        keys.append(hashed.digest())
+        start = end
+    return Prompt(keys, ends, len(text)) if keys else None
 
 
-def _opening(prompt: msgspec.Raw) -> list[bytes]:
-    text = bytes(memoryview(prompt)[:_MAX_TEXT_BYTES])
-    if not text.removeprefix(b"[").lstrip().startswith(b"{"):
-        return [text]
-    opening = []
-    for message in _read_list(prompt)[:_MAX_MESSAGES]:
-        opening.append(_canonical(message))
-        if _read_message(message).role == "user":
-            break
-    return opening
+def _block_ends(parts: list[bytes]) -> list[int]:
+    """Place each end by the text before it alone, so that a longer prompt repeats them."""
+    ends: list[int] = []
+    start = 0
+    part_end = 0
+    for part in parts:
+        part_end += len(part)
+        while start + _block_size(start) <= part_end:
+            start += _block_size(start)
+            ends.append(start)
+        if part_end - start > start // _SMALL_BLOCK_DIVISOR:
+            start = part_end
+            ends.append(start)
+    return ends
 
 
-def _canonical(part: msgspec.Raw) -> bytes:
-    """Encode a system prompt or a message so that its cache marks and its layout make no difference."""
-    if not part:
-        return b""
-    value = json.loads(bytes(part))
-    if isinstance(value, dict):
-        value.pop("cache_control", None)
-        value["content"] = _blocks(value.get("content"))
-    else:
-        value = _blocks(value)
-    return json.dumps(value, sort_keys=True).encode()
-
-
-def _blocks(content: object) -> list[object]:
-    """Return the content's blocks, with plain text for each block of text."""
-    blocks: list[object] = []
-    for block in content if isinstance(content, list) else [content]:
-        text = block
-        if isinstance(block, dict):
-            block.pop("cache_control", None)
-            text = block.get("text")
-        if not isinstance(text, str):
-            blocks.append(block)
-            continue
-        if text.startswith(_BILLING_LINE):
-            text = text.partition("\n")[2]
-        if text:
-            blocks.append(text)
-    return blocks
+def _block_size(offset: int) -> int:
+    return max(_MIN_BLOCK_BYTES, offset // _BLOCK_DIVISOR)

@@ -27,7 +27,8 @@ from typing import Final
 from edge.routing.affinity import rendezvous, weighted_rendezvous
 from edge.routing.decision import Decision, Reason
 from edge.routing.gates import Choices, choices, ramped, resident, untried
-from edge.routing.least_request import LoadView, least_request
+from edge.routing.least_request import least_request
+from edge.routing.load_view import LoadView
 from edge.routing.snapshot import Route, Snapshot
 from grid.contract.overlay import FULL_PERCENT, Candidate
 

@@ -165,6 +165,17 @@ async def test_a_conversation_stays_on_one_server(team, by_prefix):
     assert not first & second
 
 
+async def test_the_one_live_server_among_64_gets_every_request(team):
+    async with team:
+        for _ in range(63):
+            await team.add(None)
+        live = await team.add()
+        await team.start()
+        for topic in range(3):
+            assert await team.statuses(1, prompt=f"topic {topic}") == [200]
+    assert (len(live.received), len(team.paid.received)) == (3, 0)
+
+
 async def test_only_inference_and_the_list_of_models_are_served(team):
     async with team:
         server = await team.add()

@@ -13,10 +13,11 @@ from edge.filters.grid_route.state import Balancing, RoutingState
 from edge.filters.grid_route.targets import CEILING, RouteTarget
 from edge.routing.bindings import BindingOutcome
 from edge.routing.decision import Reason
-from edge.routing.least_request import LoadView
+from edge.routing.demand import Demand, PrefixDemand
 from edge.routing.load import ActiveAttempt
+from edge.routing.load_view import LoadView
 from edge.routing.placement import Session
-from edge.routing.prefix import prefix_key
+from edge.routing.prefix import read_prompt
 from edge.routing.queue import Line
 from edge.routing.select import RouteQuery
 from edge.routing.snapshot import Snapshot
@@ -63,7 +64,7 @@ class BalancedFailover(RequestFailover):
         self.arrived_at = self._began_at
         self.deadline = self._began_at + balancing.timeout_s
         self.lane: Hashable = None
-        self._prefix: bytes | None = None
+        self._demand = Demand(len(exchange.request.body))
         self._refused: tuple[str, ...] = ()
         self._reason: Reason | None = None
         self._error: Exception | None = None
@@ -73,12 +74,10 @@ class BalancedFailover(RequestFailover):
         self._just_bound = False
 
     def begin(self) -> Reason | None:
-        routing, exchange, now = self._routing, self._exchange, self._began_at
+        routing, now = self._routing, self._began_at
         if routing.retry_budget is not None:
             routing.retry_budget.count_request()
-        if self._balancing.by_prefix and self._session is None:
-            secret, body = routing.rules.secrets[0], exchange.request.body
-            self._prefix = prefix_key(secret, exchange.tenant or "", self._model, body)
+        self._match_prefix()
         if self._balancing.scheduler.queue.length and self._would_overtake():
             return self._enqueue(now)
         reason = self._place(now)
@@ -118,6 +117,7 @@ class BalancedFailover(RequestFailover):
             if self._attempts is not None:  # time in the queue is not time spent on attempts
                 self._attempts = self._attempts.renewed(self._unreached, now + self._routing.within_s)
                 self._unreached = ()
+            self._demand.refresh()
             self._reason = self._place(now)
         except Exception as error:  # noqa: BLE001 - raised in `_answer`, so that only this request fails
             self._error = error
@@ -145,6 +145,21 @@ class BalancedFailover(RequestFailover):
         self._routing = routing
         self._balancing = routing.balancing
         return True
+
+    def _match_prefix(self) -> None:
+        """Read the prompt, unless a session decides or there is nothing to choose."""
+        index = self._balancing.prefixes
+        if index is None or self._session is not None:
+            return
+        route = self._snapshot.routes.get((INFERENCE_MODEL, self._model))
+        if route is None or len(route.candidates) < 2:
+            return
+        tenant = self._exchange.tenant or ""
+        shared = self._balancing.prefix_scopes.get(tenant)
+        scope = f"tenant {tenant}" if shared is None else f"scope {shared}"
+        prompt = read_prompt(self._routing.rules.secrets[0], scope, self._model, self._exchange.request.body)
+        if prompt is not None:
+            self._demand = PrefixDemand(prompt, index, self._model, len(route.candidates))
 
     def _would_overtake(self) -> bool:
         """Return whether requests wait for this model, or for another one at the same servers."""
@@ -203,21 +218,24 @@ class BalancedFailover(RequestFailover):
 
     def _query(self) -> RouteQuery:
         query = super()._query()
-        query.load, query.prefix, query.may_rebind = self._view(), self._prefix, self._just_bound
+        query.load = self._view()
+        query.prefix = self._demand.home_key
+        query.may_rebind = self._just_bound
         return query
 
     def _view(self) -> LoadView:
         routing, balancing = self._routing, self._balancing
-        return LoadView(balancing.load, routing.hops, routing.now(), self._refused, balancing.draw)
+        now = routing.now()
+        return LoadView(balancing.load, routing.hops, now, self._refused, balancing.draw, (), self._demand)
 
     def _send_to(self, target: RouteTarget, now: float) -> None:
         """Also count the attempt, and tell a provider gateway at which load to refuse it."""
         super()._send_to(target, now)
         exchange, candidate, request = self._exchange, target.candidate, self._exchange.request
         backend = self._view().backend(candidate)
-        exchange.active_attempt = ActiveAttempt(
-            self._balancing.load, backend, now, asks_for_stream(request.body)
-        )
+        attempt = ActiveAttempt(self._balancing.load, backend, now, asks_for_stream(request.body))
+        attempt.count_prompt(self._demand)
+        exchange.active_attempt = attempt
         has_choice = exchange.decision is not _BOUND and exchange.decision is not _CROWDED
         ceiling = candidate.max_concurrency or (candidate.learned_concurrency if has_choice else 0)
         self._sent_ceiling = ceiling > 0 and target.trusts_unsent and not self._is_pinned

@@ -41,6 +41,7 @@ from edge.routing.coverage import routable
 from edge.routing.decision import Reason
 from edge.routing.overlay_store import OverlayStore, OverlayView
 from edge.routing.placement import PlacementRules, Session
+from edge.routing.prefix_index import PrefixIndex
 from edge.routing.response_ids import ResponseIdCodec
 from edge.routing.restrictions import Restrictions
 from edge.routing.select import SelectionPolicy, Spread
@@ -329,8 +330,11 @@ def _build_balancing(options: Options, context: FilterContext) -> Balancing:
     load, queue = load_of(context), options.queue
     make_scheduler = partial(QueueScheduler, load, context.now, random.random)
     scheduler = context.state.get_or_create(context.filter_id, QueueScheduler, make_scheduler)
-    by_prefix = options.prefix_affinity
-    return Balancing(load, scheduler, queue.max_requests, queue.timeout_secs, by_prefix, random.random)
+    prefixes = None
+    if options.prefix_affinity:
+        prefixes = context.state.get_or_create(context.filter_id, PrefixIndex, PrefixIndex)
+    scopes = options.prefix_scopes
+    return Balancing(load, scheduler, queue.max_requests, queue.timeout_secs, prefixes, scopes, random.random)
 
 
 def _share_bindings(routing: RoutingState, context: FilterContext) -> SharedBindings:

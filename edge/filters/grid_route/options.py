@@ -236,7 +236,9 @@ class Options(StrictModel):
     sites: restricts the sites that may serve requests.
     spread: how requests without a session are distributed among equal candidates.
     spill_to_external: let load alone send requests to providers outside the grid.
-    prefix_affinity: send requests that open with the same messages to the same provider.
+    prefix_affinity: prefer the provider that has the opening of a request's prompt in its cache.
+    prefix_scopes: a scope's name for each tenant that may share cached prompts with the others of that scope.
+        Any other tenant's prompts match only its own.
     max_attempts: candidates tried for one request.
     attempts_secs: seconds after which a request no longer fails over.
     retry_when_busy: the clusters whose refusal, such as "queue full", proves that they did no work. The
@@ -267,8 +269,9 @@ class Options(StrictModel):
     spread: Literal["deterministic", "round_robin", "rendezvous", "least_request"] = "deterministic"
     spill_to_external: bool = False
     prefix_affinity: bool = False
+    prefix_scopes: dict[Text, Text] = Field(default_factory=dict)
     queue: QueueOptions = Field(default_factory=QueueOptions)
-    max_attempts: Annotated[int, Field(ge=1, le=16)] = MAX_ATTEMPTS
+    max_attempts: Annotated[int, Field(ge=1, le=1024)] = MAX_ATTEMPTS
     attempts_secs: Seconds = 10
     retry_when_busy: list[Text] = Field(default_factory=list, max_length=10_000)
     retry_budget: RetryBudgetOptions | None = None
@@ -362,6 +365,8 @@ class Options(StrictModel):
             raise ValueError("queue needs a candidate with max_concurrency: without one, no request waits")
         if self.prefix_affinity and self.enabled_affinity is None:
             raise ValueError("prefix_affinity needs affinity, whose secret keys the hash")
+        if self.prefix_scopes and not self.prefix_affinity:
+            raise ValueError("prefix_scopes needs prefix_affinity: true")
         return self
 
     @model_validator(mode="after")

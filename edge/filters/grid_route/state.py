@@ -18,6 +18,7 @@ from edge.routing.freshness import AgePolicy, may_serve
 from edge.routing.load import Load
 from edge.routing.overlay_store import OverlayStore, OverlayView
 from edge.routing.placement import Placement, PlacementRules, Session, place
+from edge.routing.prefix_index import PrefixIndex
 from edge.routing.restrictions import Restrictions
 from edge.routing.select import RouteQuery, Spread
 from edge.routing.snapshot import Snapshot
@@ -30,13 +31,18 @@ from grid.telemetry.metrics import Cell
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Balancing:
-    """The settings and state of `spread: least_request`. `draw` returns a random number from 0 to 1."""
+    """The settings and state of `spread: least_request`. `draw` returns a random number from 0 to 1.
+
+    prefixes: None without `prefix_affinity`.
+    prefix_scopes: the scope of each tenant that shares one.
+    """
 
     load: Load
     scheduler: QueueScheduler
     max_queued: int
     timeout_s: float
-    by_prefix: bool
+    prefixes: PrefixIndex | None
+    prefix_scopes: Mapping[str, str]
     draw: Callable[[], float]
 
 

@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.routing.decision import Reason
-from edge.routing.least_request import LoadView
 from edge.routing.load import ActiveAttempt, Load
+from edge.routing.load_view import LoadView
 from edge.routing.select import RouteQuery, SelectionPolicy, Spread, select
 from grid.contract.overlay import Admission, Tier
 from tests.kit.routing import KIND, MODEL, SITES, candidate, snapshot

@@ -1,9 +1,11 @@
 import json
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from edge.routing.affinity import AffinitySecret
-from edge.routing.prefix import prefix_key
+from edge.routing.prefix import read_prompt
 from tests.kit.routing import SECRET
 
 SYSTEM, USER = {"role": "system", "content": "Be brief."}, {"role": "user", "content": "Why?"}
@@ -20,8 +22,18 @@ def billed(stamp, text):
     return {"system": [{"type": "text", "text": line} for line in lines], "messages": [USER]}
 
 
-def key(body, tenant="acme", model="m", secret=SECRET):
-    return prefix_key(secret, tenant, model, body if isinstance(body, bytes) else json.dumps(body).encode())
+def keys(body, scope="acme", model="m", secret=SECRET):
+    encoded = body if isinstance(body, bytes) else json.dumps(body).encode()
+    prompt = read_prompt(secret, scope, model, encoded)
+    return prompt and tuple(prompt.keys)
+
+
+def user(*blocks):
+    return {"messages": [{"role": "user", "content": list(blocks)}]}
+
+
+def picture(url):
+    return {"type": "image_url", "image_url": {"url": url}}
 
 
 @pytest.mark.parametrize(
@@ -38,21 +50,40 @@ def key(body, tenant="acme", model="m", secret=SECRET):
         ({"instructions": "a", "input": "q"}, {"instructions": "b", "input": "q"}, False),
         ({"prompt": LONG}, {"prompt": LONG + " more"}, True),
         ({"prompt": [1, 2]}, {"prompt": [1, 3]}, False),
+        ({"tools": [{"name": "a"}], **user("q")}, {"tools": [{"name": "b"}], **user("q")}, False),
+        (
+            {"tools": [{"name": "a"}], **user("q")},
+            {"tools": [{"name": "a", "cache_control": {}}], **user("q")},
+            True,
+        ),
+        (user(picture("a")), user(picture("a"), "and?"), True),
+        (user(picture("a")), user(picture("b")), False),
     ],
 )
-def test_the_key_follows_the_opening(first, second, same):
-    assert key(first)
-    assert (key(first) == key(second)) is same
+def test_a_prompt_that_continues_another_shares_its_keys(first, second, same):
+    assert keys(first)
+    opening = keys(first)[:14]  # the first 8 KiB; the last block of a text that grows is cut anew
+    assert (opening == keys(second)[: len(opening)]) is same
 
 
-def test_the_key_differs_by_tenant_model_and_secret():
-    body = {"messages": [USER]}
+def test_no_key_is_shared_across_scopes_models_or_secrets():
+    body = {"prompt": LONG}
     other = AffinitySecret(b"another secret!!")
-    assert len({key(body), key(body, tenant="other"), key(body, model="n"), key(body, secret=other)}) == 4
+    found = [*keys(body), *keys(body, scope="other"), *keys(body, model="n"), *keys(body, secret=other)]
+    assert len(set(found)) == len(found)
+
+
+@given(st.integers(4096, 1_000_000))
+def test_a_shared_opening_is_found_to_within_an_eighth(size):
+    bodies = [json.dumps(user("x" * size + end * 5000)).encode() for end in "ab"]
+    first, second = (read_prompt(SECRET, "acme", "m", body) for body in bodies)
+    shared = first.bytes_in(len(set(first.keys) & set(second.keys)))
+    assert size * 7 / 8 <= shared <= size + len("user\n")
+    assert len(first.keys) < 70
 
 
 @pytest.mark.parametrize(
     "body", [b"", b"--form", b"[]", b"{}", b'{"messages":[{"role":7}]}', b'{"messages":' + b"[" * 100_000]
 )
 def test_a_body_without_a_readable_prompt_has_no_key(body):
-    assert key(body) is None
+    assert keys(body) is None

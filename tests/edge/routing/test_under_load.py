@@ -52,9 +52,9 @@ def test_overload_is_shed_quickly_and_fairly(edges, seed, tmp_path):
     assert max(server.peak for server in servers) == SLOTS
 
 
-def test_prefix_affinity_about_doubles_the_cache_hits_of_two_edges(seed, tmp_path):
+def test_prefix_affinity_doubles_the_cache_hits_of_two_edges(seed, tmp_path):
     scene = Scene(edges=2, conversations=120, load=(0.5, 0.6), options={"prefix_affinity": True})
     ours, _ = play(scene, Grid, seed, tmp_path)
     theirs, _ = play(scene, LeastConnections, seed, tmp_path)
-    assert sum(ask.hit for ask in ours) >= 1.9 * sum(ask.hit for ask in theirs)
-    assert max(Counter(ask.site for ask in ours).values()) <= 1.35 * len(ours) / 3
+    assert sum(ask.hit for ask in ours) >= 2 * sum(ask.hit for ask in theirs)
+    assert max(Counter(ask.site for ask in ours).values()) <= 1.25 * len(ours) / 3

@@ -1,0 +1,59 @@
+"""One request's prompt as routing sees it: its size, where it is cached, and its home.
+
+The home is the server to which every edge hashes the prompt's shortest prefix that is not popular. Edges that
+prefer it find each other's cached prompts without talking.
+"""
+
+from __future__ import annotations
+
+from edge.routing.prefix import Prompt
+from edge.routing.prefix_index import PrefixIndex
+
+
+class Demand:
+    """A request of which only the size is known. All sizes are bytes.
+
+    held: by backend, how much of the prompt its cache probably holds.
+    popular: the opening that so many requests share that several servers need it.
+    home_key: hashes to the request's home; None if it has none.
+    trust: from 0 to 1, how likely it is that other requests share the rest of the prompt.
+    """
+
+    def __init__(self, size: int) -> None:
+        self.size = size
+        self.held: dict[str, int] = {}
+        self.popular = 0
+        self.home_key: bytes | None = None
+        self.trust = 0.0
+
+    def send_to(self, backend: str) -> int:
+        """Note an attempt, and return the bytes that the backend is believed to hold."""
+        return self.held.get(backend, 0)
+
+    def refresh(self) -> None:
+        """Look the prompt up again, after a wait during which others were sent."""
+
+
+class PrefixDemand(Demand):
+    """A request whose prompt has been matched against *index*. servers: how many serve its model."""
+
+    def __init__(self, prompt: Prompt, index: PrefixIndex, model: str, servers: int) -> None:
+        super().__init__(prompt.size)
+        self._prompt = prompt
+        self._index = index
+        self._model = model
+        self.held = index.held_bytes(prompt)
+        popular_blocks = index.popular_blocks(prompt, model, servers)
+        self.popular = prompt.bytes_in(popular_blocks)
+        if popular_blocks < len(prompt.keys):
+            self.home_key = prompt.keys[popular_blocks]
+            reuse = index.reuse(prompt)
+            reuse.add(is_repeat=max(self.held.values(), default=0) > self.popular)
+            self.trust = reuse.trust()
+
+    def send_to(self, backend: str) -> int:
+        self._index.record(self._prompt, self._model, backend)
+        return self.held.get(backend, 0)
+
+    def refresh(self) -> None:
+        self.held = self._index.held_bytes(self._prompt)

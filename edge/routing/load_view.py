@@ -1,0 +1,80 @@
+"""The load of a request's candidates: which have room, and how busy each is."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from typing import Final
+
+from edge.routing.demand import Demand
+from edge.routing.load import Backend, Load
+from grid.contract.overlay import FULL_PERCENT, Candidate
+
+# Below this `load_percent`, Grid sees a standing queue, whoever causes it.
+_SWAMPED_PERCENT: Final = 25
+_NO_PROMPT: Final = Demand(0)
+
+
+@dataclass(slots=True)
+class LoadView:
+    """The load as one request sees it.
+
+    hops: the clusters that are provider gateways. Each has several backends, told apart by candidate.
+    refused: the stable IDs that a provider gateway has just refused to this request.
+    draw: returns a random number from 0 to 1.
+    suspects: the stable IDs that take no work until a probe has been answered.
+    demand: the request's prompt.
+    """
+
+    load: Load
+    hops: frozenset[str]
+    now: float
+    refused: Collection[str]
+    draw: Callable[[], float]
+    suspects: Collection[str] = ()
+    demand: Demand = _NO_PROMPT
+
+    def backend(self, candidate: Candidate) -> Backend:
+        return self.load.backend(candidate.stable_id if candidate.cluster in self.hops else candidate.cluster)
+
+    def is_full(self, candidate: Candidate) -> bool:
+        if candidate.stable_id in self.suspects:
+            return True
+        return self._reached(candidate, self.backend(candidate), candidate.max_concurrency)
+
+    def has_room(self, candidate: Candidate, slow_after_s: float) -> bool:
+        backend = self.backend(candidate)
+        return self._is_below_limits(candidate, backend) and not backend.is_backed_up(self.now, slow_after_s)
+
+    def may_have_room(self, candidate: Candidate, slow_after_s: float) -> bool:
+        """Like `has_room`, but one late stream is not enough to deny it."""
+        backend = self.backend(candidate)
+        return self._is_below_limits(candidate, backend) and not backend.has_proven_queue(
+            self.now, slow_after_s
+        )
+
+    def advances(self, candidate: Candidate, slow_after_s: float) -> bool:
+        """Like `has_room`, but a queue is no obstacle while first tokens keep coming."""
+        backend = self.backend(candidate)
+        if not self._is_below_limits(candidate, backend):
+            return False
+        return self.now - backend.answered_at < slow_after_s
+
+    def pressure(self, candidate: Candidate) -> float:
+        """Return its requests per unit of weight. Load that only Grid sees counts as further requests."""
+        in_flight = self.load.in_flight(self.backend(candidate))
+        return ((in_flight + 1) * FULL_PERCENT / candidate.load_percent - 1) / candidate.weight
+
+    def _is_below_limits(self, candidate: Candidate, backend: Backend) -> bool:
+        if candidate.load_percent < _SWAMPED_PERCENT or candidate.stable_id in self.suspects:
+            return False
+        return not self._reached(
+            candidate, backend, candidate.max_concurrency or candidate.learned_concurrency
+        )
+
+    def _reached(self, candidate: Candidate, backend: Backend, ceiling: int) -> bool:
+        return ceiling > 0 and (
+            self.load.in_flight(backend) >= ceiling
+            or self.now < backend.full_until
+            or candidate.stable_id in self.refused
+        )

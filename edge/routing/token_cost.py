@@ -1,0 +1,123 @@
+"""Price equal candidates by the prompt tokens that a request would wait for at each.
+
+    cost = (tokens ahead + own uncached tokens + a penalty for leaving a cached copy) x (1 + requests / 8)
+           + 100 x requests
+
+The last term decides for short prompts, which wait for a slot rather than for a prefill.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from edge.routing.affinity import lp, weighted_rendezvous
+from edge.routing.demand import Demand
+from edge.routing.load import Backend
+from edge.routing.load_view import LoadView
+from grid.contract.overlay import Candidate
+
+# A prefill also holds up the running batch. With this many requests in it, each token counts twice.
+_BATCH_REQUESTS: Final = 8.0
+_TOKENS_PER_REQUEST: Final = 100.0
+# However short a prompt is, its cached copy is worth this many more requests in flight.
+_CACHED_MARGIN_REQUESTS: Final = 4.0
+# To prefill what another server holds also delays later requests, and evicts other prompts.
+_REPEAT_PENALTY: Final = 3.0
+# The penalty doubles at this mean queue. Otherwise misses would lengthen queues, and queues cause misses.
+_CONGESTED_TOKENS: Final = 4000.0
+# What a home is taken to hold: of the text that this worker has not seen, and of what it sent elsewhere.
+_HOME_SHARE_UNSEEN: Final = 0.8
+_HOME_SHARE_SEEN: Final = 0.5
+_MAX_FILL: Final = 1.1
+_TIE_BREAK_BYTES: Final = 0.001  # even without trust, the home wins a tie
+# Smaller differences between measured speeds are noise.
+_MIN_SLOWNESS: Final = 2.0
+
+
+def token_costs(candidates: Sequence[Candidate], view: LoadView, home_key: bytes | None) -> list[float]:
+    """Return each candidate's cost, in tokens."""
+    demand = view.demand
+    backends = [view.backend(each) for each in candidates]
+    queues = [view.load.waiting_tokens(each, view.now) for each in backends]
+    slowness = _slowness(backends, view.now)
+    savings = _savings(candidates, backends, view, home_key)
+
+    count = len(candidates)
+    mean_weight = sum([each.weight for each in candidates]) / count
+    tokens_per_byte = sum([each.profile.tokens_per_byte for each in backends]) / count
+    penalty = _REPEAT_PENALTY * (1 + sum(queues) / count / _CONGESTED_TOKENS)
+    best_saving = max(savings)
+    own_bytes = max(1, demand.size - demand.popular)
+
+    costs: list[float] = []
+    for at, candidate in enumerate(candidates):
+        popular_held = min(_held(backends[at], demand), demand.popular)
+        uncached = (demand.size - popular_held - savings[at]) * tokens_per_byte
+        repeated = (best_saving - savings[at]) * tokens_per_byte
+        ahead = queues[at] * mean_weight / candidate.weight
+        prefill = (ahead + uncached) * slowness[at] + penalty * repeated
+        requests = view.pressure(candidate) * mean_weight
+        margin = _CACHED_MARGIN_REQUESTS * savings[at] / own_bytes
+        costs.append(prefill * (1 + requests / _BATCH_REQUESTS) + _TOKENS_PER_REQUEST * (requests - margin))
+    return costs
+
+
+def _savings(
+    candidates: Sequence[Candidate], backends: list[Backend], view: LoadView, home_key: bytes | None
+) -> list[float]:
+    """Return the bytes after the popular opening that each candidate is expected to have cached."""
+    demand = view.demand
+    savings = [float(max(0, _held(each, demand) - demand.popular)) for each in backends]
+    if home_key is None:
+        return savings
+    seen = max(savings)
+    is_alone = _is_only_sender(backends, view.now)
+    if is_alone and seen > 0:
+        return savings
+    frames = [lp(each.stable_id.encode()) for each in candidates]
+    home = candidates.index(weighted_rendezvous(home_key, candidates, frames))
+    if is_alone:
+        home = _with_cache_room(home, candidates, backends, view.now)
+    if not backends[home].profile.has_cache():
+        return savings
+    unseen = demand.size - demand.popular - seen
+    expected = demand.trust * (_HOME_SHARE_UNSEEN * unseen + _HOME_SHARE_SEEN * seen)
+    savings[home] = max(savings[home], expected, _TIE_BREAK_BYTES)
+    return savings
+
+
+def _is_only_sender(backends: list[Backend], now: float) -> bool:
+    """Return whether the servers report their hits, and none was on another edge's or worker's prompt."""
+    has_reports = False
+    for backend in backends:
+        if backend.profile.has_other_senders(now):
+            return False
+        has_reports = has_reports or backend.profile.reports_cache
+    return has_reports
+
+
+def _with_cache_room(home: int, candidates: Sequence[Candidate], backends: list[Backend], now: float) -> int:
+    """Replace a home that has had clearly more than its share of new text, since hashing is uneven.
+
+    Most prompts keep their home, so that a second edge is soon noticed.
+    """
+    fills = [backends[at].profile.fill(now) / each.weight for at, each in enumerate(candidates)]
+    mean_fill = sum(fills) / len(fills)
+    if fills[home] <= _MAX_FILL * mean_fill:
+        return home
+    return fills.index(min(fills))
+
+
+def _held(backend: Backend, demand: Demand) -> int:
+    return demand.held.get(backend.key, 0) if backend.profile.has_cache() else 0
+
+
+def _slowness(backends: list[Backend], now: float) -> list[float]:
+    """Return each backend's time for a token against the fastest one's; 1 if it is unknown or close."""
+    times = [each.profile.token_s if each.profile.has_recent_speed(now) else 0.0 for each in backends]
+    measured = [each for each in times if each > 0]
+    if not measured:
+        return [1.0] * len(backends)
+    fastest = min(measured)
+    return [each / fastest if each >= _MIN_SLOWNESS * fastest else 1.0 for each in times]
