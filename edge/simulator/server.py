@@ -126,6 +126,7 @@ class Simulator:
                 record.outcome = record.outcome if record.fault else "gone"
                 raise
             finally:
+                self.latency.finish(record)
                 log_request(record, self.now() - record.started, self.metrics, self.settings)
 
         return serve

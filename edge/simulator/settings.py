@@ -45,6 +45,7 @@ class Settings:
     tokens: int = 32
     metrics: MetricSet = "vllm"
     stream_headers: StreamHeaders = "first-token"
+    batch_tokens: int = 0
 
 
 _HELP = {
@@ -64,6 +65,7 @@ _HELP = {
     "ttft_ms": "time to first token on an idle server",
     "itl_ms": "time between tokens on an idle server",
     "prefill_us": "extra time to first token per uncached prompt token",
+    "batch_tokens": "tokens in a step that running requests share, as in vLLM; 0 for no shared steps",
     "jitter": "maximum relative latency deviation, 0..1",
     "load_factor": "latency multiplier at full capacity",
     "running": "requests served at once",
@@ -92,6 +94,7 @@ _BOUNDS: Mapping[str, tuple[float, float]] = {
     "ttft_ms": (0, _MAX_MS),
     "itl_ms": (0, _MAX_MS),
     "prefill_us": (0, _MAX_MS * 1000),
+    "batch_tokens": (0, 1_000_000),
     "jitter": (0, 1),
     "load_factor": (1, 1000),
     "running": (1, 1_000_000),
