@@ -200,6 +200,13 @@ def bench(  # noqa: PLR0913 - one for each flag
     trace: Annotated[
         Path | None, typer.Option(help="Mooncake JSONL or Azure CSV, for the workload `trace`.")
     ] = None,
+    router: Annotated[
+        str | None,
+        typer.Option(
+            metavar="COMMAND",
+            help="Also measure the router that this starts, with {port}, {urls} and {spare_port} filled in.",
+        ),
+    ] = None,
     config: Config = _BENCH_CONFIG,
     runtime: Runtime = None,
     name: Name = None,
@@ -215,8 +222,10 @@ def bench(  # noqa: PLR0913 - one for each flag
     from e2e.bench import command
 
     lab = GridLab(config.absolute(), runtime, name, tuple(inputs or ()))
-    batches = command.choose(only, seeds, trace)
-    execute(lab, out, partial(command.run, lab, batches, out, keep=keep, verbose=verbose))
+    router_command = command.read_router(router)
+    batches = command.choose(only, seeds, trace, has_router=bool(router_command))
+    job = partial(command.run, lab, batches, out, keep=keep, verbose=verbose, router_command=router_command)
+    execute(lab, out, job)
 
 
 def _execute(lab: GridLab, job: _Job) -> None:

@@ -1,4 +1,4 @@
-"""Run a batch of workloads: all seeds and both arms at once, on fresh servers and edges."""
+"""Run a batch of workloads: all seeds and arms at once, on fresh servers and edges."""
 
 from __future__ import annotations
 
@@ -10,14 +10,15 @@ import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from functools import partial
 
 import aiohttp
 import uvloop
 
-from e2e.bench import haproxy, servers, traces
+from e2e.bench import haproxy, prompts, router, servers, traces
 from e2e.bench.client import Client
 from e2e.bench.stats import Arm, Run
-from e2e.bench.workloads import LOST_SITE, SHARED_SITE, SITES, TRACE, Workload, generate
+from e2e.bench.workloads import LOST_SITE, SHARED_SITE, SITES, TRACE, Schedule, Workload, generate
 from e2e.lab.grid_lab import GATEWAY_PORT, GridLab, LabUnavailable
 from e2e.lab.http_client import Endpoint, send
 from forge.errors import ForgeError
@@ -43,23 +44,37 @@ def plan(
     token = secrets.token_hex(2)
     for workload in workloads:
         for seed in seeds:
-            schedule = traces.replay(trace, seed) if workload is TRACE else generate(workload, seed)
+            schedule = _schedule(workload, seed, trace)
             batches.setdefault(workload.batch, []).extend(
                 Run(f"{workload.name}-{seed}-{arm}-{token}", workload, seed, arm, schedule) for arm in arms
             )
     return [batches[number] for number in sorted(batches)]
 
 
+def _schedule(workload: Workload, seed: int, trace: Sequence[traces.Entry]) -> Schedule:
+    if workload is TRACE:
+        return traces.replay(trace, seed)
+    return prompts.generate(workload, seed) if workload.prompts else generate(workload, seed)
+
+
+def _unless_ready(started: router.Router) -> list[str]:
+    return [] if started.is_ready() else [started.url]
+
+
 @dataclass
 class Batch:
-    """Runs that share their time. `measure` fills in their outcomes."""
+    """Runs that share their time. `measure` fills in their outcomes.
+
+    router_command: starts the arm `router`.
+    """
 
     lab: GridLab
     runs: Sequence[Run]
     cancel: threading.Event
+    router_command: Sequence[str] = ()
     _addresses: Mapping[str, str] = field(default_factory=dict)
     _urls: dict[tuple[str, str], str] = field(default_factory=dict)
-    _kill_haproxy: dict[str, Callable[[], None]] = field(default_factory=dict)
+    _peer_kills: dict[str, list[Callable[[], None]]] = field(default_factory=dict)
 
     def measure(self) -> None:
         """Raises Interrupted, LabUnavailable, ForgeError or KubeRequestFailed."""
@@ -75,6 +90,7 @@ class Batch:
             self._find_edges(edges)
             for edge in edges:
                 self._start_haproxy(edge, stack)
+            self._start_routers(stack)
             self._wait("providers to open", self._closed_providers)
             self.cancel.wait(_SETTLE_S)
             uvloop.run(self._drive())
@@ -126,14 +142,28 @@ class Batch:
 
     def _start_haproxy(self, edge: str, stack: ExitStack) -> None:
         pools = {
-            run.name: [self._addresses[servers.name_of(run, server)] for server in run.schedule.servers]
+            run.name: self._pool(run)
             for run in self.runs
             if run.arm == "haproxy" and edge in run.workload.edges
         }
         if pools:
             process, urls = stack.enter_context(haproxy.running(pools))
-            self._kill_haproxy[edge] = process.kill
+            self._peer_kills.setdefault(edge, []).append(process.kill)
             self._urls |= {(name, edge): url for name, url in urls.items()}
+
+    def _start_routers(self, stack: ExitStack) -> None:
+        """Start one for each run and edge, one after another, so that none takes the next one's port."""
+        for run in self.runs:
+            if run.arm != "router":
+                continue
+            for edge in run.workload.edges:
+                started = stack.enter_context(router.running(self.router_command, run.name, self._pool(run)))
+                self._peer_kills.setdefault(edge, []).append(started.kill)
+                self._urls[run.name, edge] = started.url
+                self._wait("router to answer", partial(_unless_ready, started))
+
+    def _pool(self, run: Run) -> list[str]:
+        return [self._addresses[servers.name_of(run, server)] for server in run.schedule.servers]
 
     async def _drive(self) -> None:
         keys = {name: self.lab.api.secret(f"{name}-api-key").decode().strip() for name in ("big", "small")}
@@ -177,7 +207,7 @@ class Batch:
             await asyncio.to_thread(self.lab.api.fault.kill, *targets)
         except ForgeError as failed:
             return failed
-        if kill := self._kill_haproxy.get(targets[0]):
+        for kill in self._peer_kills.get(targets[0], ()):
             kill()
         for run in self.runs:
             run.kill = (start, time.monotonic() - began)

@@ -65,9 +65,10 @@ class Client:
             "stream_options": {"include_usage": True},
         }
         headers = {
-            "Authorization": f"Bearer {self.keys[request.tenant]}",
-            "X-Request-ID": f"{self.run.workload.name}-{self.run.seed}-{number}",  # seeds the jitter alike
-        }
+            "X-Request-ID": f"{self.run.workload.name}-{self.run.seed}-{number}"
+        }  # seeds the jitter alike
+        if self.run.arm == "grid":
+            headers["Authorization"] = f"Bearer {self.keys[request.tenant]}"
         name = PUBLIC_NAME if url.startswith("https") else None
         async with self.http.post(
             f"{url}/v1/chat/completions", json=body, headers=headers, server_hostname=name

@@ -11,10 +11,10 @@ import typer
 from rich.console import Console
 from rich.markup import escape
 
-from e2e.bench import haproxy, report, traces
+from e2e.bench import haproxy, report, router, traces
 from e2e.bench.batches import Batch, Interrupted, plan
-from e2e.bench.stats import Run
-from e2e.bench.workloads import TRACE, WORKLOADS
+from e2e.bench.stats import Arm, Run
+from e2e.bench.workloads import LONG_PROMPTS, TRACE, WORKLOADS
 from e2e.lab.forge_cli import ForgeCommandFailed
 from e2e.lab.grid_lab import GridLab, LabUnavailable
 from e2e.lab.kube import KubeRequestFailed
@@ -23,10 +23,11 @@ from e2e.report.next_steps import forge_command
 from forge.errors import ForgeError
 
 
-def choose(only: str | None, seeds: str, trace: Path | None) -> list[list[Run]]:
+def choose(only: str | None, seeds: str, trace: Path | None, *, has_router: bool = False) -> list[list[Run]]:
     """Return the batches that the options ask for. Raises typer.BadParameter."""
     known = [workload.name for workload in WORKLOADS]
-    default = [name for name in known if trace or name != TRACE.name]
+    usual = [workload.name for workload in WORKLOADS if has_router or workload not in LONG_PROMPTS]
+    default = [name for name in usual if trace or name != TRACE.name]
     names = default if only is None else [name.strip() for name in only.split(",")]
     if unknown := [name for name in names if name not in known]:
         raise typer.BadParameter(f"unknown workload {unknown[0]!r}; choose from {', '.join(known)}")
@@ -36,12 +37,25 @@ def choose(only: str | None, seeds: str, trace: Path | None) -> list[list[Run]]:
         raise typer.BadParameter(
             "give up to five numbers below a million, such as 1,2,3", param_hint="'--seeds'"
         )
+    arms: list[Arm] = ["grid"]
+    if haproxy.find():
+        arms.append("haproxy")
+    if has_router:
+        arms.append("router")
     return plan(
         [workload for workload in WORKLOADS if workload.name in names],
         sorted({int(seed) for seed in seeds.split(",")}),
-        ("grid", "haproxy") if haproxy.find() else ("grid",),
+        arms,
         read_trace(trace) if trace else (),
     )
+
+
+def read_router(command: str | None) -> tuple[str, ...]:
+    """Return the words of --router, or none. Raises typer.BadParameter."""
+    try:
+        return () if command is None else router.parse(command)
+    except router.BadCommand as error:
+        raise typer.BadParameter(str(error), param_hint="'--router'") from None
 
 
 def read_trace(path: Path) -> list[traces.Entry]:
@@ -66,13 +80,14 @@ def run(
     *,
     keep: bool,
     verbose: bool,
+    router_command: Sequence[str] = (),
 ) -> int:
     """Return the exit code. The report is written after each batch. Raises LabUnavailable."""
     edges = {edge for batch in batches for each in batch for edge in each.workload.edges}
     if missing := edges - {service.name for service in lab.api.spec().services}:
         raise LabUnavailable(f"{lab.config} is not a grid-bench lab: it has no service {min(missing)}")
     if not haproxy.find():
-        console.print("haproxy is not installed, so only the grid is measured", style="yellow")
+        console.print("haproxy is not installed, so that arm is left out", style="yellow")
     remove, quiet = not (keep or lab.api.is_up), not (verbose or console.is_terminal)
     done: list[Run] = []
     try:
@@ -83,7 +98,7 @@ def run(
             console.print(
                 f"\nrunning {names} for {batch[0].workload.seconds:.0f} s, once the servers are ready"
             )
-            Batch(lab, batch, cancel).measure()
+            Batch(lab, batch, cancel, router_command).measure()
             done += batch
             report.print_tables(console, batch)
             report.write(done, setting, out)

@@ -8,7 +8,7 @@ from html import escape
 
 from e2e.bench.stats import Outcome, Run, cache_hits, percentile, waits
 
-ARM_LABELS = {"grid": "grid", "haproxy": "HAProxy leastconn"}
+ARM_LABELS = {"grid": "grid", "haproxy": "HAProxy leastconn", "router": "--router"}
 _WIDTH, _HEIGHT, _LEFT, _RIGHT, _TOP, _BOTTOM = 540, 250, 48, 524, 56, 222
 _COLORS = ("#2563eb", "#d97706", "#15803d", "#7c3aed")
 _STEP_S = 5
@@ -83,10 +83,12 @@ def _plot(title: str, lines: Lines, run: Run, least: float) -> str:
         parts.append(f'<text x="{_LEFT - 6}" y="{y(value) + 4}" text-anchor="end">{value:g}</text>')
     seconds = range(0, int(workload.seconds) + 1, 15)
     parts += (f'<text x="{x(at)}" y="{_BOTTOM + 17}" text-anchor="middle">{at} s</text>' for at in seconds)
+    left = _LEFT
     for number, (name, line) in enumerate(lines.items()):
         points = " ".join(f"{x((n + 0.5) * _STEP_S)},{y(v)}" for n, v in enumerate(line) if v is not None)
         dashes = ' stroke-dasharray="5 3"' * (number % 2)  # so that equal lines do not hide each other
-        pen, left = f'fill="none" stroke="{_COLORS[number]}" stroke-width="2"{dashes}', _LEFT + number * 90
+        pen = f'fill="none" stroke="{_COLORS[number]}" stroke-width="2"{dashes}'
         parts.append(f'<polyline points="{points}" {pen}/><path d="M{left} 38h18" {pen}/>')
         parts.append(f'<text x="{left + 23}" y="42">{escape(name)}</text>')
+        left += max(90, 36 + 6 * len(name))
     return "".join((*parts, "</svg>"))

@@ -15,6 +15,7 @@ from forge.api import PAGE_STYLE
 
 _FIGURES = {
     "failed_not_in_flight": "{:.0f} failed that were not in flight there",
+    "warm_mean_s": "once warm: mean {:.2f} s",
     "cache_hit_share": "{:.1%} cache hits",
     "busiest_to_even": "busiest server {:.2f} x even",
     "served_capacity_share": "{:.0%} of capacity served",

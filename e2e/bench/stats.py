@@ -10,7 +10,8 @@ from typing import Literal
 
 from e2e.bench.workloads import LOST_SITE, Schedule, Workload
 
-Arm = Literal["grid", "haproxy"]
+Arm = Literal["grid", "haproxy", "router"]
+_WARM_S = 30.0  # until then, caches fill
 _LATE_P99_S, _LATE_MOST_S = 0.1, 1.0
 _NOTICE_S = 1.0  # how long after a kill its victims may take to fail
 
@@ -106,6 +107,10 @@ def _figures(runs: Sequence[Run], outcomes: Sequence[Outcome]) -> dict[str, floa
     start, end = workload.burst
     if workload.loses:
         return {"failed_not_in_flight": sum(len(failed_not_in_flight(run)) for run in runs)}
+    if workload.prompts:
+        warm = [outcome for outcome in outcomes if outcome.at >= _WARM_S]
+        times = waits(warm)
+        return {"warm_mean_s": _ratio(sum(times), len(times)), "cache_hit_share": cache_hits(warm)}
     if runs[0].schedule.scaling:
         return {"cache_hit_share": cache_hits(outcomes), "busiest_to_even": max(map(_busiest_to_even, runs))}
     if workload.small_share:

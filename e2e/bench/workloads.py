@@ -25,6 +25,7 @@ class Server:
     load_factor: float = 1
     kv_blocks: int = 1000
     block_tokens: int = 1
+    batch_tokens: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +60,7 @@ class Workload:
     outside_load: the share of one server's capacity that other clients use directly.
     small_share: the share of requests that come from the small tenant.
     loses: what is killed when the second phase starts.
+    prompts: the generator in `e2e.bench.prompts` that makes its requests; empty for short ones.
     """
 
     name: str
@@ -72,6 +74,7 @@ class Workload:
     outside_load: float = 0
     small_share: float = 0
     loses: Literal["edge", "region"] | None = None
+    prompts: str = ""
 
     @property
     def seconds(self) -> float:
@@ -105,6 +108,32 @@ TRACE = Workload(
     edges=("edge-prefix-1", "edge-prefix-2"),
     phases=((120, 0.7),),
 )
+_DOCUMENTS = Workload(
+    "documents",
+    "Questions about 70 long documents, each in the system message.",
+    batch=7,
+    edges=("edge-prefix-1",),
+    phases=((120, 1),),
+    prompts="documents",
+)
+_AGENTS = replace(
+    _DOCUMENTS, name="agents", intent="Agent runs of ten turns, which grow.", batch=9, prompts="agents"
+)
+_THREE_EDGES = ("edge-prefix-1", "edge-prefix-2", "edge-prefix-3")
+LONG_PROMPTS = (
+    _DOCUMENTS,
+    replace(
+        _DOCUMENTS, name="inline", intent="The document is in the user message.", batch=8, prompts="inline"
+    ),
+    _AGENTS,
+    replace(
+        _DOCUMENTS, name="mixed", intent="Short chats beside very long prompts.", batch=10, prompts="mixed"
+    ),
+    replace(
+        _DOCUMENTS, name="documents-3", intent="As `documents`, at three edges.", batch=11, edges=_THREE_EDGES
+    ),
+    replace(_AGENTS, name="agents-3", intent="As `agents`, at three edges.", batch=12, edges=_THREE_EDGES),
+)
 WORKLOADS = (
     Workload("equal", "Three equal servers. A burst at 85% of capacity.", batch=1),
     Workload("uneven", "One of three servers is three times slower.", batch=1, slowness=(1, 1, 3)),
@@ -137,6 +166,7 @@ WORKLOADS = (
         batch=6,
         loses="region",
     ),
+    *LONG_PROMPTS,
 )
 
 
@@ -160,16 +190,16 @@ def generate(workload: Workload, seed: int) -> Schedule:
         tenant = "small" if chance.random() < workload.small_share else "big"
         return Request(at, edge, messages, tokens, tenant)
 
-    own = _arrivals(chance, workload.phases, sum(map(capacity, servers)))
+    own = arrivals(chance, workload.phases, sum(map(capacity, servers)))
     requests = [request(at, chance.randrange(len(workload.edges))) for at in own]
     if workload.outside_load:
         shared = capacity(servers[SITES.index(SHARED_SITE)])
-        outside = _arrivals(chance, [(workload.seconds, workload.outside_load)], shared)
+        outside = arrivals(chance, [(workload.seconds, workload.outside_load)], shared)
         requests += [request(at, None) for at in outside]
     return Schedule(servers, tuple(sorted(requests, key=lambda each: each.at)))
 
 
-def _arrivals(chance: random.Random, phases: Sequence[tuple[float, float]], rate: float) -> Iterator[float]:
+def arrivals(chance: random.Random, phases: Sequence[tuple[float, float]], rate: float) -> Iterator[float]:
     start = 0.0
     for seconds, load in phases:
         at = start

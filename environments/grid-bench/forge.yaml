@@ -13,7 +13,7 @@ spec:
     crossCluster: true
     loadBalancer:
       type: metallb
-      poolSize: 64  # one address for each simulator
+      poolSize: 96  # one address for each simulator
 
   lists:
     sites: [home, east, west]
@@ -26,6 +26,7 @@ spec:
       - {name: edge-4, config: default, overlay: front}
       - {name: edge-prefix-1, config: prefix, overlay: front}
       - {name: edge-prefix-2, config: prefix, overlay: front}
+      - {name: edge-prefix-3, config: prefix, overlay: front}
       - {name: edge-home, config: home, overlay: home}
       - {name: edge-short-queue, config: short-queue, overlay: home}
 

@@ -25,6 +25,9 @@ from tests.kit.labs import HEAD
         (["--seeds", "1-3"], USAGE, "up to five numbers"),
         (["--trace", "missing"], USAGE, "missing: No such file"),
         (["--trace", "packed"], USAGE, "packed: it is not UTF-8"),
+        (["--router", "sh --port {port}"], USAGE, "it needs {port}"),
+        (["--router", "no-such-router {port} {urls}"], USAGE, "no-such-router is not a program"),
+        (["--router", "sh '{port} {urls}"], USAGE, "No closing quotation"),
         (["-c", "forge.yaml"], NO_LAB, "not a grid-bench lab"),
     ],
 )
