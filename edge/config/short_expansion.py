@@ -27,6 +27,7 @@ from edge.config.short_upstreams import (
 
 _MIN_ATTEMPTS_S = 120
 _ATTEMPT_S = 8  # every server may use up the connect timeout of 5 s before the fallback's turn
+_PREFIX_MIN_BYTES = 1024  # a shorter prompt gains more from an idle server than from a cache
 _MAX_QUEUED = 4096
 # Other paths would lend the upstream's key for fine-tuning, batches or loading adapters.
 _INFERENCE_PATHS = (
@@ -140,10 +141,12 @@ def _route(short: ShortForm, upstreams: list[Upstream], candidates: list[Plain])
         "spread": "least_request",
         "spill_to_external": short.fallback_when_busy,
         "session_affinity": {"enabled": True, "portable": True, "shared": short.store is not None},
-        "prefix_affinity": short.prefix_affinity,
+        "prefix_affinity": short.prefix_affinity is not False,
         "max_attempts": most_servers + 1,
         "attempts_secs": max(_MIN_ATTEMPTS_S, _ATTEMPT_S * most_servers),
     }
+    if short.prefix_affinity is None:
+        route["prefix_min_bytes"] = _PREFIX_MIN_BYTES
     if short.prefix_scopes:
         route["prefix_scopes"] = short.prefix_scopes
     if any("max_concurrency" in candidate for candidate in candidates):

@@ -153,7 +153,8 @@ class ShortForm(StrictModel):
     tokens_per_minute, tokens_per_day: the input and output tokens that each tenant may use: a number, or
         numbers by tenant with a `default`. Null in that mapping is unlimited.
     fallback_when_busy: also use a fallback while all servers are full, slow to start streams or shed load.
-    prefix_affinity: prefer the server that has the opening of a request's prompt in its cache.
+    prefix_affinity: prefer the server that has the opening of a request's prompt in its cache. If unset,
+        it applies to requests of 1 KiB or more; `true` includes shorter ones.
     prefix_scopes: a scope's name for each tenant that may share cached prompts with the others of that scope.
         Any other tenant's prompts match only its own.
     timeout_secs: seconds allowed for a place in the queue, for the answer to start, between its parts, and
@@ -174,7 +175,7 @@ class ShortForm(StrictModel):
     tokens_per_minute: TokenLimits | None = None
     tokens_per_day: TokenLimits | None = None
     fallback_when_busy: bool = False
-    prefix_affinity: bool = True
+    prefix_affinity: bool | None = None
     prefix_scopes: dict[TenantName, TenantName] = Field(default_factory=dict)
     timeout_secs: Annotated[int, Field(ge=1, le=3600)] = 600
     usage_file: FilePath | None = None
@@ -232,7 +233,7 @@ def conflicts(short: ShortForm) -> Iterator[tuple[Path, str]]:
             yield (name,), "needs a default for the other tenants; null is unlimited"
     if short.fallback_when_busy and not any(model.fallback for model in short.models):
         yield ("fallback_when_busy",), "needs a model with a fallback"
-    if short.prefix_scopes and not (short.prefix_affinity and short.keys_file):
+    if short.prefix_scopes and (short.prefix_affinity is False or not short.keys_file):
         yield ("prefix_scopes",), "needs prefix_affinity, and keys_file, whose keys identify the tenants"
     if short.keepalive_before_headers and short.stream_keepalive_secs is None:
         yield ("keepalive_before_headers",), "needs stream_keepalive_secs"

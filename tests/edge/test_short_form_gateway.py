@@ -165,6 +165,18 @@ async def test_a_conversation_stays_on_one_server(team, by_prefix):
     assert not first & second
 
 
+async def test_questions_about_a_document_stay_on_one_server_by_default(team):
+    async with team:
+        servers = [await team.add(), await team.add()]
+        await team.start()
+        for question in range(3):
+            for document in range(16):
+                prompt = f"document {document:02} " * 200 + f"question {question}"
+                assert await team.statuses(1, prompt=prompt) == [200]
+    first, second = ({each.body[:200] for each in server.received} for server in servers)
+    assert not first & second
+
+
 async def test_the_one_live_server_among_64_gets_every_request(team):
     async with team:
         for _ in range(63):

@@ -151,6 +151,8 @@ class BalancedFailover(RequestFailover):
         index = self._balancing.prefixes
         if index is None or self._session is not None:
             return
+        if self._demand.size < self._balancing.prefix_min_bytes:
+            return
         route = self._snapshot.routes.get((INFERENCE_MODEL, self._model))
         if route is None or len(route.candidates) < 2:
             return

@@ -333,8 +333,16 @@ def _build_balancing(options: Options, context: FilterContext) -> Balancing:
     prefixes = None
     if options.prefix_affinity:
         prefixes = context.state.get_or_create(context.filter_id, PrefixIndex, PrefixIndex)
-    scopes = options.prefix_scopes
-    return Balancing(load, scheduler, queue.max_requests, queue.timeout_secs, prefixes, scopes, random.random)
+    return Balancing(
+        load,
+        scheduler,
+        queue.max_requests,
+        queue.timeout_secs,
+        prefixes,
+        options.prefix_min_bytes,
+        options.prefix_scopes,
+        random.random,
+    )
 
 
 def _share_bindings(routing: RoutingState, context: FilterContext) -> SharedBindings:

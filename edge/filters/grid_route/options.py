@@ -237,6 +237,7 @@ class Options(StrictModel):
     spread: how requests without a session are distributed among equal candidates.
     spill_to_external: let load alone send requests to providers outside the grid.
     prefix_affinity: prefer the provider that has the opening of a request's prompt in its cache.
+    prefix_min_bytes: route a request with a smaller body by load alone.
     prefix_scopes: a scope's name for each tenant that may share cached prompts with the others of that scope.
         Any other tenant's prompts match only its own.
     max_attempts: candidates tried for one request.
@@ -269,6 +270,7 @@ class Options(StrictModel):
     spread: Literal["deterministic", "round_robin", "rendezvous", "least_request"] = "deterministic"
     spill_to_external: bool = False
     prefix_affinity: bool = False
+    prefix_min_bytes: Annotated[int, Field(ge=0)] = 0
     prefix_scopes: dict[Text, Text] = Field(default_factory=dict)
     queue: QueueOptions = Field(default_factory=QueueOptions)
     max_attempts: Annotated[int, Field(ge=1, le=1024)] = MAX_ATTEMPTS

@@ -42,6 +42,7 @@ class Balancing:
     max_queued: int
     timeout_s: float
     prefixes: PrefixIndex | None
+    prefix_min_bytes: int
     prefix_scopes: Mapping[str, str]
     draw: Callable[[], float]
 
