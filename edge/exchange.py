@@ -90,6 +90,7 @@ class Exchange(Handler):
         "key_models",
         "listed_at",
         "logical_model",
+        "max_clusters",
         "mcp",
         "model",
         "next_upstream",
@@ -148,6 +149,7 @@ class Exchange(Handler):
         self.active_attempt: ActiveAttempt | None = None  # grid_route, provider_route: counts as load
         self.first_byte_s: float | None = None  # timeout: this request's first-byte timeout
         self.upstream: Cluster | None = None  # load_balancer
+        self.max_clusters = 0  # grid_route, at the first failover
         self.next_upstream: NextUpstream | None = None  # grid_route: picks the failover candidate
         self.trusts_unsent = False  # grid_route: the chosen cluster is a provider hop over mTLS
         self.listed_at = 0.0  # grid_route: since when Grid has reported the chosen cluster as up
@@ -358,6 +360,9 @@ class Exchange(Handler):
     def says_unsent(self, reply: Reply) -> bool:
         """Return whether a trusted provider gateway reports that its backend saw no byte."""
         return self.trusts_unsent and reply.get(b"x-ai-provider-unsent") == b"1"
+
+    def cluster_limit(self) -> int:
+        return self.max_clusters
 
     def holds(self, reply: Reply) -> bool:
         """Hold the responses whose meaning depends on their text, and those that may be taken back."""

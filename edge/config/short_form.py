@@ -23,7 +23,7 @@ from edge.config.values import ModelName, TenantName, VariableName, require_ip, 
 from grid.contract.overlay import MAX_CONCURRENCY, MAX_WEIGHT
 
 QUOTA_WINDOWS_S = {"tokens_per_minute": 60, "tokens_per_day": 86_400}
-_MAX_SERVERS = 256
+_MAX_SERVERS = 128  # with a fallback, the most attempts that grid_route makes
 
 TokenLimits = dict[TenantName, Annotated[int, Field(ge=0, le=10**13)] | None]
 
@@ -120,7 +120,7 @@ class Model(StrictModel):
 
     name: its name in requests and at `/v1/models`.
     model: its name at the servers and the fallback that set none; `name` if unset.
-    servers: the servers that share its requests, up to 256. The one that can start soonest gets the next.
+    servers: the servers that share its requests, up to 128. The one that can start soonest gets the next.
     fallback: the API that serves while all `servers` are down or failing.
     context_length: the tokens that fit in its context, which `/v1/models` tells clients.
     """

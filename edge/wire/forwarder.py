@@ -31,7 +31,10 @@ _SAFE: Final = frozenset((b"GET", b"HEAD", b"OPTIONS"))
 _EXCERPT_BYTES: Final = 4096
 
 _MAX_ATTEMPTS: Final = 16
-"""The limit across all clusters, so that a route with many candidates cannot cause a retry storm."""
+"""The limit across all clusters, so that a route with many candidates cannot cause a retry storm.
+
+Only a route that allows more clusters than this raises it.
+"""
 
 
 class Forwarder(UpstreamRequest):
@@ -358,7 +361,9 @@ class Forwarder(UpstreamRequest):
 
     def _is_exhausted(self) -> bool:
         late = self._wheel.now - self._started_at > self._cluster.timeouts.attempts_s
-        return late or self._attempts >= _MAX_ATTEMPTS
+        clusters = self._writer.handler.cluster_limit()
+        limit = clusters * self._cluster.caps.attempts if clusters > _MAX_ATTEMPTS else _MAX_ATTEMPTS
+        return late or self._attempts >= limit
 
     def _name(self) -> str | None:
         if self._endpoint is not None:

@@ -96,6 +96,10 @@ class Handler:
         """Return another cluster or a response, after a cluster failed without receiving a byte."""
         raise NotImplementedError
 
+    def cluster_limit(self) -> int:
+        """Return how many clusters the route allows this request to try; 0 if it states no limit."""
+        return 0
+
     def on_failed(self, fault: RemoteFault) -> Response:
         """Return the response to a final upstream failure. Mid-stream, it becomes an SSE error event."""
         raise NotImplementedError

@@ -177,9 +177,10 @@ async def test_questions_about_a_document_stay_on_one_server_by_default(team):
     assert not first & second
 
 
-async def test_the_one_live_server_among_64_gets_every_request(team):
+@pytest.mark.parametrize("servers", [64, 128])
+async def test_the_one_live_server_among_many_gets_every_request(team, servers):
     async with team:
-        for _ in range(63):
+        for _ in range(servers - 1):
             await team.add(None)
         live = await team.add()
         await team.start()

@@ -151,6 +151,7 @@ class RequestFailover:
         before = self._attempts or AttemptBudget(
             max_attempts=routing.max_attempts, until=self._began_at + routing.within_s
         )
+        self._exchange.max_clusters = before.max_attempts
         self._attempts = before.failed(failed.stable_id)
         if not self._attempts.may_try(now):
             return None

@@ -273,7 +273,7 @@ class Options(StrictModel):
     prefix_min_bytes: Annotated[int, Field(ge=0)] = 0
     prefix_scopes: dict[Text, Text] = Field(default_factory=dict)
     queue: QueueOptions = Field(default_factory=QueueOptions)
-    max_attempts: Annotated[int, Field(ge=1, le=1024)] = MAX_ATTEMPTS
+    max_attempts: Annotated[int, Field(ge=1, le=129)] = MAX_ATTEMPTS
     attempts_secs: Seconds = 10
     retry_when_busy: list[Text] = Field(default_factory=list, max_length=10_000)
     retry_budget: RetryBudgetOptions | None = None
