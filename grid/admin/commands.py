@@ -17,6 +17,7 @@ from grid.admin.folder import AdminError, GridFolder
 from grid.admin.grid_ca import (
     AT_THE_CA,
     GRID_VALUES,
+    SPREAD_TRUST,
     check_expiry,
     ensure_ca,
     how_to_trust,
@@ -29,7 +30,7 @@ from grid.admin.grid_ca import (
 )
 from grid.admin.invitation import Invitation, SharedKeys, read_invitation, write_invitation
 from grid.crd.network import NetworkTrust
-from grid.mesh.site_trust import is_revoked
+from grid.mesh.site_trust import is_revoked, listed_grants
 from grid.seal.chain import authorities
 from grid.seal.grant import NO_GRANT, Grant
 
@@ -119,6 +120,7 @@ def invite(
         folder.write(name, write_invitation(site, key, certificate, seeds, keys, issuer))
     folder.report(f"invited key: {key_id(asked)}\nsigned by CA: {key_id(issuer[0])}")
     _report_grant(folder, site, granted, grant)
+    _warn_of_earlier_grant(folder, site, trust, granted, grant)
     if not (seeds or is_first or _has_joined(folder, site)):
         folder.warn(f"{site} has no seed, so it will find no other site; run this again with --seed")
     if earlier and earlier.keys_id != keys.id:
@@ -136,11 +138,23 @@ def _report_grant(folder: GridFolder, site: str, before: Grant, grant: Grant) ->
         folder.report(f"{site} keeps the region that it first states; to decide it here, pass --region")
     if grant != before and _has_joined(folder, site):
         folder.report(f"next: run `grid-admin renew {site}` there, so that other sites see this grant")
-    if grants.takes_back(before, grant):
-        folder.warn(
-            f"{site} can still present its earlier grant ({grants.describe(before)}); to end that, rotate "
-            "the grid's CA or revoke the site"
-        )
+
+
+def _warn_of_earlier_grant(
+    folder: GridFolder, site: str, trust: NetworkTrust, before: Grant, grant: Grant
+) -> None:
+    """Warn if other sites may go on using another grant than the new one."""
+    listed = listed_grants(trust).get(site)
+    if listed is None and grants.takes_back(before, grant):
+        problem = f"{site} can still present its earlier grant ({grants.describe(before)})"
+    elif listed is not None and listed != grant:
+        problem = f"trust.grants gives {site} another grant ({grants.describe(listed)})"
+    else:
+        return
+    folder.warn(
+        f"{problem}; to end that, append {grants.as_entry(site, grant)} to the list trust.grants in "
+        f"{folder.root / GRID_VALUES}, and {SPREAD_TRUST}"
+    )
 
 
 def _warn_of_other_place(folder: GridFolder, site: str, grant: Grant) -> None:

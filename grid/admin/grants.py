@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from typing import Final
 
@@ -63,6 +64,13 @@ def describe(grant: Grant) -> str:
         parts.append(f"zone {grant.zone}")
     parts += [f"label {name}={value}" for name, value in grant.labels]
     return ", ".join(parts)
+
+
+def as_entry(site: str, grant: Grant) -> str:
+    """Write a grant as an entry of `trust.grants`, on one line."""
+    labels = [f"{name}={value}" for name, value in grant.labels]
+    entry = {"site": site, "region": grant.region, "zone": grant.zone, "labels": labels}
+    return json.dumps({name: value for name, value in entry.items() if value}, ensure_ascii=False)
 
 
 def _record(site: str) -> str:

@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
+from pydantic import ValidationError
 
 from grid.admin import certificates
 from grid.admin.certificates import Issuer, Key, key_id, new_key, pem
@@ -19,13 +20,17 @@ GRID_VALUES = "grid.yaml"
 AT_THE_CA = "run this where the grid was created, or restore the file"
 _CA = "_ca/ca-{}.crt"
 _CA_KEY = "_ca/secrets/ca-{}.key"
-_SPREAD_TRUST = "run `helm upgrade` at every site (`grid-admin update-trust` without Kubernetes)"
+SPREAD_TRUST = "run `helm upgrade` at every site (`grid-admin update-trust` without Kubernetes)"
 _WARN_BEFORE = timedelta(days=90)
 
 
 def read_trust(folder: GridFolder) -> NetworkTrust:
     def parse(data: bytes) -> NetworkTrust:
-        trust = NetworkTrust.model_validate(yaml.safe_load(data)["trust"])
+        try:
+            trust = NetworkTrust.model_validate(yaml.safe_load(data)["trust"], extra="forbid")
+        except ValidationError as invalid:
+            _refuse_mistyped_gate(folder, invalid)
+            raise
         if not authorities(trust.ca_bundle):
             raise ValueError
         return trust
@@ -36,6 +41,16 @@ def read_trust(folder: GridFolder) -> NetworkTrust:
     if warning := next(revocation_warnings(trust), None):
         raise AdminError(f"{folder.root / GRID_VALUES}: {warning}")
     return trust
+
+
+def _refuse_mistyped_gate(folder: GridFolder, invalid: ValidationError) -> None:
+    """Name an unknown field or a faulty grant. Dropping either would leave a site trusted."""
+    for error in invalid.errors():
+        where = f"{folder.root / GRID_VALUES}: trust.{'.'.join(map(str, error['loc']))}"
+        if error["type"] == "extra_forbidden":
+            raise AdminError(f"{where} is an unknown field; correct or remove it") from None
+        if error["loc"][:1] == ("grants",):
+            raise AdminError(f"{where}: {error['msg']}") from None
 
 
 def signing_ca(folder: GridFolder, trust: NetworkTrust) -> tuple[int, Issuer]:
@@ -61,7 +76,7 @@ def ensure_ca(folder: GridFolder, number: int, now: datetime) -> x509.Certificat
 def how_to_trust(folder: GridFolder, number: int) -> str:
     return (
         f"add {folder.root / _CA.format(number)} to trust.caBundle in {folder.root / GRID_VALUES}, indented "
-        f"like the CA that is there; {_SPREAD_TRUST}; then invite each site again"
+        f"like the CA that is there; {SPREAD_TRUST}; then invite each site again"
     )
 
 
@@ -86,7 +101,7 @@ def report_rotation(folder: GridFolder, trust: NetworkTrust, number: int) -> Non
             f"next: invite {', '.join(waiting)} too, and keep the old CA in trust.caBundle"
             if waiting
             else "next: at each site, run `renew` and apply its Secret; only then remove the old CA from "
-            f"trust.caBundle, and {_SPREAD_TRUST}"
+            f"trust.caBundle, and {SPREAD_TRUST}"
         )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import textwrap
+from collections.abc import Iterator
 from pathlib import Path
 
 import yaml
@@ -20,6 +21,7 @@ from grid.folder.layout import FolderError
 from grid.folder.mounts import mount_secrets
 from grid.mesh.addresses import join
 from grid.mesh.site_trust import is_revoked
+from grid.seal.chain import authorities
 
 _BY_HAND = f"copy `trust` from {GRID_VALUES} to its spec by hand"
 
@@ -64,12 +66,11 @@ def replace_trust(folder: GridFolder, site: str, trust: NetworkTrust) -> None:
     text = folder.read(name, bytes.decode, _BY_HAND)
     network = folder.read(name, yaml.safe_load, _BY_HAND)
     before = folder.read(name, _parse_trust, _BY_HAND)
-    for revoked in before.revoked_sites:
-        if not is_revoked(revoked.lower().removesuffix(f".{before.domain}"), trust):
-            raise AdminError(
-                f"{folder.root / GRID_VALUES} is older than {folder.root / name}: it does not revoke "
-                f"{revoked}; get the current file, or remove that name by hand to admit the site again"
-            )
+    if undone := next(_undone(before, trust), None):
+        raise AdminError(
+            f"{folder.root / GRID_VALUES} is older than {folder.root / name}: it {undone}; get the current "
+            f"file, or make that change in {folder.root / name} by hand"
+        )
     if before == trust:
         folder.report(f"kept {folder.root / name}")
         return
@@ -83,6 +84,21 @@ def replace_trust(folder: GridFolder, site: str, trust: NetworkTrust) -> None:
     if not is_intact:
         raise AdminError(f"cannot change only `trust` in {folder.root / name}; {_BY_HAND}")
     folder.write(name, changed.encode())
+
+
+def _undone(before: NetworkTrust, after: NetworkTrust) -> Iterator[str]:
+    """Describe each way in which *after* gives back what *before* has taken away."""
+    for revoked in before.revoked_sites:
+        if not is_revoked(revoked.lower().removesuffix(f".{before.domain}"), after):
+            yield f"does not revoke {revoked}"
+    for entry in before.grants:
+        if after.grants.count(entry) < before.grants.count(entry):
+            yield f"lacks an entry for {entry.site} in trust.grants"
+    trusted = authorities(before.ca_bundle)
+    for ca in authorities(after.ca_bundle):
+        is_older = any(ca.not_valid_before_utc < other.not_valid_before_utc for other in trusted)
+        if is_older and ca not in trusted:
+            yield "has an older CA that this site no longer trusts"
 
 
 def _parse_trust(content: bytes) -> NetworkTrust:

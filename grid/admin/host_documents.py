@@ -64,7 +64,11 @@ def site_files(
 
 
 def trust_spec(trust: NetworkTrust) -> Document:
-    return {"domain": trust.domain, "revokedSites": list(trust.revoked_sites), "caBundle": trust.ca_bundle}
+    spec: Document = {"domain": trust.domain, "revokedSites": list(trust.revoked_sites)}
+    if trust.grants:
+        spec["grants"] = [entry.model_dump(mode="json", exclude_defaults=True) for entry in trust.grants]
+    spec["caBundle"] = trust.ca_bundle
+    return spec
 
 
 def stated_place(values: bytes) -> Grant:

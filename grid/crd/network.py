@@ -235,6 +235,22 @@ class NetworkTls(ResourceModel):
     )
 
 
+_LABEL_WORD = "[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?"
+_LABEL_PREFIX = r"([a-z0-9]([-a-z0-9]*[a-z0-9])?\.)*[a-z0-9]([-a-z0-9]*[a-z0-9])?/"
+_Label = Annotated[str, Field(max_length=317, pattern=f"^({_LABEL_PREFIX})?{_LABEL_WORD}={_LABEL_WORD}$")]
+
+
+class SiteGrant(ResourceModel):
+    """What a discovered site is granted now. It replaces the grant in the site's certificate."""
+
+    site: Annotated[str, Field(pattern=r"^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$")] = Field(
+        description="The site's name."
+    )
+    region: str = Field(default="", description="Its region; if empty, the site keeps the one that it has.")
+    zone: str = Field(default="", description="Its zone; if empty, the site keeps the one that it has.")
+    labels: tuple[_Label, ...] = Field(default=(), description="All of its labels, each as `NAME=VALUE`.")
+
+
 class NetworkTrust(ResourceModel):
     """Trusts each site without pinned certificates by a CA and its name, so that it can renew on its own."""
 
@@ -246,6 +262,11 @@ class NetworkTrust(ResourceModel):
     )
     revoked_sites: Annotated[tuple[Name, ...], Field(max_length=1024)] = Field(
         default=(), description="Sites that are not trusted, whatever certificate or pins they have."
+    )
+    grants: Annotated[tuple[SiteGrant, ...], Field(max_length=1024)] = Field(
+        default=(),
+        description="Takes back what earlier certificates grant. Of several entries for a site, the last "
+        "counts.",
     )
 
 

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from grid.crd.network import GridNetwork, NetworkTrust
 from grid.crd.site import GridSite
 from grid.seal.chain import CaIdentity
+from grid.seal.grant import Grant
 
 # No dots: a CA that is constrained to west.DOMAIN can also issue east.west.DOMAIN.
 SITE_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?", re.ASCII)
@@ -29,6 +30,15 @@ def revocation_warnings(trust: NetworkTrust) -> Iterator[str]:
 @functools.lru_cache(maxsize=64)
 def _lowered(names: tuple[str, ...]) -> frozenset[str]:
     return frozenset(map(str.lower, names))
+
+
+def listed_grants(trust: NetworkTrust) -> dict[str, Grant]:
+    """Return the grants in `trust.grants` by site. They count instead of those in certificates."""
+    found = {}
+    for entry in trust.grants:
+        labels = dict(label.split("=") for label in entry.labels)
+        found[entry.site] = Grant(entry.region, entry.zone, tuple(sorted(labels.items())))
+    return found
 
 
 def named_identity(name: str, trust: NetworkTrust | None) -> CaIdentity | None:

@@ -1,14 +1,17 @@
 """A site's region, zone and labels are those that its inviter granted, as other sites see them."""
 
+import re
 from datetime import UTC, datetime
 
 import pytest
+import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 
 from grid.admin import certificates
 from grid.admin.certificates import pem
 from grid.admin.main import main
+from grid.contract.names import LABEL_AUTO_DISCOVERED
 from grid.seal.chain import CaIdentity, granted, trusted_until
 from grid.seal.grant import DESCRIPTION, NO_GRANT, Grant, parse_grant
 from tests.kit.joined_sites import JoinedSite, converge
@@ -130,3 +133,56 @@ def test_join_refuses_another_region_and_invite_warns_of_a_grant_that_it_cannot_
     assert "can still present its earlier grant (region us)" in capsys.readouterr().err
     admin(tmp_path, "renew guest")
     assert "guest is granted region eu; set gridSite" in capsys.readouterr().err
+
+
+def take_back(home, **entry):
+    home.trust["grants"] = [{"site": "guest", "labels": ["team=x"]}, {"site": "guest", **entry}]
+    home.install()
+
+
+def test_a_listed_grant_replaces_the_one_that_a_site_goes_on_presenting(tmp_path):
+    home, guest = joined(tmp_path, "--region eu --zone a --label team=x")
+    take_back(home, region="us", zone="b")
+    for left in ((), {"guest"}, ()):
+        converge([home, guest], left)
+        if left:
+            assert home.world.site_named("guest") is None
+            continue
+        assert (seen(home), complaints(home)) == (("", "b", None), ["RegionNotGranted"])
+        home.restart()
+        home.reconcile()
+        assert seen(home) == ("", "b", None)
+
+    guest.values["gridSite"]["region"] = "us"
+    guest.install()
+    converge([home, guest])
+    assert (seen(home), complaints(home)) == (("us", "b", None), [])
+
+
+def test_a_silent_site_loses_a_label_too(tmp_path):
+    home, _ = joined(tmp_path, "--region eu --label team=x")
+    before = home.world.site_named("guest")
+    home.restart()
+    take_back(home, labels=["tier=free", f"{LABEL_AUTO_DISCOVERED}=false"])
+    home.reconcile()
+    after = home.world.site_named("guest")
+    kept = {name: value for name, value in before.metadata.labels.items() if name != "team"}
+    assert after.metadata.labels == kept | {"tier": "free"}
+    assert after.spec == before.spec
+
+
+def test_invite_prints_the_entry_that_ends_an_earlier_grant(tmp_path, capsys):
+    home, guest = joined(tmp_path, "--region eu --label team=x")
+    values = yaml.safe_load((tmp_path / "grid.yaml").read_text())
+    entries = values["trust"]["grants"] = []
+    for team in ("y", "x"):
+        capsys.readouterr()
+        admin(tmp_path, f"invite guest --label team={team}")
+        entries.append(yaml.safe_load(re.search(r"append (\{.*\}) to", capsys.readouterr().err)[1]))
+        (tmp_path / "grid.yaml").write_text(yaml.safe_dump(values))
+        admin(tmp_path, "invite guest")
+        assert "trust.grants" not in capsys.readouterr().err
+        home.trust = values["trust"]
+        home.install()
+        converge([home, guest])
+        assert seen(home) == ("eu", None, team)

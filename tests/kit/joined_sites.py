@@ -15,6 +15,7 @@ from grid.contract.topology import parse_topology
 from grid.crd.network import read_network
 from grid.crd.provider import read_provider
 from grid.crd.site import read_site
+from grid.folder.objects import _field_set
 from grid.mesh.gossip import GossipPublisher, GossipReceiver, LocalSiteInfo
 from grid.mesh.local_site import site_metadata
 from grid.mesh.model import Membership
@@ -140,7 +141,7 @@ class JoinedSite:
     def _apply(self, write):
         """Store a GridSite as server-side apply does if the operator is its only manager."""
         document = resource("GridSite", write.name, write.spec, labels=dict(write.labels))
-        owned = {"f:metadata": {"f:labels": {f"f:{name}": {} for name in write.labels}}}
+        owned = _field_set({"metadata": {"labels": dict(write.labels)}, "spec": dict(write.spec)})
         document["metadata"]["managedFields"] = [{"manager": FIELD_MANAGER, "fieldsV1": owned}]
         before = self.world.site_named(write.name)
         self._store(write.name, read_site(document).model_copy(update={"status": before and before.status}))

@@ -523,6 +523,38 @@ spec:
                     items:
                       type: string
                       minLength: 1
+                  grants:
+                    description: Takes back what earlier certificates grant. Of several entries for a site, the
+                      last counts.
+                    type: array
+                    maxItems: 1024
+                    default: []
+                    items:
+                      description: What a discovered site is granted now. It replaces the grant in the site's certificate.
+                      type: object
+                      required:
+                      - site
+                      properties:
+                        site:
+                          description: The site's name.
+                          type: string
+                          pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
+                        region:
+                          description: Its region; if empty, the site keeps the one that it has.
+                          type: string
+                          default: ''
+                        zone:
+                          description: Its zone; if empty, the site keeps the one that it has.
+                          type: string
+                          default: ''
+                        labels:
+                          description: All of its labels, each as `NAME=VALUE`.
+                          type: array
+                          default: []
+                          items:
+                            type: string
+                            pattern: ^(([a-z0-9]([-a-z0-9]*[a-z0-9])?\.)*[a-z0-9]([-a-z0-9]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?=[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$
+                            maxLength: 317
                 nullable: true
           status:
             description: Observed state of a GridNetwork.

@@ -3,15 +3,16 @@
 Sites are auto-discovered only in networks with the opt-in label. In a network with `trust`, a member must
 have signed with a certificate from its CA. Elsewhere a new site stays Connecting until an administrator pins
 its certificate. A trusted site never chooses its sovereignty zone or labels. Its region and zone are those
-that the CA granted, or else those that it stated when it was discovered. An unpinned site is deleted when it
-leaves, unless it could then return in another region. For a manually created GridSite, the operator only
-maintains the gateway endpoint. It never changes or deletes what someone else declared.
+that `trust.grants` or the CA granted, or else those that it stated when it was discovered. An unpinned site
+is deleted when it leaves, unless it could then return in another region. For a manually created GridSite, the
+operator only maintains the gateway endpoint. It never changes or deletes what someone else declared.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
 
 from grid.contract.names import (
     FIELD_MANAGER,
@@ -24,12 +25,12 @@ from grid.contract.names import (
 from grid.crd.ownership import FieldPath
 from grid.crd.site import GridSite
 from grid.mesh.model import Membership, SignatureResult, SiteMember
-from grid.mesh.site_trust import ca_identity
+from grid.mesh.site_trust import ca_identity, listed_grants
 from grid.reconcile.actions import RemoveSite, WriteSite
 from grid.reconcile.decide import site_fields as fields
 from grid.reconcile.observed_state import ObservedState
 from grid.seal.chain import granted
-from grid.seal.grant import NO_GRANT
+from grid.seal.grant import NO_GRANT, Grant
 
 # A Kubernetes name (RFC 1123 subdomain), and `host:port`.
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?", re.ASCII)
@@ -51,10 +52,15 @@ def site_writes(observed: ObservedState) -> Iterator[WriteSite]:
     with_ca = {network.metadata.name for network in observed.networks if network.spec.trust}
     with_ca |= {name.removeprefix("GridNetwork ") for name in observed.unreadable}  # it may have one
     created = {name.removeprefix("GridSite ") for name in observed.unreadable}
-    for (network, name), member in sorted(observed.members.items()):
-        if name == observed.site or member.state is not Membership.ALIVE:
+    listed = _listed_grants(observed)
+    regranted = {write.name: write for write in _grant_writes(observed, listed)}
+    yield from regranted.values()
+    for (network, name), heard in sorted(observed.members.items()):
+        if name == observed.site or name in regranted or heard.state is not Membership.ALIVE:
             continue
         site = sites.get(name)
+        home = site.spec.grid_network_ref if site else network
+        member = replace(heard, grant=listed[home, name]) if (home, name) in listed else heard
         if site is None:
             may_join = network not in with_ca or member.signature is SignatureResult.VERIFIED
             if network in open_networks and may_join and name not in created and _NAME.fullmatch(name):
@@ -74,6 +80,24 @@ def site_removals(observed: ObservedState, now: float) -> Iterator[RemoveSite]:
             continue
         if _is_gone(site, networks, observed, now) and not _holds_only_record(site, observed):
             yield RemoveSite(site.metadata.name, site.metadata.resource_version)
+
+
+def _listed_grants(observed: ObservedState) -> dict[tuple[str, str], Grant]:
+    """Return every `trust.grants` entry by network and site."""
+    found = {}
+    for network in observed.networks:
+        if network.spec.trust is not None:
+            for site, grant in listed_grants(network.spec.trust).items():
+                found[network.metadata.name, site] = grant
+    return found
+
+
+def _grant_writes(observed: ObservedState, listed: Mapping[tuple[str, str], Grant]) -> Iterator[WriteSite]:
+    """Apply the listed grants without waiting for gossip: a silent site can still call a gateway."""
+    for site in observed.sites:
+        grant = listed.get((site.spec.grid_network_ref, site.metadata.name))
+        if grant is not None and fields.is_discovered(site):
+            yield from fields.site_update(site, _bound(site, grant, fields.labels_of(grant)))
 
 
 def _holds_only_record(site: GridSite, observed: ObservedState) -> bool:
@@ -112,7 +136,7 @@ def _update_site(
     elif member.facts.role:
         wanted = _discovered(network, member, is_trusted=is_trusted)
         if is_trusted:
-            wanted = _bound(site, member, wanted)
+            wanted = _bound(site, member.grant or NO_GRANT, wanted)
     else:
         return  # until a member's facts are accepted, a write would remove the stored ones
     if site.spec.egress is not None:
@@ -120,9 +144,8 @@ def _update_site(
     yield from fields.site_update(site, wanted)
 
 
-def _bound(site: GridSite, member: SiteMember, wanted: dict[FieldPath, str]) -> dict[FieldPath, str]:
+def _bound(site: GridSite, grant: Grant, wanted: dict[FieldPath, str]) -> dict[FieldPath, str]:
     """Let only a grant change a trusted site's place, and remove the labels that its grant no longer has."""
-    grant = member.grant or NO_GRANT
     place = {
         fields.REGION: grant.region or site.spec.region or "",
         fields.ZONE: grant.zone or site.spec.zone or "",
@@ -135,7 +158,7 @@ def _discovered(network: str, member: SiteMember, *, is_trusted: bool) -> dict[F
     facts, endpoint = member.facts, _endpoint(member)
     grant = member.grant or NO_GRANT
     return {
-        **{fields.label(name): value for name, value in grant.labels},
+        **fields.labels_of(grant),
         fields.label(LABEL_MANAGED_BY): FIELD_MANAGER,
         fields.label(LABEL_NETWORK): label_value(network),
         fields.label(LABEL_AUTO_DISCOVERED): "true",

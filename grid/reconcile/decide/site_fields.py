@@ -9,6 +9,7 @@ from grid.contract.names import LABEL_AUTO_DISCOVERED, LABEL_MANAGED_BY, LABEL_N
 from grid.crd.ownership import FieldPath
 from grid.crd.site import GridSite
 from grid.reconcile.actions import WriteSite
+from grid.seal.grant import Grant
 
 NETWORK: Final = ("spec", "gridNetworkRef")
 ROLE: Final = ("spec", "role")
@@ -57,6 +58,11 @@ def site_update(site: GridSite, wanted: Fields) -> Iterator[WriteSite]:
         yield WriteSite(
             metadata.name, *_spec_and_labels(kept | free), metadata.uid, metadata.resource_version
         )
+
+
+def labels_of(grant: Grant) -> dict[FieldPath, str]:
+    """Return a grant's labels, except those that the operator sets itself."""
+    return {label(name): value for name, value in grant.labels if name not in _LABELS}
 
 
 def granted_labels(site: GridSite) -> list[FieldPath]:

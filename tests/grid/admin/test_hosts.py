@@ -3,12 +3,14 @@
 import shlex
 import subprocess
 import sys
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 import yaml
 
 from edge.config.load import load_partial
+from grid.admin import certificates
 from grid.admin.main import main
 from grid.folder.declared import read_declared
 from tests.kit.sites import render
@@ -26,8 +28,12 @@ def files():
 
 
 def revoke(*names):
+    set_trust(revokedSites=list(names))
+
+
+def set_trust(**fields):
     values = yaml.safe_load((SITES / "grid.yaml").read_text())
-    values["trust"]["revokedSites"] = list(names)
+    values["trust"] |= fields
     (SITES / "grid.yaml").write_text(yaml.safe_dump(values))
 
 
@@ -145,3 +151,44 @@ def test_an_old_grid_file_undoes_no_revocation(capsys):
     assert admin("update-trust east") == 1
     assert "does not revoke west" in capsys.readouterr().err
     assert "- west" in NETWORK.read_text()
+
+
+def test_an_old_grid_file_gives_no_grant_back(capsys):
+    admin("init east --host 10.0.0.1")
+    entries = [{"site": "west", "labels": ["team=x"]}, {"site": "west", "region": "eu"}]
+    set_trust(grants=entries)
+    assert admin("update-trust east") == 0
+    network = read_declared(SITES / "east", "grid-system").documents["gridnetworks", "", "production"]
+    assert network["spec"]["trust"]["grants"] == entries
+    set_trust(grants=entries[:1])
+    before = files()
+    assert admin("update-trust east") == 1
+    assert "lacks an entry for west" in capsys.readouterr().err
+    assert files() == before
+
+
+def test_an_old_grid_file_brings_no_removed_ca_back(capsys):
+    admin("init east --host 10.0.0.1")
+    current = (SITES / "_ca/ca-1.crt").read_text()
+    removed = certificates.grid_ca(certificates.new_key(), datetime(2020, 1, 1, tzinfo=UTC))
+    set_trust(caBundle=certificates.pem(removed).decode() + current)
+    before = files()
+    assert admin("update-trust east") == 1
+    assert "an older CA" in capsys.readouterr().err
+    assert files() == before
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        ({"revokedSite": ["west"]}, "trust.revokedSite is an unknown field"),
+        ({"grants": [{"site": "west", "regoin": "eu"}]}, "trust.grants.0.regoin is an unknown field"),
+        ({"grants": [{"site": "West"}]}, "trust.grants.0.site: "),
+        ({"grants": [{"site": "west", "labels": ["team"]}]}, "trust.grants.0.labels.0: "),
+    ],
+)
+def test_update_trust_drops_no_mistyped_gate(capsys, fields, message):
+    admin("init east --host 10.0.0.1")
+    set_trust(**fields)
+    assert admin("update-trust east") == 1
+    assert message in capsys.readouterr().err
