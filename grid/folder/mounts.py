@@ -25,7 +25,10 @@ def mount_secrets(root: Path, documents: Collection[Document], namespace: str) -
         if secret["metadata"]["namespace"] == namespace:
             files = {key: base64.b64decode(value) for key, value in secret["data"].items()}
             secrets[secret["metadata"]["name"]] = files
-    _mount(root / TLS, secrets.get(SITE_SECRET, {}) | _ca_file(documents))
+    identity = dict(secrets.get(SITE_SECRET, {}))
+    if not _of_kind(documents, GRID_NETWORK.name):
+        identity.pop("ca.crt", None)  # it dates from the last renewal, and may have a CA that was removed
+    _mount(root / TLS, identity | _ca_file(documents))
 
     names = _credential_names(documents) & secrets.keys()
     (root / CREDENTIALS).mkdir(exist_ok=True)

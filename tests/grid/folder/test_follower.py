@@ -202,3 +202,11 @@ def test_the_operator_does_not_start_on_a_fault(root, capfd, file, old, new, mes
     edit(root / file, old, new)
     assert main(["--dir", str(root)]) == 2
     assert message in capfd.readouterr().err
+
+
+async def test_without_its_network_a_site_does_not_fall_back_to_the_cas_of_its_last_renewal(root):
+    async with running(root) as follower:
+        assert (root / "state/tls/ca.crt").exists()
+        (root / "resources/network.yaml").unlink()
+        await settle(follower)
+    assert not (root / "state/tls/ca.crt").exists()
