@@ -22,6 +22,7 @@ from e2e.scenarios import (
     site_join,
     slow_links,
     store_outage,
+    trust,
     workload_ingress,
 )
 from e2e.scenarios import failover as failover_scenario
@@ -40,7 +41,7 @@ DEFAULT_SCENARIOS: tuple[Scenario, ...] = (
     control_plane_outage.SCENARIO,
 )
 
-SCENARIOS = (*DEFAULT_SCENARIOS, loss.SCENARIO, residency.SCENARIO, slow_links.SCENARIO)
+SCENARIOS = (*DEFAULT_SCENARIOS, loss.SCENARIO, residency.SCENARIO, slow_links.SCENARIO, trust.SCENARIO)
 
 FLEET_SCENARIOS: tuple[Scenario, ...] = (
     edge_loss.SCENARIO,

@@ -26,6 +26,8 @@ from tests.kit.praxis_forge import processes_with
 
 pytestmark = pytest.mark.slow
 
+LONG = ("affinity", "api_fallback", "residency", "operator_restart", "slow_links", "trust")
+
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
@@ -56,7 +58,7 @@ def test_the_openai_sdk_reaches_the_edge_by_a_local_name(lab, host, monkeypatch)
 def runs():
     """Every scenario twice on the one lab."""
     for scenario in SCENARIOS:
-        is_long = scenario.name in ("affinity", "api_fallback", "residency", "operator_restart", "slow_links")
+        is_long = scenario.name in LONG
         yield pytest.param(scenario, id=scenario.name, marks=[pytest.mark.long] if is_long else [])
         yield pytest.param(scenario, id=f"{scenario.name}-again", marks=pytest.mark.long)
 
@@ -72,7 +74,7 @@ def test_scenario_passes(lab, scenario):
         assert lab.kube(EAST).items(path, LABEL) == []
     for path in temporary.COLLECTIONS.values():
         assert not any(lab.kube(cluster).items(path, temporary.LABEL) for cluster in CLUSTERS)
-    if scenario.name in ("site_join", "residency"):
+    if scenario.name in ("site_join", "residency", "trust"):
         assert "No changes" in lab.forge("plan")
 
 

@@ -109,6 +109,7 @@ OTHERS = {
     "topology-not-synced": Sabotage("site_join", "Without its", "still has gateway-provider-west", before=("Without its", forge("fault", "stop", SYNC))),
     "api-secret-not-mounted": Sabotage("api_fallback", "Add two APIs", "status 503", ("manifests/provider-gateway.yaml", "secretName: api-credentials", "secretName: other")),
     "zones-ignored": Sabotage("residency", "Set sovereignty", "it has gateway-provider-east", before=("Set sovereignty", stop_operator(CONTROL))),
+    "revocation-ignored": Sabotage("trust", "Revoke", "provider-west is Active", before=("Revoke", stop_operator(CONTROL))),
     "site-flaps": Sabotage("slow_links", "No site", "a site flapped", before=("Keep that up", forge("fault", "partition", WEST, "--for=25s"))),
     "links-lose-nothing": Sabotage("slow_links", "Keep that up", "not lossy", before=("Keep that up", end_loss)),
     "workload-not-trusted": Sabotage("workload_ingress", "Deploy", "no request succeeded", (PROVIDER_CONFIG, r" +- \{name: workload.*\n", "")),
