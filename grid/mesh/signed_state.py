@@ -122,17 +122,22 @@ class OriginVerifier:
     def update(self, policy: SignaturePolicy, now: float) -> None:
         """Recompute `accepted` and `result` after a new fact or policy."""
         self._update_certificates(policy, now)
-        required = self.result in _MUST_SIGN if policy.required is None else policy.required
-        if signed := self._verify(self.received):
-            result, self.accepted, self.accepted_at = SignatureResult.VERIFIED, signed, self.received_at
-        elif required:
-            result, self.accepted = SignatureResult.REJECTED, self._verify(self.accepted)
+        must_sign = policy.required
+        if must_sign is None:
+            must_sign = self.result in _MUST_SIGN
+        signed = self._verify(self.received)
+        if signed:
+            result = SignatureResult.VERIFIED
+            self.accepted = signed
+            self.accepted_at = self.received_at
+        elif must_sign:
+            result = SignatureResult.REJECTED
+            # The earlier state stays in use only while its certificate is still trusted.
+            self.accepted = self._verify(self.accepted)
         else:
-            result, self.accepted, self.accepted_at = (
-                SignatureResult.UNSIGNED,
-                dict(self.received),
-                self.received_at,
-            )
+            result = SignatureResult.UNSIGNED
+            self.accepted = dict(self.received)
+            self.accepted_at = self.received_at
         if Lane.CERT in self.received:
             self.accepted[Lane.CERT] = self.received[Lane.CERT]
         if Lane.STATE in self.received:

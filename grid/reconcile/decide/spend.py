@@ -18,10 +18,10 @@ from typing import Any, Final
 from grid.contract.instants import write_instant
 from grid.contract.overlay import is_identifier
 from grid.contract.status import SpendReport
-from grid.crd.network import GridNetwork, SpendLedger
+from grid.crd.network import BudgetPeriod, BudgetPolicy, GridNetwork, SpendLedger
 from grid.crdt.gcounter import GCounter
 from grid.crdt.snapshot import MAX_TENANTS
-from grid.mesh.spend_codec import ALL_TIME, NO_SPEND, Amounts, SpendGossip
+from grid.mesh.spend_codec import ALL_TIME, NO_SPEND, Amounts, SpendGossip, SpendKey
 from grid.reconcile.decide.budgets.periods import LAG_S, Period, period_at
 from grid.reconcile.decide.budgets.slots import MICRO_PER_CENT, SlotTable
 from grid.reconcile.decide.budgets.sources import SourceTable
@@ -53,72 +53,196 @@ class NetworkSpend:
     asks_until: float | None = None
 
 
+@dataclass(frozen=True, slots=True)
+class _Budgets:
+    """The tenants whose spend is tracked, and the current period of those that have one."""
+
+    tenants: set[str]
+    period_kinds: Mapping[str, BudgetPeriod]
+    periods: Mapping[str, Period]
+
+    def capped_counter(self, tenant: str) -> SpendKey:
+        """Return the counter that the tenant's cap applies to."""
+        period = self.periods.get(tenant)
+        return (period.name if period else ALL_TIME, tenant)
+
+    def counters(self) -> set[SpendKey]:
+        """Return the counters in use: each tenant's all-time total, and that of its current period."""
+        all_time = {(ALL_TIME, tenant) for tenant in self.tenants}
+        return all_time | {self.capped_counter(tenant) for tenant in self.tenants}
+
+
+@dataclass(frozen=True, slots=True)
+class _LocalSpend:
+    """The result of reading this site's gateways. `witnessed` and `read` are as in NetworkSpend."""
+
+    sources: SourceTable
+    witnessed: Amounts
+    read: frozenset[str]
+
+
 def network_spend(
     network: GridNetwork, observed: ObservedState, previous: NetworkSpend | None, now: float
 ) -> NetworkSpend:
     """Update the ledger at monotonic *now*. Without *previous*, as in a new leader, start from the status."""
-    policy, previous = network.spec.budget_policy, previous or NetworkSpend()
-    ledger = previous.ledger or (network.status.spend_ledger if network.status else None)
+    previous = previous or NetworkSpend()
+    ledger = previous.ledger
+    if ledger is None and network.status is not None:
+        ledger = network.status.spend_ledger
+    policy = network.spec.budget_policy
     if policy is None or not policy.tracks_spend:
         return NetworkSpend(ledger)
-    ledger, asks_until = (ledger, previous.asks_until) if ledger else (SpendLedger(), math.inf)
-    offset_s = observed.clock_offset_s
-    tenants = set(sorted({t.tenant_id for t in policy.tenants if is_identifier(t.tenant_id)})[:MAX_TENANTS])
-    kinds = {t.tenant_id: t.period for t in policy.tenants if t.period and t.tenant_id in tenants}
-    periods = {tenant: period_at(kind, now + offset_s) for tenant, kind in kinds.items()}
-    capped = {t: (periods[t].name if t in periods else ALL_TIME, t) for t in tenants}
-    table = SlotTable(observed.site, periods, {*capped.values(), *((ALL_TIME, t) for t in tenants)})
+    asks_until = previous.asks_until
+    if ledger is None:
+        ledger = SpendLedger()
+        asks_until = math.inf
+
+    unix_now = now + observed.clock_offset_s
+    budgets = _tracked_budgets(policy, unix_now)
+    table = SlotTable(observed.site, budgets.periods, budgets.counters())
     table.load(ledger.sites)
-    own = table.slots[observed.site]
+    sources = _load_sources(ledger, budgets, table, unix_now)
 
+    local = _count_local_spend(network, observed, previous, budgets, table, sources)
+    peers = _merge_peers(network, observed, table)
+    answers = [gossip.held[observed.site] for gossip in peers.values() if observed.site in gossip.held]
+    if _take_back(table, answers, local.witnessed, asks=asks_until is not None):
+        _forget_unread_sources(local, _leader_since(observed))
+    if asks_until is not None and peers:
+        asks_until = _next_asks_until(asks_until, now, is_answered=bool(answers))
+    table.drop_old_periods()
+    return _result(policy, budgets, table, local, peers, asks_until)
+
+
+def _tracked_budgets(policy: BudgetPolicy, unix_now: float) -> _Budgets:
+    names = {budget.tenant_id for budget in policy.tenants if is_identifier(budget.tenant_id)}
+    tenants = set(sorted(names)[:MAX_TENANTS])
+    kinds = {}
+    periods = {}
+    for budget in policy.tenants:
+        if budget.period and budget.tenant_id in tenants:
+            kinds[budget.tenant_id] = budget.period
+            periods[budget.tenant_id] = period_at(budget.period, unix_now)
+    return _Budgets(tenants, kinds, periods)
+
+
+def _load_sources(ledger: SpendLedger, budgets: _Budgets, table: SlotTable, unix_now: float) -> SourceTable:
+    by_id = {each.source: each for each in ledger.sources}
     # A tenant that leaves the policy keeps its baselines, in case it comes back.
-    known, counted = {each.source: each for each in ledger.sources}, tenants | {t for _, t in own}
-    sources = SourceTable(known, ledger.forgotten_before, counted, kinds, now + offset_s)
-    reports, leader_since = list(_reports(network, observed)), int(observed.started_at + offset_s)
-    read = previous.read if previous.micro_usd.keys() == tenants else frozenset()
-    watched = read | {report.source for report in reports if report.started_at >= leader_since}
-    added, witnessed = sources.collect(reports), Counter(previous.witnessed)
-    for source, amounts in added.items():
-        for key, amount in amounts.items():
-            table.raise_to(observed.site, key, own.get(key, 0) + amount)
-            witnessed[key] += amount if source in watched else 0
-    read = frozenset(added) | (read & sources.sources.keys())
+    with_spend = {tenant for _, tenant in table.slots[table.site]}
+    counted = budgets.tenants | with_spend
+    return SourceTable(by_id, ledger.forgotten_before, counted, budgets.period_kinds, unix_now)
 
+
+def _leader_since(observed: ObservedState) -> int:
+    """Return when this leader started, in Unix seconds."""
+    return int(observed.started_at + observed.clock_offset_s)
+
+
+def _count_local_spend(
+    network: GridNetwork,
+    observed: ObservedState,
+    previous: NetworkSpend,
+    budgets: _Budgets,
+    table: SlotTable,
+    sources: SourceTable,
+) -> _LocalSpend:
+    """Add what the gateways have spent since their last reports to this site's slots."""
+    reports = list(_reports(network, observed))
+    # A tenant that is new to the policy may have old spend in any report.
+    has_same_tenants = previous.micro_usd.keys() == budgets.tenants
+    read_before = previous.read if has_same_tenants else frozenset()
+    leader_since = _leader_since(observed)
+    started_under_leader = {report.source for report in reports if report.started_at >= leader_since}
+
+    own_slots = table.slots[table.site]
+    witnessed = Counter(previous.witnessed)
+    added = sources.collect(reports)
+    for source, amounts in added.items():
+        is_spent_under_leader = source in read_before or source in started_under_leader
+        for counter, amount in amounts.items():
+            table.raise_to(table.site, counter, own_slots.get(counter, 0) + amount)
+            witnessed[counter] += amount if is_spent_under_leader else 0
+    still_known = read_before & sources.sources.keys()
+    return _LocalSpend(sources, witnessed, frozenset(added) | still_known)
+
+
+def _merge_peers(network: GridNetwork, observed: ObservedState, table: SlotTable) -> dict[str, SpendGossip]:
+    """Raise other sites' slots to what they gossip, and return that gossip by site."""
     peers = {}
     for site, gossip, published_at in _gossiped(network, observed):
-        table.merge(site, gossip, published_at + offset_s)
+        table.merge(site, gossip, published_at + observed.clock_offset_s)
         peers[site] = gossip
-    answers = [gossip.held[observed.site] for gossip in peers.values() if observed.site in gossip.held]
-    if _take_back(table, answers, witnessed, asks=asks_until is not None):
-        # The slots may now include what the other sources have yet to report.
-        for source in sources.sources.keys() - read:
-            sources.forget(source)
-        sources.forgotten_before = max(sources.forgotten_before, leader_since)
-    if asks_until is not None and peers:
-        asks_until = None if answers or now >= asks_until else min(asks_until, now + LAG_S)
-    table.drop_old_periods()
+    return peers
 
-    totals = {
-        tenant: GCounter({site: slot[key] for site, slot in table.slots.items() if key in slot}).value
-        for tenant, key in capped.items()
-    }
-    over = {t.tenant_id for t in policy.tenants if totals.get(t.tenant_id, -1) >= _micro(t.cap_usd)}
-    asks = asks_until is not None
-    cents = {key: n // MICRO_PER_CENT for key, n in own.items() if key[1] in tenants and n >= MICRO_PER_CENT}
+
+def _forget_unread_sources(local: _LocalSpend, leader_since: int) -> None:
+    """Make the next report of each unread source a baseline: slots that were taken back may include it."""
+    sources = local.sources
+    for source in sources.sources.keys() - local.read:
+        sources.forget(source)
+    sources.forgotten_before = max(sources.forgotten_before, leader_since)
+
+
+def _next_asks_until(asks_until: float, now: float, *, is_answered: bool) -> float | None:
+    """Return how long a new ledger goes on asking now that it hears a peer, or None if it stops."""
+    if is_answered or now >= asks_until:
+        return None
+    return min(asks_until, now + LAG_S)
+
+
+def _result(
+    policy: BudgetPolicy,
+    budgets: _Budgets,
+    table: SlotTable,
+    local: _LocalSpend,
+    peers: Mapping[str, SpendGossip],
+    asks_until: float | None,
+) -> NetworkSpend:
+    totals = {tenant: _total(table, budgets.capped_counter(tenant)) for tenant in budgets.tenants}
+    own_slots = table.slots[table.site]
+    is_asking = asks_until is not None
+    # While it asks, a site gossips no spend, so whatever its peers hold is from earlier leaders.
+    cents = {} if is_asking else _whole_cents(own_slots, budgets.tenants)
     return NetworkSpend(
-        SpendLedger(
+        ledger=SpendLedger(
             sites=table.stored(),
-            sources=tuple(sources.sources.values()),
-            forgotten_before=sources.forgotten_before,
+            sources=tuple(local.sources.sources.values()),
+            forgotten_before=local.sources.forgotten_before,
         ),
-        totals,
-        SpendGossip({} if asks else cents, table.held(peers), asks, extended=True),
-        frozenset(_fitting(over)) if policy.mode == "enforce" else frozenset(),
-        periods,
-        {key: amount for key, amount in witnessed.items() if key in own},
-        read,
-        asks_until,
+        micro_usd=totals,
+        gossip=SpendGossip(cents, table.held(peers), is_asking, extended=True),
+        exhausted=_exhausted_tenants(policy, totals),
+        periods=budgets.periods,
+        witnessed={counter: amount for counter, amount in local.witnessed.items() if counter in own_slots},
+        read=local.read,
+        asks_until=asks_until,
     )
+
+
+def _total(table: SlotTable, counter: SpendKey) -> int:
+    """Return a counter's sum over all sites."""
+    by_site = {site: slots[counter] for site, slots in table.slots.items() if counter in slots}
+    return GCounter(by_site).value
+
+
+def _whole_cents(slots: Amounts, tenants: set[str]) -> Amounts:
+    cents = {}
+    for (period, tenant), micro_usd in slots.items():
+        if tenant in tenants and micro_usd >= MICRO_PER_CENT:
+            cents[period, tenant] = micro_usd // MICRO_PER_CENT
+    return cents
+
+
+def _exhausted_tenants(policy: BudgetPolicy, totals: Mapping[str, int]) -> frozenset[str]:
+    if policy.mode != "enforce":
+        return frozenset()
+    at_cap = set()
+    for budget in policy.tenants:
+        is_tracked = budget.tenant_id in totals
+        if is_tracked and totals[budget.tenant_id] >= _micro(budget.cap_usd):
+            at_cap.add(budget.tenant_id)
+    return frozenset(_fitting(at_cap))
 
 
 def budget_statuses(network: GridNetwork, spend: NetworkSpend) -> Iterator[dict[str, Any]]:
