@@ -59,7 +59,11 @@ class SourceTable:
             for tenant, amount in report.micro_usd.items()
             if (tenant in self.tenants or tenant in seen) and amount > seen.get(tenant, 0)
         }
-        if not grown and self._stamp == ((known.read_on, known.tenants_hash) if known else (None, None)):
+        may_be_forgotten = known is None and report.started_at < self.forgotten_before
+        # Without a baseline of zero, such a process's first spend would become its baseline.
+        needs_baseline = may_be_forgotten and not any(report.micro_usd.values())
+        known_stamp = (known.read_on, known.tenants_hash) if known else (None, None)
+        if not grown and not needs_baseline and self._stamp == known_stamp:
             return {}
         others = [each for name, each in self.sources.items() if name in live and each is not known]
         if not _fits(others, max(1, len({**seen, **grown}))):
@@ -72,8 +76,8 @@ class SourceTable:
             read_on=self._stamp[0],
             tenants_hash=self._stamp[1],
         )
-        if known is None and report.started_at < self.forgotten_before:
-            return {}  # it may have been counted and forgotten, so its report is only a baseline
+        if may_be_forgotten:
+            return {}  # it may have been counted before, so its report is only a baseline
         return {
             (period, tenant): amount - seen.get(tenant, 0)
             for tenant, amount in grown.items()

@@ -262,6 +262,18 @@ def test_a_gateway_that_is_read_after_the_peers_answer_is_not_counted_twice():
     assert mesh.run() == [6, 6]
 
 
+@pytest.mark.parametrize("period", [None, "monthly"])
+def test_a_new_gateway_that_starts_before_the_operator_loses_none_of_its_first_spend(period):
+    mesh = Mesh(period)
+    mesh.spend("a", 6)
+    mesh.run()
+    mesh.restart_gateway("a")
+    mesh.restart_operator("a", None)
+    assert mesh.run() == [6, 6]
+    mesh.spend("a", 3)
+    assert mesh.run() == [9, 9]
+
+
 def test_the_spend_of_a_site_that_is_gone_comes_back_too():
     mesh = Mesh("monthly", names="abc")
     mesh.spend("c", 4)
