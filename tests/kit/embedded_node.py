@@ -29,14 +29,14 @@ _blocks = itertools.count(os.getpid() % 60 * 4)
 
 
 class EmbeddedNode:
-    """A cluster with its own loopback address range.
+    """A cluster with its own address range: on loopback, unless *block* gives the first two numbers.
 
     balanced: the prefix of its load balancer pool. binary: the kubectl to use.
     """
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, block: str = "") -> None:
         self.binary = KUBECTL
-        block = f"127.{next(_blocks) % 150 + 100}"
+        block = block or f"127.{next(_blocks) % 150 + 100}"
         self.block = block
         self.balanced = f"{block}.200"
         self.folder = folder
@@ -98,9 +98,9 @@ def fetch(address: str, port: int = PORT, path: str = "/") -> str:
 
 
 @contextmanager
-def running_node(folder: Path) -> Iterator[EmbeddedNode]:
+def running_node(folder: Path, block: str = "") -> Iterator[EmbeddedNode]:
     """Start a cluster with a node and always stop it afterwards."""
-    node = EmbeddedNode(folder)
+    node = EmbeddedNode(folder, block)
     node.cluster.start()
     try:
         yield node

@@ -94,10 +94,10 @@ def presented(address):
 
 
 @contextlib.contextmanager
-def running_site(folder, name, cluster=""):
+def running_site(folder, name, cluster="", block=""):
     home = folder.with_name(f"cluster-{cluster or name}")
     home.mkdir()
-    with running_node(home) as node:
+    with running_node(home, block) as node:
         node.map_images({"praxis-grid/praxis:dev": []})
         site = Site(name, folder, node)
         try:

@@ -24,6 +24,7 @@ _DEBIAN_PACKAGES = {
     "node": "nodejs",
     "promtool": "prometheus",
     "ss": "iproute2",
+    "systemctl": "systemd",
     "tc": "iproute2",
 }
 
