@@ -15,7 +15,7 @@ import pytest
 from e2e.lab.grid_lab import EAST, GATEWAY_PORT
 from forge.host.clusters.kind import nodes
 from forge.host.clusters.kind.address_probe import AddressProbe
-from tests.kind.fixtures import left_over, use_test_node
+from tests.kind.fixtures import left_over, use_test_node, with_buildx
 from tests.kit import praxis_image
 from tests.kit.desktop import block_host_to_bridge, without_linux_calls
 from tests.kit.grid_labs import shorten_expiry, substitute
@@ -37,13 +37,13 @@ def user(docker, kind) -> Iterator[User]:
         shorten_expiry(user.lab)
         praxis_image.base(docker, praxis_image.BASE)
         (user.home / "wheelhouse").rename(user.lab / "source/wheelhouse")
+        with_buildx(user.home / ".docker")
         user.take_ownership()
         shutil.copy(kind.env["FORGE_KIND"], user.home / "venv/bin")
         os.link(docker.socket_path, user.home / "docker.sock")
         os.chown(user.home / "docker.sock", 0, DAEMON)  # like membership of the docker group
         user.env |= without_linux_calls(user.home) | {
             "DOCKER_HOST": f"unix://{user.home}/docker.sock",
-            "DOCKER_BUILDKIT": "0",
             "GRID_BASE": praxis_image.BASE,
         }
         before = left_over(docker)

@@ -184,9 +184,6 @@ def test_registries_come_and_go_in_a_running_cluster(forge, docker, kind, gatewa
     write(forge, docker, {}, clusters=[cluster], images=images)
     forge("up")
     identity = docker.container("forge-a-control-plane").id
-    # As in the official node images, containerd is not told where hosts.toml files are.
-    script = "sed -i /config_path/d /etc/containerd/config.toml && systemctl restart containerd"
-    assert docker.exec(identity, ["sh", "-c", script]).code == 0
 
     with distribution(tmp_path / "upstream") as port:
         push_image(docker, "team/app:dev", f"127.0.0.1:{port}/base:1", silent, threading.Event())

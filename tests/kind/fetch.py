@@ -99,6 +99,13 @@ def _install_docker(suite: str, folder: Path) -> None:
         programs.rename(folder)
 
 
+def containerd_2(folder: Path) -> None:
+    """Put containerd 2, which the official KIND node has, into a folder. Raises CannotFetch."""
+    with _debian_tree(("containerd",), "sid", folder) as tree:
+        for program in (tree / "usr/bin").iterdir():
+            program.rename(folder / program.name)
+
+
 def kubectls() -> dict[str, str]:
     """Map versions to the kubectl binaries in KUBECTL (separated like PATH), in the cache and on PATH."""
     named = os.environ.get("KUBECTL", "").split(os.pathsep)

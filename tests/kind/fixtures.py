@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -58,11 +59,20 @@ def prepare(engine: DockerApi) -> Kind:
     import_node(engine)
     env = {
         "DOCKER_HOST": f"unix://{engine.socket_path}",
-        "DOCKER_BUILDKIT": "0",
+        "DOCKER_CONFIG": str(with_buildx(Path(engine.socket_path).with_name("client"))),
         "FORGE_KIND": str(fetch.kind("trixie")),
         "PATH": f"{fetch.kubernetes()}{os.pathsep}{os.environ['PATH']}",
     }
     return Kind(env)
+
+
+def with_buildx(folder: Path) -> Path:
+    """Make *folder* a Docker client's configuration that has the buildx plug-in, as users' clients do."""
+    plugin = folder / "cli-plugins/docker-buildx"
+    if not plugin.exists():
+        plugin.parent.mkdir(parents=True)
+        shutil.copy(fetch.docker() / "docker-buildx", plugin)  # another user cannot follow a link to it
+    return folder
 
 
 def expanded(config: Path) -> dict:
@@ -70,14 +80,18 @@ def expanded(config: Path) -> dict:
     return plain(read_tree(config.read_bytes(), str(config), FolderFiles(config.parent))[0])
 
 
-def use_test_node(config: Path, **metallb_options: int) -> None:
-    """Rewrite a forge.yaml to use the test node and its MetalLB. The options are for the stand-in."""
+def use_test_node(config: Path, manifest: str | None = None, **metallb_options: int) -> None:
+    """Rewrite a forge.yaml to use the test node and its MetalLB, or the real one of a *manifest*.
+
+    The options are for the stand-in.
+    """
     document = expanded(config)
     for cluster in document["spec"]["clusters"]:
         cluster["nodeImage"] = image.TAG
     document["spec"]["network"]["loadBalancer"]["manifest"] = {"path": "metallb.yaml"}
     if official.is_chosen():
-        manifest = official.manifest()
+        manifest = manifest or official.manifest()
+    if manifest is not None:
         loaded = [{"name": name, "load": ["all"]} for name in official.images(manifest)]
         document["spec"]["images"] = [*document["spec"].get("images", ()), *loaded]
     else:

@@ -7,9 +7,11 @@ which containerd mounts into every container.
 
 from __future__ import annotations
 
+import gzip
 import hashlib
 import io
 import json
+import shutil
 import subprocess
 import sys
 import tarfile
@@ -25,8 +27,7 @@ TOOLBOX = "praxis.test/toolbox:dev"
 """An image on every node that runs the node's own programs: sh, python3, ip."""
 
 _PACKAGES = (
-    "busybox-static,containerd,containernetworking-plugins,etcd-server,iproute2,iptables,mawk,mount,procps,"
-    "python3,runc"
+    "busybox-static,containernetworking-plugins,etcd-server,iproute2,iptables,mawk,mount,procps,python3,runc"
 )
 _PROGRAMS = (
     *("kubeadm", "kubelet", "kubectl", "coredns"),
@@ -55,10 +56,16 @@ def build(engine: Engine) -> None:
     trees = ["-C", root_file_system(), ".", "-C", node, *files]
     programs = ["-C", fetch.kubernetes(), *_PROGRAMS, "--transform=s,^[a-z],./usr/local/bin/&,SH"]
     changes = ["-c", 'ENTRYPOINT ["/usr/local/bin/node-init"]', "-c", f"ENV {_PATH}"]
+    tar = ["tar", "-c", "--mode=a+rX", *trees, *programs]
     docker = engine.argv("import", *changes, "-", TAG)
-    with subprocess.Popen(["tar", "-c", "--mode=a+rX", *trees, *programs], stdout=subprocess.PIPE) as tar:
-        subprocess.run(docker, stdin=tar.stdout, stdout=subprocess.DEVNULL, check=True)
-    assert tar.returncode == 0
+    with (
+        subprocess.Popen(tar, stdout=subprocess.PIPE) as reader,
+        subprocess.Popen(docker, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as importer,
+        # The containerd store would take most of a minute to compress a plain archive.
+        gzip.GzipFile(fileobj=importer.stdin, mode="wb", compresslevel=0, mtime=0) as stored,
+    ):
+        shutil.copyfileobj(reader.stdout, stored, 2**20)
+    assert (reader.returncode, importer.returncode) == (0, 0)
 
 
 def root_file_system() -> Path:
@@ -70,6 +77,7 @@ def root_file_system() -> Path:
         with tempfile.TemporaryDirectory(dir=root.parent) as folder:
             tree = Path(folder) / "tree"
             _install_debian(tree)
+            fetch.containerd_2(tree / "usr/bin")
             _configure(tree)
             tree.rename(root)
     return root
@@ -97,10 +105,9 @@ def _configure(tree: Path) -> None:
     spec["process"].pop("rlimits", None)  # raising them needs CAP_SYS_RESOURCE
     usr = {"destination": "/.node/usr", "source": "/usr", "type": "bind", "options": ["bind", "ro"]}
     spec["mounts"].append(usr)
-    (tree / "etc/containerd/base.json").write_text(json.dumps(spec))
-    (tree / "etc/containerd/config.toml").unlink()  # node/ has ours, and an archive may name a path only once
-    for folder in ("usr/lib/modules", "usr/local/share/node", "kind/images"):
+    for folder in ("etc/containerd", "usr/lib/modules", "usr/local/share/node", "kind/images"):
         (tree / folder).mkdir(parents=True, exist_ok=True)
+    (tree / "etc/containerd/base.json").write_text(json.dumps(spec))
     (tree / "kind/version").write_text(f"v{fetch.KUBERNETES}\n")
     (tree / "kind/images/kubernetes.tar").write_bytes(_preloaded_images(tree))
 

@@ -41,9 +41,9 @@ def images(manifest: str) -> list[str]:
     return sorted(set(re.findall(r"^[ -]*image: (\S+)$", manifest, re.MULTILINE)))
 
 
-def load(engine: Engine) -> None:
+def load(engine: Engine, saved: Path | None = None) -> None:
     """Load MetalLB's images, and the node under the built node's tag."""
-    for archive in folder().glob("*.tar"):
+    for archive in (saved or folder()).glob("*.tar"):
         subprocess.run(engine.argv("load", "--input", str(archive)), stdout=subprocess.DEVNULL, check=True)
 
 

@@ -1,7 +1,6 @@
 """The `docker` fixture: a private dockerd per pytest worker, with its own data, socket and bridge.
 
-The engine is a current one with the containerd image store. A run that includes KIND tests gets the installed
-engine instead, which imports the node image faster.
+The engine is a current one with the containerd image store.
 
 It leaves iptables, forwarding and docker0 alone, and cleans up after killed runs. Without root or dockerd,
 tests are skipped; under `make test-real` they fail. Mark tests that use it `docker`.
@@ -99,14 +98,14 @@ class EngineStartError(Exception):
 
 
 @pytest.fixture(scope="session")
-def docker(request: pytest.FixtureRequest) -> Iterator[DockerApi]:
+def docker() -> Iterator[DockerApi]:
     """The worker's own engine, started when the first test asks for it."""
     why_not = missing()
     if why_not is not None:
         pytest.skip(why_not)
     sweep()
     try:
-        home = start(current=not any(item.get_closest_marker("kind") for item in request.session.items))
+        home = start(current=True)
     except (EngineStartError, fetch.CannotFetch) as reason:
         pytest.skip(f"cannot start a test engine: {reason}")
     yield home.engine
