@@ -23,6 +23,7 @@ LOG_LINES = 20
 _FIRST_POLL_S = 0.02
 _MAX_POLL_S = 0.2
 """Polling starts fast, as most programs start in milliseconds, and always sees an exit within a second."""
+_REINSPECT_S = 0.8
 
 
 class ServiceGates:
@@ -101,10 +102,12 @@ class ServiceMonitor:
         self._next_counted: float | None = None
         self._probing: _BackgroundProbe | None = None
         self._last_detail = ""
+        self._observed: Observed | None = None
+        self._observed_at = 0.0
 
     def poll(self, condition: Condition) -> GateResult:
         result, counted = self._result()
-        observed = self._host.inspect_service(self._key, self._resource.container)
+        observed = self._observe(condition, result)
         now = time.monotonic()
         if observed is not None and self._restarts is None:
             self._restarts = observed.restarts
@@ -123,6 +126,17 @@ class ServiceMonitor:
             return replace(gate, detail=self._last_detail)
         self._last_detail = gate.detail if sample.probe_ok is False else self._last_detail
         return gate
+
+    def _observe(self, condition: Condition, result: ProbeResult | None) -> Observed | None:
+        """Inspect the service. That starts a process, so it is done less often while only probes fail."""
+        is_probing = condition is Condition.HEALTHY and self._check is not None and _is_up(self._observed)
+        is_last_try = self._check is not None and self._failures + 1 >= self._check.retries
+        may_decide = result is not None and (result.ok or is_last_try)
+        is_recent = time.monotonic() - self._observed_at < _REINSPECT_S
+        if may_decide or not (is_probing and is_recent):
+            self._observed = self._host.inspect_service(self._key, self._resource.container)
+            self._observed_at = time.monotonic()
+        return self._observed
 
     def _result(self) -> tuple[ProbeResult | None, bool]:
         """Return the finished probe's result, if any, and whether a failure counts.

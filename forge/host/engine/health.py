@@ -51,7 +51,14 @@ printf %s "$4" | nc -w "$3" "$1" "$2" | { read -r line; printf %s "$line"; }
 _IN_CONTAINER = (("bash", "-c", _BASH, "probe"), ("python3", "-ISc", _PYTHON), ("sh", "-c", _NC, "probe"))
 
 
-def probe(engine: Engine, observed: Observed, service: ServiceResource, check: HealthCheck) -> ProbeResult:
+def probe(
+    engine: Engine,
+    observed: Observed,
+    service: ServiceResource,
+    check: HealthCheck,
+    known: ContainerInfo | None = None,
+) -> ProbeResult:
+    """Run a check once. known: the container, if it was inspected a moment ago."""
     try:
         check = with_image_check(engine, observed, check)
         if check.type is ProbeType.IMAGE:
@@ -61,7 +68,7 @@ def probe(engine: Engine, observed: Observed, service: ServiceResource, check: H
             if code is None:
                 return probes.timeout_result(check.timeout_s)
             return ProbeResult(ok=code == 0, detail=f"exit code {code}")
-        container = engine.container(observed.id)
+        container = known or engine.container(observed.id)
         if container is None or not container.is_up:
             return ProbeResult(ok=False, detail="the container is not running")
         return _probe_port(engine, container, service, check)

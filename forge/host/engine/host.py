@@ -26,11 +26,15 @@ from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, Se
 from forge.plan.values import Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
 
+_FRESH_S = 1.0
+"""How long an inspection tells health checks where a container listens."""
+
 
 class ContainerHost:
     """Runs services as containers. The group of *state_dir* is the one that `inheritHostGroup` adds."""
 
     def __init__(self, state_dir: Path, engine: Engine) -> None:
+        self._inspected: dict[str, tuple[float, ContainerInfo]] = {}
         self._state_dir = state_dir
         self._engine = engine
 
@@ -144,6 +148,7 @@ class ContainerHost:
     def _observe_service(
         self, key: Key, container: ContainerInfo, network_ids: Collection[str] | None = None
     ) -> Observed:
+        self._inspected[container.id] = (time.monotonic(), container)
         if self._engine.is_podman:
             container = infer_podman_status(container, time.time())
         exits = self._engine.exits(container.id) if container.is_up and container.restarts else []
@@ -153,7 +158,9 @@ class ContainerHost:
         return health.with_image_check(self._engine, observed, check)
 
     def probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
-        return health.probe(self._engine, observed, wanted, check)
+        inspected_at, container = self._inspected.get(observed.id, (0.0, None))
+        is_recent = time.monotonic() - inspected_at < _FRESH_S
+        return health.probe(self._engine, observed, wanted, check, container if is_recent else None)
 
     def logs(
         self,

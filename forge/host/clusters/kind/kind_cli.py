@@ -32,6 +32,12 @@ Without an apiVersion, kind converts the patch for each version of kubeadm. Lead
 it, the controller manager goes into a restart loop when the API server is slow to start.
 """
 
+_ECDSA_PATCHES = (
+    "apiVersion: kubeadm.k8s.io/v1beta3\nkind: ClusterConfiguration\nfeatureGates: {PublicKeysECDSA: true}\n",
+    "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\nencryptionAlgorithm: ECDSA-P256\n",
+)
+"""kubeadm spends seconds on RSA keys. kind applies only the patch for the API version that it uses."""
+
 
 def program(environ: Mapping[str, str]) -> str:
     """Return the path of FORGE_KIND, or of kind on PATH. Raises ToolMissing FG0700."""
@@ -58,7 +64,7 @@ def configuration(wanted: ClusterResource) -> str:
     config = {"nodes": nodes, **given, **own, "name": wanted.full_name}
     patches = config.get("kubeadmConfigPatches") or []
     if isinstance(patches, list):
-        config["kubeadmConfigPatches"] = [_RATE_LIMIT_PATCH, *patches]  # later patches win
+        config["kubeadmConfigPatches"] = [_RATE_LIMIT_PATCH, *_ECDSA_PATCHES, *patches]  # later patches win
     return json.dumps(config, indent=1)
 
 
