@@ -77,5 +77,14 @@ spec:
           BASE: ${env:GRID_BASE}
           PRAXIS_COMPILE: ${env:PRAXIS_COMPILE}
           LEAN: "1"
+        # An edit below these paths is added to the image as a layer. The innermost source applies.
+        liveUpdate:
+          - source: edge/simulator
+            target: /opt/praxis/project/edge/simulator
+            restart: [deployment/sim*]
+          - source: edge
+            target: /opt/praxis/project/edge
+          - source: grid
+            target: /opt/praxis/project/grid
       process: []
       load: [all]

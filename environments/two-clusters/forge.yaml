@@ -18,8 +18,12 @@ spec:
       build:
         context: app
         args: {BASE: "${env:ECHO_BASE}"}
+        # An edit to this file is added to the image as a layer, without a build.
+        liveUpdate:
+          - {source: echo.py, target: /srv/echo.py}
       load: [all]
-      process: []
+      # The embedded runtime has no images. It runs this instead, from a ConfigMap or a volume.
+      process: [python3, /program/echo.py]
   certificates:
     authorities:
       - {name: lab-ca}
@@ -63,12 +67,12 @@ spec:
     - name: door
       image: two-clusters/echo:dev
       network: environment
-      args: [python3, /srv/echo.py, /tls]
+      args: [/tls]
       env:
         NAME: door
         PEER: "http://{{ captures.west.echo-ip }}:8080"
       volumes:
-        - {source: app, target: /srv, readOnly: true}
+        - {source: app, target: /program, readOnly: true}
         - {source: .forge/runtime/certs/echo, target: /tls, readOnly: true}
       ports:
         - {bindAddress: 127.0.0.1, host: 18090, container: 8080}

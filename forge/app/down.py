@@ -23,6 +23,7 @@ from forge.app.reconcile.executor import Executor, ExecutorContext
 from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.losses import LossFinder
 from forge.app.reconcile.observed import ObservedState, observe_lab
+from forge.app.reconcile.suspension import thaw
 from forge.app.up import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, UsageError
 from forge.plan.data import is_named_volume
@@ -64,7 +65,9 @@ def down(
         plan, _ = _plan(lab, _with_moved_volumes(lab, state), factories)
         _announce(lab, state, plan, listener)
         return plan, RunOutcome((), {}, {}, {})
-    with lab.locked(state.owner.environment, "praxis-forge down", listener.note, cancel.is_set):
+    with lab.locked(
+        state.owner.environment, "praxis-forge down", listener.note, cancel.is_set, if_suspended=True
+    ):
         state = lab.store.read()
         if state is None:
             return None
@@ -72,7 +75,9 @@ def down(
             from forge.host.key_material import follow_move
 
             follow_move(lab.state_dir, Path(state.root), lab.root)
-        state = _with_moved_volumes(lab, state)
+        journal = Journal(lab.store, state, now, required=False)
+        thaw(journal, factories)  # undo commands need the lab, and a frozen process cannot shut down
+        state = _with_moved_volumes(lab, journal.state)
         plan, observed = _plan(lab, state, factories)
         _announce(lab, state, plan, listener)
         return plan, _run(lab, state, plan, observed, listener, cancel, parallel, factories)

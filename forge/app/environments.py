@@ -57,6 +57,8 @@ def _summary(entry: RegistryEntry, engine: Mapping[Owner, int]) -> EnvironmentSu
     last = state.last_operation
     reported = f"{last.command} {last.outcome}" if last is not None else ""
     standing = EnvironmentStatus.STOPPED if state.is_stopped else EnvironmentStatus.UP
+    if state.suspension is not None:
+        standing = EnvironmentStatus.SUSPENDED
     return EnvironmentSummary(
         owner, standing, state.runtime, entry.state_dir, len(state.resources), on_engine, reported
     )

@@ -16,7 +16,7 @@ from forge.plan.values import Key, Phase
 def lapses(lab: Lab, request: RunOptions = DEFAULTS) -> dict[str, str]:
     """Return why each fault of a service or the network that is recorded as active has no effect, by name."""
     state = lab.store.read()
-    if state is None or state.is_stopped:
+    if state is None or state.is_stopped or state.suspension:
         return {}
     found = {}
     halting = [fault for fault in state.faults if fault.key.kind == "service"]

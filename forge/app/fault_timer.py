@@ -27,6 +27,7 @@ from forge.plan.faults import Fault
 
 LOG: Final = "runtime/.fault-timer.log"
 _POLL_S: Final = 0.5
+_SUSPENDED_POLL_S: Final = 2.0
 _RETRY_S: Final = 5.0
 _ATTEMPTS: Final = 12
 
@@ -82,6 +83,11 @@ def _timed(lab: Lab, names: Collection[str]) -> list[Fault]:
     return [fault for fault in faults if fault.name in names and fault.until is not None]
 
 
+def _is_suspended(lab: Lab) -> bool:
+    state = lab.store.read()
+    return state is not None and state.suspension is not None
+
+
 def _not_ended(faults: Collection[Fault], why: str) -> OperationFailed:
     return OperationFailed("FG0828", f"cannot end {', '.join(map(str, faults))}", why=why)
 
@@ -90,6 +96,9 @@ def main(config: str, state_dir: str, *names: str) -> None:
     sys.stdin.read()
     lab, failures = Lab(Path(config), Path(state_dir), LabOptions()), 0
     while failures < _ATTEMPTS and (faults := _timed(lab, names)):
+        if _is_suspended(lab):  # faults that are due end right after `resume`
+            time.sleep(_SUSPENDED_POLL_S)
+            continue
         time.sleep(max(0.0, min(_POLL_S, *((fault.until or 0.0) - now() for fault in faults))))
         try:
             end_expired(lab, names)

@@ -127,8 +127,13 @@ class Lab:
         command: str,
         note: Callable[[str], None],
         is_cancelled: Callable[[], bool] = lambda: False,
+        *,
+        if_suspended: bool = False,
     ) -> Iterator[None]:
-        """Hold the lab's locks for the duration of a change."""
+        """Hold the lab's locks for the duration of a change.
+
+        Raises UsageError FG0870 for a suspended lab, unless the caller handles one and says so.
+        """
         if self.state_dir.parent == self.root / DIRECTORY / NAMED_LABS:
             with suppress(OSError):  # the unnamed lab's directory must stay private
                 (self.root / DIRECTORY).mkdir(mode=0o700)
@@ -140,11 +145,20 @@ class Lab:
             on_wait=lambda holder: note(f"waiting for the lock, held by {holder}"),
             is_cancelled=is_cancelled,
         ):
+            if not if_suspended and (state := self.store.read()) is not None:
+                require_awake(state)
             yield
 
 
+def require_awake(state: State) -> None:
+    """Raise UsageError FG0870 if the lab is suspended, since its processes would not answer."""
+    if state.suspension is not None:
+        raise UsageError("FG0870", "the lab is suspended", hint="run `praxis-forge resume`", changed=False)
+
+
 def require_running(state: State, cluster: str | None = None) -> None:
-    """Raise UsageError FG0870 if `stop` has halted the lab, or this cluster with it."""
+    """Raise UsageError FG0870 if the lab is suspended, or `stop` has halted it or this cluster with it."""
+    require_awake(state)
     record = state.resources.get(Key("cluster", cluster or ""))
     if state.is_stopped and (record is None or record.stopped):
         raise UsageError("FG0870", "the lab is stopped", hint="run `praxis-forge start`", changed=False)

@@ -9,6 +9,7 @@ from forge import catalog
 from forge.app.lab import Lab, now
 from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.observed import ObservedState, observe_lab
+from forge.app.reconcile.suspension import thaw
 from forge.app.up import DEFAULTS, RunListener, RunOptions, up
 from forge.errors import ForgeError, Interrupted
 from forge.plan.facts import RuntimeFacts
@@ -28,15 +29,17 @@ def stop(
 
     Raises the first ForgeError after trying the rest, or Interrupted. A repeat finishes the job.
     """
-    with lab.locked(lab.state().owner.environment, "praxis-forge stop", note, cancel.is_set):
-        state = lab.state()
-        factories = request.factories(lab, state.owner)
+    environment = lab.state().owner.environment
+    with lab.locked(environment, "praxis-forge stop", note, cancel.is_set, if_suspended=True):
+        journal = Journal(lab.store, lab.state(), now)
+        factories = request.factories(lab, journal.state.owner)
+        thaw(journal, factories)  # a frozen process cannot shut down
+        state = journal.state
         host, adapters = factories.host(state.runtime), factories.adapters(state.runtime)
         outer = {key: record for key, record in state.resources.items() if key.cluster is None}
         observed = observe_lab(ObservedState(host, adapters, state.owner, now(), outer), {}, {})
         targets = dict(_stoppable(observed, state.owner))
         running = tuple(key for key, (_, live) in targets.items() if _is_running(live))
-        journal = Journal(lab.store, state, now)
         journal.begin_operation(STOP, state.runtime, state.allocation)
         journal.activity.begin(STOP)
         journal.mark_lab_stopped(targets, running)

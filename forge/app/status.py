@@ -40,6 +40,7 @@ def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS
         return LabStatus(
             name, desired_state.runtime if desired_state else "", is_up=False, last_operation="", rows=rows
         )
+    state = state.with_frozen_as_stopped()
     desired = desired_state.resources if desired_state else {}
     adapters = factories.adapters(state.runtime or host.runtime)
     live_state = ObservedState(
@@ -78,7 +79,12 @@ def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS
     name = state.owner.environment
     halted = (live[key] for key, record in state.resources.items() if record.stopped and key in live)
     is_stopped = state.is_stopped and all(one.phase is not Phase.RUNNING for one in halted)
-    overdue = () if is_stopped else tuple(fault for fault in state.faults if fault.is_overdue(now()))
+    is_suspended = state.suspension is not None
+    overdue = (
+        ()
+        if is_stopped or is_suspended
+        else tuple(fault for fault in state.faults if fault.is_overdue(now()))
+    )
     return LabStatus(
         name,
         state.runtime,
@@ -90,6 +96,7 @@ def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS
         is_stopped,
         overdue,
         tuple(lapses(lab, request).items()) if state.faults else (),
+        is_suspended,
     )
 
 

@@ -8,14 +8,16 @@ from dataclasses import dataclass
 from forge.app import lab as labs
 from forge.app.adapters import Adapters, AdaptersFactory
 from forge.app.lab import Lab
+from forge.app.reconcile import suspension
 from forge.app.reconcile.apply_plan import apply_plan
 from forge.app.reconcile.desired import (
     RuntimeFactories,
 )
+from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.links import unsupported_link
 from forge.app.reconcile.preflight import preflight
 from forge.app.reconcile.prepare import PreparedPlan, prepare
-from forge.errors import ForgeError
+from forge.errors import ForgeError, Unhealthy
 from forge.plan.gate import UP, DeletionGate
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
@@ -49,6 +51,7 @@ class RunOptions:
     open_host: labs.HostFactory = labs.open_host
     open_adapters: AdaptersFactory = Adapters
     replace: tuple[str, ...] = ()
+    rebuild: bool = False
 
     def factories(self, lab: Lab, owner: Owner) -> RuntimeFactories:
         """Return factories that open each runtime's host and adapters once."""
@@ -74,6 +77,8 @@ DEFAULTS = RunOptions()
 def plan(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS) -> PreparedPlan:
     """Compute what `up` would do, without locking or changing anything."""
     state = lab.store.read()
+    if state is not None and state.suspension is not None:
+        note("the lab is suspended, so it looks stopped to this plan; `up` resumes it and plans again")
     prepared = _prepare(lab, state, note, request)
     missing = _unsupported(prepared) or _missing_tool(prepared)
     if missing is not None:
@@ -130,7 +135,9 @@ def up(
     if request.only and command == UP:
         command = "a partial up"
     name = _lock_name(lab)
-    with lab.locked(name, f"praxis-forge {command}", listener.note, cancel.is_set):
+    is_whole = not request.only
+    with lab.locked(name, f"praxis-forge {command}", listener.note, cancel.is_set, if_suspended=is_whole):
+        _resume(lab, listener.note, cancel, request)
         state = lab.store.read_or_new(name)
         prepared = _prepare(lab, state, listener.note, request, pull=cancel)
         listener.plan(prepared.plan)
@@ -141,6 +148,23 @@ def up(
         return apply_plan(
             prepared, gate, listener.event, cancel, parallel=request.parallel, timeout_s=request.timeout_s
         )
+
+
+def _resume(lab: Lab, note: Callable[[str], None], cancel: Cancel, request: RunOptions) -> None:
+    """Resume a suspended lab. If it does not recover, the run goes on, because it may bring the fix."""
+    state = lab.store.read()
+    if state is None or state.suspension is None:
+        return
+    note("resuming the suspended lab")
+    journal = Journal(lab.store, state, labs.now)
+    factories = request.factories(lab, state.owner)
+    thawed = suspension.thaw(journal, factories)
+    if thawed is None or thawed.ended:
+        return
+    try:
+        suspension.await_serving(lab, journal, factories, thawed, note, cancel, request.timeout_s)
+    except Unhealthy as error:
+        note(f"warning: {error.what}: {error.why}")
 
 
 def _lock_name(lab: Lab) -> str:
@@ -159,4 +183,13 @@ def _prepare(
     pull: Cancel | None = None,
 ) -> PreparedPlan:
     factories = request.factories(lab, state.owner if state is not None else Owner("", ""))
-    return prepare(lab, state, factories, note, only=request.only, replacements=request.replace, pull=pull)
+    return prepare(
+        lab,
+        state,
+        factories,
+        note,
+        only=request.only,
+        replacements=request.replace,
+        pull=pull,
+        rebuild=request.rebuild,
+    )

@@ -1,6 +1,7 @@
 """Container images: pulled or built before they are needed, and never removed.
 
 An image is rebuilt when its Containerfile, arguments, target or context files (after .dockerignore) change.
+Files under `liveUpdate` are added as a layer instead (see forge/plan/live_update.py).
 The embedded runtime maps images to commands instead (see service.py).
 """
 
@@ -8,19 +9,22 @@ from __future__ import annotations
 
 import hashlib
 import posixpath
+from dataclasses import replace
 from typing import Final
 
 from forge.errors import UsageError
-from forge.plan.fingerprint import LENGTH, fingerprint
+from forge.plan.fingerprint import LENGTH, fingerprint, keyed_hash
 from forge.plan.ignore import DockerIgnore
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
-from forge.plan.resources import BuildRecipe, ImageResource, PullPolicy, Secret
+from forge.plan.live_update import EVERYTHING, rules_for
+from forge.plan.resources import BuildRecipe, ImageResource, LiveRule, LiveSources, PullPolicy, Secret
 from forge.plan.values import Change, Desired, Key, Observed
-from forge.spec.images import Build, Image, declared_name
+from forge.spec.images import Build, Image, LiveUpdateRule, declared_name
 from forge.spec.model import Environment
 
 KIND: Final = "image"
+_BUILD_FILES = ("Containerfile", "Dockerfile", ".dockerignore")
 _MOST_FILES = 20_000
 """Maximum files in a build context. More usually means dependencies missing from .dockerignore."""
 
@@ -52,32 +56,51 @@ def _desired(reference: str, image: Image | None, context: PlanContext) -> Desir
 
 
 def _recipe(reference: str, build: Build, context: PlanContext) -> BuildRecipe:
-    files = context.files
-    file = None if build.file is None else _path(build.file, context)
-    return BuildRecipe(
+    recipe = BuildRecipe(
         context=_path(build.context, context),
-        file=file,
+        file=None if build.file is None else _path(build.file, context),
         args={name: Secret(value) for name, value in build.args.items()},
-        digest="" if files is None else _digest(reference, build, files),
         target=build.target,
     )
+    if context.files is None:
+        return recipe
+    rules = tuple(map(_live_rule, build.live_update))
+    digest, mapped = _hash_files(reference, build, rules, context.files)
+    recipe = replace(recipe, digest=digest)
+    if not rules:
+        return recipe
+    without_files = replace(recipe, live=LiveSources(rules, {}, ""))
+    other_inputs = keyed_hash(fingerprint(ImageResource(reference, build=without_files)), context.key)
+    return replace(recipe, live=LiveSources(rules, mapped, other_inputs))
+
+
+def _live_rule(rule: LiveUpdateRule) -> LiveRule:
+    source = posixpath.normpath(rule.source)
+    target = "/" + posixpath.normpath(rule.target).lstrip("/")
+    return LiveRule("" if source == "." else source, target, rule.restart or EVERYTHING)
 
 
 def _path(path: str, context: PlanContext) -> str:
     return posixpath.join(context.root, path) if context.files is None else str(context.files.path(path))
 
 
-def _digest(reference: str, build: Build, files: Files) -> str:
-    """Hash the names and contents of the build's files."""
+def _hash_files(
+    reference: str, build: Build, rules: tuple[LiveRule, ...], files: Files
+) -> tuple[str, dict[str, str]]:
+    """Return one hash of the build's files that no rule maps, and the digest of each that is mapped."""
     ignored = _ignored(build, files)
     found = hashlib.sha256()
+    mapped = {}
     for count, (path, inner) in enumerate(files.tree(build.context, ignored)):
         if count >= _MOST_FILES:
             raise _too_many(reference, build)
-        found.update(f"{path}\0{inner}\n".encode())
+        if path not in _BUILD_FILES and rules_for(path, rules):
+            mapped[path] = inner
+        else:
+            found.update(f"{path}\0{inner}\n".encode())
     if build.file is not None:
         found.update(files.digest(build.file).encode())
-    return found.hexdigest()[:LENGTH]
+    return found.hexdigest()[:LENGTH], mapped
 
 
 def _ignored(build: Build, files: Files) -> DockerIgnore:

@@ -162,6 +162,8 @@ def _unowned(desired: Desired, recorded: Recorded | None) -> Change:
     key = desired.key
     if not desired.in_place:
         return Change(Verb.KEEP, key, "present")
+    if desired.always_runs:
+        return Change(Verb.UPDATE, key, "requested with --rebuild")
     if recorded is None:
         return Change(Verb.UPDATE, key, "not built by this lab yet")
     if recorded.phase is not RecordPhase.CREATED:

@@ -37,9 +37,9 @@ def fingerprint(resource: Resource | LabResource) -> str:
 def keyed(item: T, key: bytes) -> T:
     """Key the hashes of *item* that may cover a secret. Those that are keyed already stay as they are."""
     if item.key.traits.keyed_field == "fingerprint" and item.fingerprint:
-        return replace(item, fingerprint=_keyed(item.fingerprint, key))
+        return replace(item, fingerprint=keyed_hash(item.fingerprint, key))
     if item.key.traits.keyed_field == "id" and not isinstance(item, Desired):
-        return replace(item, id=_keyed(item.id, key))
+        return replace(item, id=keyed_hash(item.id, key))
     return item
 
 
@@ -49,7 +49,7 @@ def has_other_key(item: Observed | Recorded | None, key: bytes) -> bool:
     return value is not None and "-" in value and not value.startswith(_prefix(key))
 
 
-def _keyed(value: str, key: bytes) -> str:
+def keyed_hash(value: str, key: bytes) -> str:
     if not key or not _PLAIN.fullmatch(value):
         return value
     return _prefix(key) + hmac.digest(key, value.encode(), "sha256").hex()[:LENGTH]

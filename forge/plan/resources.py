@@ -67,11 +67,34 @@ class PullPolicy(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class LiveRule:
+    """source: a path in the build context, or empty for all of it. restart: patterns such as `service/db`."""
+
+    source: str
+    target: str
+    restart: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class LiveSources:
+    """A build's inputs, divided for live updates.
+
+    files: the digest of each file that a rule maps. other_inputs: a keyed hash of everything else.
+    is_rebuilt: this run builds in full, whatever has changed.
+    """
+
+    rules: tuple[LiveRule, ...]
+    files: Mapping[str, str]
+    other_inputs: str
+    is_rebuilt: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class BuildRecipe:
     """Inputs of an image build.
 
     context, file: absolute paths; `file` defaults to the context's Containerfile or Dockerfile. digest:
-    hash of the build's files. target: the stage to build; None for the last.
+    hash of the build's files, apart from those in `live`. target: the stage to build; None for the last.
     """
 
     context: str
@@ -79,6 +102,7 @@ class BuildRecipe:
     args: Mapping[str, Secret] = field(default_factory=dict)
     digest: str = ""
     target: str | None = field(default=None, metadata=HASHED_IF_SET)
+    live: LiveSources | None = field(default=None, metadata=HASHED_IF_SET)
 
 
 @dataclass(frozen=True, slots=True)

@@ -69,7 +69,8 @@ def status_lines(status: LabStatus, now: float, style: Style, width: int) -> tup
     drift += [
         f"{style.paint('~', 'yellow')} {row.key}: stopped on request; `up` starts it"
         for row in _manually_stopped(status)
-        if row.key not in {fault.key for fault in status.faults} and not status.is_stopped
+        if row.key not in {fault.key for fault in status.faults}
+        and not (status.is_stopped or status.is_suspended)
     ]
     drift += [
         f"{style.paint('!', 'red') if fault in status.overdue else style.paint('~', 'yellow')} {fault.name}: "
@@ -81,6 +82,8 @@ def status_lines(status: LabStatus, now: float, style: Style, width: int) -> tup
         drift.append(f"{style.paint('!', 'red')} {name}: the fault has lost its effect, because {why}")
     if status.is_stopped:
         drift.append(style.paint("The lab is stopped; `praxis-forge start` resumes it.", "yellow"))
+    if status.is_suspended:
+        drift.append(style.paint("The lab is suspended; `praxis-forge resume` lets it run again.", "yellow"))
     verdict = (
         style.paint("The lab matches forge.yaml.", "green")
         if status.is_up and status.ok and not drift
@@ -150,6 +153,7 @@ def status_json(status: LabStatus) -> dict[str, Any]:
         "runtime": status.runtime,
         "up": status.is_up,
         "stopped": status.is_stopped,
+        "suspended": status.is_suspended,
         "ok": status.ok,
         "configError": None if status.config_error is None else status.config_error.what,
         "lastOperation": status.last_operation or None,

@@ -2,12 +2,26 @@
 
 from __future__ import annotations
 
+import posixpath
+import re
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
 
-from forge.spec.fields import EnvValue, ImageName, Label, RelativePath, SpecModel, Text, Variable, field_error
+from forge.spec.fields import (
+    AbsolutePath,
+    EnvValue,
+    ImageName,
+    Label,
+    RelativePath,
+    SpecModel,
+    Text,
+    Variable,
+    field_error,
+)
+
+_RESTARTABLE = r"(service|deployment|statefulset|daemonset)/[a-z0-9.*-]{1,253}"
 
 
 def qualify(reference: str) -> str:
@@ -40,6 +54,44 @@ def _pushable(reference: str) -> str:
     return reference
 
 
+def _in_context(path: str) -> str:
+    if not path.strip() or posixpath.normpath(path).partition("/")[0] in ("", ".."):
+        help_ = "write it relative to build.context; `.` is the whole context"
+        raise field_error("FG0857", "must be a path inside the build context", help_)
+    return path
+
+
+def _below_root(path: str) -> str:
+    if not posixpath.normpath(path).strip("/"):
+        raise field_error("FG0857", "must not be the image's root", "map each directory or file by itself")
+    return path
+
+
+def _restartable(pattern: str) -> str:
+    if not re.fullmatch(_RESTARTABLE, pattern):
+        help_ = "write service/NAME, deployment/NAME, statefulset/NAME or daemonset/NAME; NAME may contain *"
+        raise field_error("FG0857", f'"{pattern[:70]}" names no service or workload', help_)
+    return pattern
+
+
+class LiveUpdateRule(SpecModel):
+    """Files that the build only copies, so that an edit can be added to the image as a layer."""
+
+    source: Annotated[Text, AfterValidator(_in_context)] = Field(
+        description="File or directory in the build context. Of nested sources, the innermost applies."
+    )
+    target: Annotated[AbsolutePath, AfterValidator(_below_root)] = Field(
+        description="The absolute path of its copy in the image."
+    )
+    restart: (
+        Annotated[tuple[Annotated[Text, AfterValidator(_restartable)], ...], Field(min_length=1)] | None
+    ) = Field(
+        default=None,
+        description="What a change restarts, such as `service/web` or `deployment/api-*`, in every cluster "
+        "and namespace. Defaults to everything that runs the image.",
+    )
+
+
 class Build(SpecModel):
     """How an image is built from a folder."""
 
@@ -52,6 +104,10 @@ class Build(SpecModel):
     )
     target: Annotated[Text, Field(pattern=r"^[A-Za-z][A-Za-z0-9_.-]*$")] | None = Field(
         default=None, description="Stage of a multi-stage build file to build. Defaults to the last."
+    )
+    live_update: tuple[LiveUpdateRule, ...] = Field(
+        default=(),
+        description="Paths whose edits reach the image without a build; other changes build in full.",
     )
 
 

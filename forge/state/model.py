@@ -37,6 +37,14 @@ class Operation:
 
 
 @dataclass(frozen=True, slots=True)
+class Suspension:
+    """A `suspend`: its Unix time, and the services and clusters that it froze."""
+
+    at: float
+    frozen: tuple[Key, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class State:
     """The recorded state of one lab.
 
@@ -46,6 +54,7 @@ class State:
     faults: active faults, until `fault restore` or `up`.
     key: for fingerprints; stored in a file of its own.
     home, root: the state directory and that of forge.yaml at the last `up`; empty from earlier releases.
+    suspension: set from the start of a `suspend` until the lab runs again.
     """
 
     owner: Owner
@@ -59,12 +68,19 @@ class State:
     key: bytes = field(default=b"", repr=False, compare=False)
     home: str = ""
     root: str = ""
+    suspension: Suspension | None = None
 
     @property
     def is_stopped(self) -> bool:
         """Whether `stop` has finished, and nothing was applied since."""
         last = self.last_operation
         return last is not None and (last.command, last.outcome) == (STOP, "done")
+
+    def with_frozen_as_stopped(self) -> State:
+        """Return the state to report on: what `suspend` froze looks stopped, and that is no drift."""
+        frozen = self.suspension.frozen if self.suspension else ()
+        marked = {key: replace(self.resources[key], stopped=True) for key in frozen if key in self.resources}
+        return replace(self, resources={**self.resources, **marked})
 
     def with_key(self, key: bytes) -> State:
         return replace(self, key=key, resources={k: keyed(r, key) for k, r in self.resources.items()})
@@ -115,6 +131,7 @@ def to_json(state: State) -> dict[str, Any]:
         "kept": list(state.kept),
         **({"home": state.home, "root": state.root} if state.home else {}),
         **({"faults": [_fault_json(fault) for fault in state.faults]} if state.faults else {}),
+        **({"suspension": _suspension_json(state.suspension)} if state.suspension else {}),
         "network": {
             "subnet": state.allocation.subnet,
             "addresses": dict(state.allocation.addresses),
@@ -150,12 +167,21 @@ def from_json(
         home=str(document.get("home", "")),
         root=str(document.get("root", "")),
         faults=tuple(map(_fault, document.get("faults", ()))),
+        suspension=_suspension(document["suspension"]) if "suspension" in document else None,
         allocation=_allocation(network),
         resources={r.key: r for r in (_record(k, v) for k, v in document["resources"].items())},
         last_operation=None
         if operation is None
         else Operation(str(operation["command"]), float(operation["at"]), str(operation["outcome"])),
     )
+
+
+def _suspension_json(suspension: Suspension) -> dict[str, Any]:
+    return {"at": suspension.at, "frozen": list(map(str, suspension.frozen))}
+
+
+def _suspension(value: Mapping[str, Any]) -> Suspension:
+    return Suspension(float(value["at"]), tuple(Key.parse(str(key)) for key in value["frozen"]))
 
 
 def _allocation(network: Mapping[str, Any]) -> Allocation:

@@ -16,6 +16,7 @@ from tests.kind.flat import on_node
 from tests.kit import docker_engine, two_clusters
 from tests.kit.backends import free_port
 from tests.kit.desktop import block_host_to_bridge, without_linux_calls
+from tests.kit.distribution import registry_image
 from tests.kit.docker_api import DockerApi
 from tests.kit.forked_forge import ForkedForge
 from tests.kit.host_contract import eventually
@@ -23,7 +24,7 @@ from tests.kit.images import python_image
 from tests.kit.praxis_forge import Forge
 from tests.kit.two_clusters import said
 
-pytestmark = [pytest.mark.kind, pytest.mark.long]
+pytestmark = pytest.mark.kind
 
 WHOLE = "door > west > east"
 BASE = "praxis.test/echo-base:dev"
@@ -43,6 +44,8 @@ def lab(docker: DockerApi, kind, tmp_path_factory: pytest.TempPathFactory) -> It
     mark = secrets.token_hex(3)
     port = two_clusters.copied(folder, f"two-{mark}")
     use_test_node(folder / "forge.yaml", announce_delay_s=10)
+    registry = f"spec:\n  registry: {{local: true, image: '{registry_image(docker)}'}}\n  runtime:"
+    two_clusters.replaced(folder / "forge.yaml", "spec:\n  runtime:", registry)
     state = folder / "xdg"
     env = {**kind.env, "ECHO_BASE": BASE, "XDG_STATE_HOME": str(state), "FORGE_RUNTIME": "docker"}
     forge = ForkedForge(folder, env, timeout_s=500)
@@ -71,6 +74,31 @@ def test_a_second_up_changes_and_restarts_nothing(lab: Two) -> None:
     assert lab.forge.data("status")["ok"]
 
 
+def test_a_live_update_serves_as_soon_as_up_returns(lab: Two) -> None:
+    program = lab.forge.folder / "app/echo.py"
+    two_clusters.replaced(program, "{NAME} > ", "{NAME} >> ")
+    assert "live update of echo.py" in lab.forge("plan").stdout
+    progress = lab.forge("up").stderr
+    assert ("as a layer" in progress, "building in full" in progress) == (True, False)
+    assert said(lab.port) == "door >> west >> east"
+    assert planned(lab) == []
+    two_clusters.replaced(program, "{NAME} >> ", "{NAME} > ")
+    lab.forge("up")
+    assert said(lab.port) == WHOLE
+
+
+def test_a_resumed_lab_serves_at_once_and_has_restarted_nothing(lab: Two) -> None:
+    lab.forge("evidence", "mark")
+    lab.forge("suspend")
+    paused = {c.name for c in lab.engine.containers() if c.status == "paused"}
+    assert paused >= {f"two-{name}-control-plane" for name in two_clusters.CLUSTERS}
+    assert lab.forge.data("status")["suspended"]
+    lab.forge("resume")
+    assert said(lab.port) == WHOLE
+    assert lab.forge.data("evidence", "diff")["differences"] == []
+
+
+@pytest.mark.long
 def test_addresses_are_disjoint_and_inside_the_lab_network(lab: Two) -> None:
     shown = lab.forge.data("cluster", "list")
     assert [c["name"] for c in shown["clusters"]] == ["east", "west"]
@@ -92,6 +120,7 @@ def forward_east(lab: Two, forge: Forge) -> int:
     return port
 
 
+@pytest.mark.long
 def test_a_forward_needs_neither_linux_nor_a_route_and_outlives_pods(lab: Two, tmp_path: Path) -> None:
     desktop = Forge(lab.forge.folder, {**lab.forge.env, **without_linux_calls(tmp_path)}, timeout_s=500)
     subnet = json.loads((lab.forge.folder / ".forge/state.json").read_text())["network"]["subnet"]
@@ -113,6 +142,7 @@ def running(lab: Two) -> dict[str, str | None]:
     return {c.name: c.address for c in lab.engine.containers() if c.is_up and c.name.startswith("two-")}
 
 
+@pytest.mark.long
 def test_a_stopped_lab_survives_an_engine_restart_and_answers_as_soon_as_start_returns(lab: Two) -> None:
     port, before = forward_east(lab, lab.forge), running(lab)
     lab.forge("stop")
@@ -125,6 +155,7 @@ def test_a_stopped_lab_survives_an_engine_restart_and_answers_as_soon_as_start_r
     assert planned(lab) == []
 
 
+@pytest.mark.long
 def test_after_an_engine_restart_the_lab_answers_as_soon_as_up_returns(lab: Two) -> None:
     restart_engine(lab)
     assert {"start cluster/east", "start cluster/west"} <= set(planned(lab))
@@ -133,6 +164,7 @@ def test_after_an_engine_restart_the_lab_answers_as_soon_as_up_returns(lab: Two)
     assert planned(lab) == []
 
 
+@pytest.mark.long
 def test_up_restores_a_faulted_workload(lab: Two) -> None:
     lab.forge("fault", "stop", "east/echo/deployment/echo")
     lab.forge("up")
@@ -147,6 +179,7 @@ def response(port: int) -> str | None:
         return None
 
 
+@pytest.mark.long
 def test_a_partition_separates_only_its_sides_and_its_direction(lab: Two, docker) -> None:
     east, west = (f"two-{name}-control-plane" for name in two_clusters.CLUSTERS)
 

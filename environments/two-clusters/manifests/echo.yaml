@@ -20,7 +20,7 @@ spec:
       - name: echo
         image: two-clusters/echo:dev
         imagePullPolicy: IfNotPresent
-        command: [python3, /srv/echo.py, /tls]
+        args: [/tls]
         env:
         - {name: NAME, value: "{{ cluster.name }}"}
         - name: PEER
@@ -29,7 +29,7 @@ spec:
         readinessProbe: {httpGet: {path: /alive, port: 8080}, periodSeconds: 1, timeoutSeconds: 3}
         resources: {requests: {cpu: 100m}}
         volumeMounts:
-        - {name: program, mountPath: /srv, readOnly: true}
+        - {name: program, mountPath: /program, readOnly: true}
         - {name: tls, mountPath: /tls, readOnly: true}
       volumes:
       - {name: program, configMap: {name: program}}

@@ -195,7 +195,8 @@ class Monitor:
         holder = current_holder(self._lab.state_dir)
         files.refresh()
         holder = holder or current_holder(self._lab.state_dir)  # the state may be that of a new command
-        state, stamp = files.state, _BUSY if holder else files.stamp
+        state = files.state.with_frozen_as_stopped()
+        stamp = _BUSY if holder else files.stamp
         session = self._refresh(state, stamp, wait_s)
         drift = session.drift.result if session and session.drift.result.stamp == stamp else Result()
         findings = Findings(
@@ -216,7 +217,7 @@ class Monitor:
         )
         latest = sorted(entries, key=lambda entry: (entry.until is not None, -entry.at))[:_TIMELINE]
         drifted = findings.drift.found.items() if findings.drift else ()
-        phase = "stopped" if state.is_stopped else "up" if state.resources else "down"
+        phase = _phase(state)
         return Snapshot(
             files.name,
             "unknown" if files.state_error else phase,
@@ -238,7 +239,8 @@ class Monitor:
             self._changes = timeline.HealthChanges()
         if (session := self._session) is None:
             return None
-        if stamp != _BUSY and not self._files.config_error and not state.is_stopped:
+        is_halted = state.is_stopped or state.suspension is not None
+        if stamp != _BUSY and not self._files.config_error and not is_halted:
             session.drift.refresh(partial(self._read_drift, session, state), stamp, _DRIFT_EVERY_S)
         probed = {} if stamp == _BUSY else session.desired  # a run has health gates of its own
         session.services.refresh(
@@ -281,6 +283,10 @@ class Monitor:
             yield Notice(ItemHealth.ABSENT, "The lab is down", "`praxis-forge up` creates it.")
         elif phase == "stopped":
             yield Notice(ItemHealth.STOPPED, "The lab is stopped", "`praxis-forge start` resumes it.")
+        elif phase == "suspended":
+            yield Notice(
+                ItemHealth.STOPPED, "The lab is suspended", "`praxis-forge resume` lets it run again."
+            )
         elif phase == "up" and (last := found.state.last_operation) and last.outcome != "done":
             outcome = {"failed": "failed", "interrupted": "was interrupted"}.get(
                 last.outcome, "did not finish"
@@ -299,3 +305,11 @@ class Monitor:
 
 def _result(reading: Reading[T]) -> Result[T]:
     return Result(error="it has not answered for 10 s or more") if reading.is_overdue else reading.result
+
+
+def _phase(state: State) -> str:
+    if state.suspension is not None:
+        return "suspended"
+    if state.is_stopped:
+        return "stopped"
+    return "up" if state.resources else "down"

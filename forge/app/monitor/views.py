@@ -90,8 +90,9 @@ class Notice:
 class Snapshot:
     """A lab at one moment.
 
-    phase: `up`, `stopped`, `down`, or `unknown` if the state is unreadable. needs: pairs of ids, of which the
-    first depends on the second. drift: of every resource, as `status` words it. timeline: newest first.
+    phase: `up`, `stopped`, `suspended`, `down`, or `unknown` if the state is unreadable.
+    needs: pairs of ids, of which the first depends on the second.
+    drift: of every resource, as `status` words it. timeline: newest first.
     """
 
     name: str

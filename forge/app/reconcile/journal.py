@@ -16,7 +16,7 @@ from forge.plan.interfaces.resource_kind import ApplyIntent, ApplyResult
 from forge.plan.objects import HelmRelease, ObjectRef
 from forge.plan.values import Allocation, Desired, Key, Recorded, RecordPhase
 from forge.state.activity import ActivityLog
-from forge.state.model import Operation, State
+from forge.state.model import Operation, State, Suspension
 from forge.state.store import StateStore
 
 
@@ -173,6 +173,9 @@ class Journal:
             if key in keys
         }
         self._write(lambda state: replace(state, resources={**state.resources, **marked}))
+
+    def set_suspension(self, suspension: Suspension | None) -> None:
+        self._write(lambda state: replace(state, suspension=suspension))
 
     def add_fault(self, fault: Fault) -> Fault:
         """Record a fault before injecting it; return it merged with any earlier fault on that target."""

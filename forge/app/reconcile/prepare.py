@@ -12,6 +12,7 @@ from forge.app.reconcile.desired import (
     RuntimeFactories,
     load_desired_state,
 )
+from forge.app.reconcile.live_updates import with_rebuilds
 from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.app.reconcile.restarts import RestartTracker
 from forge.app.reconcile.resume import with_resumed, without_reruns
@@ -31,7 +32,7 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.links import with_link_causes
 from forge.plan.order import order
 from forge.plan.teardown import with_teardown_order
-from forge.plan.values import Change, Desired, Key, Observed, Owner, Plan, Recorded, Verb
+from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Plan, Recorded, Verb
 from forge.state.model import State
 
 
@@ -64,6 +65,7 @@ def prepare(
     only: tuple[Key, ...],
     replacements: tuple[str, ...],
     pull: Cancel | None = None,
+    rebuild: bool = False,
 ) -> PreparedPlan:
     """Plan the resources in *only*, or all. For *pull*, see `choose_runtime`."""
     desired_state, host = load_desired_state(lab, state, factories, note, pull)
@@ -77,6 +79,8 @@ def prepare(
             "volumes and clusters stay, even if their settings changed meanwhile"
         )
     desired_state = replace(desired_state, resources=with_resumed(desired_state.resources, recorded))
+    if rebuild:
+        desired_state = replace(desired_state, resources=with_rebuilds(desired_state.resources))
     running = recorded.keys() - {fault.key for fault in faults}
     desired_state = _requested_state(desired_state, faults, only, running)
     named = set(only) - {fault.key for fault in faults}
@@ -92,6 +96,10 @@ def prepare(
         live_state, desired_state.resources, observed, restarts.triggers(), replacements
     )
     changes = with_link_causes(changes, desired_state.resources)
+    changes = tuple(restarts.live_updates.with_causes(changes))
+    is_all_seen = not only and all(live.phase is not Phase.STOPPED for live in observed.values())
+    for warning in restarts.live_updates.unmatched() if is_all_seen else ():
+        note(f"warning: {warning}")
     return PreparedPlan(
         lab,
         desired_state,

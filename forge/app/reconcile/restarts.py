@@ -8,6 +8,7 @@ from pathlib import Path
 from threading import Event
 
 from forge.app.reconcile.desired import DesiredState
+from forge.app.reconcile.live_updates import LiveUpdates
 from forge.app.reconcile.observed import ObservedState
 from forge.app.reconcile.rollouts import await_rollout
 from forge.app.reconcile.workload_restarts import WorkloadRestarts
@@ -43,8 +44,10 @@ class RestartTracker:
         self._cancel: Cancel = Event()
         self._timeout_s = 0.0
         self._image_ids = {key: found.id for key, found in observed.items() if key.kind == "image"}
+        self.live_updates = LiveUpdates(live_state.lab, desired_state.resources, observed)
         self._clusters = {
-            k.name: WorkloadRestarts(InputDigests(state_dir, k.name)) for k in desired_state.clusters
+            k.name: WorkloadRestarts(InputDigests(state_dir, k.name), self.live_updates)
+            for k in desired_state.clusters
         }
         for key, cluster in desired_state.clusters.items():
             for reference, argv in cluster.images.items():
@@ -88,6 +91,8 @@ class RestartTracker:
         """Restart the workloads that an action outdated. Those of later steps wait for their own turn."""
         self._pending.discard(key)
         record = records.get(key)
+        if record is not None and key.kind in ("image", "load"):
+            self.live_updates.refresh(record.name)
         if record is not None and key.kind == "image":
             self._image_ids[key] = record.id
         if record is None or key.cluster is None:
@@ -144,8 +149,11 @@ class RestartTracker:
         if desired.key.kind != "service" or found is None or not desired.start:
             return
         for image in (need.key for need in desired.needs if need.key.kind == "image" and found.image_id):
-            changed = self._image_ids.get(image, found.image_id) != found.image_id
-            yield RestartTrigger(desired.key, f"image {image.name}", changed, (image,))
+            user = str(desired.key)
+            running = self.live_updates.needed_by(user, image.name, found.image_id)
+            needed = self.live_updates.needed_by(user, image.name, self._image_ids.get(image, found.image_id))
+            producers = (image,) if self.live_updates.may_restart(user, image.name) else ()
+            yield RestartTrigger(desired.key, f"image {image.name}", running != needed, producers)
         writers = tuple(need.key for need in desired.needs if need.key.kind in _FILE_WRITERS)
         for path in desired.watched:
             changed = found.started_at is not None and changed_since(Path(path), found.started_at)

@@ -10,6 +10,7 @@ from functools import cache
 from typing import Final
 
 from forge.app.lab import now
+from forge.app.reconcile.live_updates import LiveUpdates
 from forge.app.reconcile.workloads import unless_refused, workloads_of
 from forge.errors import OperationFailed
 from forge.host.clusters.input_digests import InputDigests
@@ -63,8 +64,9 @@ class _Workload:
 class WorkloadRestarts:
     """Compares inputs with the stored digests. An input without one is assumed to be up to date."""
 
-    def __init__(self, store: InputDigests) -> None:
+    def __init__(self, store: InputDigests, live_updates: LiveUpdates) -> None:
         self._store = store
+        self._live_updates = live_updates
         self._image_ids: dict[str, str] = {}
         self._pushed: dict[str, str] = {}
         """By each name of a pushed image, its name in the engine."""
@@ -99,12 +101,22 @@ class WorkloadRestarts:
                 workload.step.key,
                 f"{one.kind} {one.name}",
                 one in workload.changed,
-                _producers(one, workload, records, self._pushed),
+                self._producers(one, workload, records),
                 str(workload),
             )
             for workload in self._observed
             for one in workload.current
         ]
+
+    def _producers(self, one: PodInput, workload: _Workload, records: Iterable[Recorded]) -> tuple[Key, ...]:
+        if one.kind == IMAGE:
+            name = self._pushed.get(one.name, one.name)
+            if not self._live_updates.may_restart(_as_user(workload.kind, workload.name), name):
+                return ()
+            return tuple(r.key for r in records if r.key.kind == "load" and short_reference(r.name) == name)
+        identity = ("", one.kind, workload.namespace, one.name)
+        applied = tuple(r.key for r in records if any(ref.identity == identity for ref in r.objects))
+        return applied or ((workload.step.key,) if workload.step.releases else ())
 
     def save_baseline(self) -> None:
         """Store the observed inputs that have no digest yet, before a run changes them."""
@@ -162,9 +174,12 @@ class WorkloadRestarts:
         def fetch(kind: str, namespace: str, name: str) -> Object | None:
             return unless_refused(lambda: kube.get("v1", kind, namespace, name))
 
-        def digest(one: PodInput, namespace: str) -> str | None:
+        def digest(one: PodInput, namespace: str, user: str) -> str | None:
             if one.kind == IMAGE:
-                content = self._image_ids.get(self._pushed.get(one.name, one.name))
+                reference = self._pushed.get(one.name, one.name)
+                content = self._image_ids.get(reference)
+                if content is not None:
+                    content = self._live_updates.needed_by(user, reference, content)
             else:
                 content = one.content(fetch(one.kind, namespace, one.name))
             return None if content is None else self._store.digest(content)
@@ -173,13 +188,14 @@ class WorkloadRestarts:
             for found in workloads_of(kube, record) if record.key.kind == "step" else ():
                 namespace, name, uid = (found["metadata"][field] for field in ("namespace", "name", "uid"))
                 started = self._store.get(uid)
+                user = _as_user(found["kind"], name)
                 for one in pod_inputs(found):
                     self._readers.setdefault((one.kind, one.name), {})[record.key] = None
                 # A required input that is missing keeps its digest: new pods could not start without it.
                 current = {
                     one: value
                     for one in pod_inputs(found)
-                    if (value := digest(one, namespace) or started.get(one.id))
+                    if (value := digest(one, namespace, user) or started.get(one.id))
                 }
                 is_available = readiness(found)[0].is_ok or bool(found["spec"].get("paused"))
                 yield _Workload(
@@ -203,12 +219,6 @@ def _cached_images(workload: Object) -> frozenset[str]:
     )
 
 
-def _producers(
-    one: PodInput, workload: _Workload, records: Iterable[Recorded], pushed: Mapping[str, str]
-) -> tuple[Key, ...]:
-    if one.kind == IMAGE:
-        name = pushed.get(one.name, one.name)
-        return tuple(r.key for r in records if r.key.kind == "load" and short_reference(r.name) == name)
-    identity = ("", one.kind, workload.namespace, one.name)
-    applied = tuple(r.key for r in records if any(ref.identity == identity for ref in r.objects))
-    return applied or ((workload.step.key,) if workload.step.releases else ())
+def _as_user(kind: str, name: str) -> str:
+    """Name a workload as `liveUpdate` does."""
+    return f"{kind.lower()}/{name}"

@@ -1,4 +1,4 @@
-"""Commands for a whole lab: plan, up, apply, stop, start, down, status, doctor and graph."""
+"""Commands for a whole lab: plan, up, apply, stop, start, suspend, resume, down, status, doctor and graph."""
 
 from __future__ import annotations
 
@@ -19,6 +19,9 @@ Replace = Annotated[
     list[str] | None,
     Option("--replace", metavar="KEY", help="Recreate a service, a cluster or a step's objects. Repeatable."),
 ]
+Rebuild = Annotated[
+    bool, Option("--rebuild", help="Build every image in full, also where a live update would do.")
+]
 
 
 @app.command()
@@ -33,20 +36,24 @@ def plan(
         bool, Option("--diff", help="Also show the changed fields of Kubernetes objects.")
     ] = False,
     replacements: Replace = None,
+    rebuild: Rebuild = False,
 ) -> None:
     """Show what `up` would change, and why."""
-    if _show_plan(flags, replacements or (), diff=diff) and detailed_exitcode:
+    if _show_plan(flags, replacements or (), diff=diff, rebuild=rebuild) and detailed_exitcode:
         raise typer.Exit(3)
 
 
-def _show_plan(flags: GlobalFlags, replacements: Sequence[str], *, diff: bool = False) -> bool:
+def _show_plan(
+    flags: GlobalFlags, replacements: Sequence[str], *, diff: bool = False, rebuild: bool = False
+) -> bool:
     """Print the plan and return whether it has changes."""
     from forge.app import up as use_case
     from forge.app.plan_diff import plan_diff
     from forge.cli.runner import show_plan
 
     with session(flags) as (lab, console):
-        prepared = use_case.plan(lab, console.note, use_case.RunOptions(replace=tuple(replacements)))
+        request = use_case.RunOptions(replace=tuple(replacements), rebuild=rebuild)
+        prepared = use_case.plan(lab, console.note, request)
         show_plan(prepared.plan, console, plan_diff(prepared) if diff else None)
     return not prepared.plan.is_empty
 
@@ -62,6 +69,7 @@ def up(
         bool, Option("-w", "--watch", help="Apply again whenever an input file is saved.")
     ] = False,
     replacements: Replace = None,
+    rebuild: Rebuild = False,
 ) -> None:
     """Create or update the lab described in forge.yaml.
 
@@ -69,7 +77,9 @@ def up(
     """
     if watch and (flags.dry_run or replacements):
         raise typer.BadParameter("--watch cannot be combined with --dry-run or --replace")
-    _up(flags, replacements or (), watch=watch, parallel=parallel, timeout=timeout)
+    if watch and rebuild:
+        raise typer.BadParameter("--watch cannot be combined with --rebuild; run `up --rebuild` first")
+    _up(flags, replacements or (), watch=watch, rebuild=rebuild, parallel=parallel, timeout=timeout)
 
 
 @app.command()
@@ -96,16 +106,19 @@ def _up(
     parallel: int,
     timeout: float,
     watch: bool = False,
+    rebuild: bool = False,
 ) -> None:
     from forge.app import up as use_case
     from forge.cli.runner import run_plan
     from forge.cli.watch import watch_up
 
     if flags.dry_run:
-        _show_plan(flags, replacements)
+        _show_plan(flags, replacements, rebuild=rebuild)
         return
     with session(flags) as (lab, console):
-        request = use_case.RunOptions(parallel=parallel, timeout_s=timeout, replace=tuple(replacements))
+        request = use_case.RunOptions(
+            parallel=parallel, timeout_s=timeout, replace=tuple(replacements), rebuild=rebuild
+        )
         if watch:
             watch_up(lab, console, request)
         run_plan("up", console, lambda listener, cancel: use_case.up(lab, listener, cancel, request))
@@ -141,6 +154,48 @@ def start(flags: GlobalFlags, *, parallel: Parallel = PARALLEL, timeout: Timeout
     with session(flags) as (lab, console):
         request = RunOptions(parallel=parallel, timeout_s=timeout)
         run_plan("start", console, lambda listener, cancel: pause.start(lab, listener, cancel, request))
+
+
+@app.command()
+@global_flags(*LAB, "output", "lock_timeout")
+def suspend(flags: GlobalFlags) -> None:
+    """Freeze the whole lab in memory, so that it uses no CPU.
+
+    Existing clusters keep running. Works without a valid forge.yaml.
+    """
+    from forge.app import suspend as use_case
+    from forge.cli.signals import cancel_on_signal
+
+    with session(flags) as (lab, console), cancel_on_signal(console.note_from_signal) as cancel:
+        frozen = list(map(str, use_case.suspend(lab, console.note, cancel)))
+        hint = console.hint("The lab is suspended; `praxis-forge resume` lets it run again.")
+        console.result([*(f"suspended {key}" for key in frozen), hint], {"suspended": frozen})
+
+
+@app.command()
+@global_flags(*LAB, "output", "lock_timeout")
+def resume(flags: GlobalFlags, *, timeout: Timeout = TIMEOUT_S) -> None:
+    """Let a suspended lab run again, and wait until it serves.
+
+    If its processes have ended meanwhile, as after a reboot, this runs `start`.
+    """
+    from forge.app import pause
+    from forge.app import suspend as use_case
+    from forge.app.up import RunOptions
+    from forge.cli.runner import run_plan
+    from forge.cli.signals import cancel_on_signal
+
+    with session(flags) as (lab, console):
+        request = RunOptions(timeout_s=timeout)
+        with cancel_on_signal(console.note_from_signal) as cancel:
+            resumed = use_case.resume(lab, console.note, cancel, request)
+        if resumed.ended:
+            console.note(f"{', '.join(map(str, resumed.ended))} ended during the break; starting the lab")
+            run_plan("resume", console, lambda listener, cancel: pause.start(lab, listener, cancel, request))
+            return
+        running = list(map(str, resumed.running))
+        lines = [f"resumed {key}" for key in running] or ["The lab is not suspended."]
+        console.result(lines, {"resumed": running})
 
 
 @app.command()

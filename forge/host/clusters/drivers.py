@@ -16,10 +16,13 @@ from typing import TYPE_CHECKING, assert_never
 from urllib.parse import urlsplit
 
 from forge.errors import OperationFailed
-from forge.host.clusters import existing, targets
+from forge.host.clusters import existing, targets, thaw
+from forge.host.clusters.api import ClusterApi
 from forge.host.clusters.existing import ExistingClusters, Identify
-from forge.host.clusters.kind import nodes, partition, pod_faults, routes
+from forge.host.clusters.kind import nodes, partition, pod_faults, power, routes
+from forge.host.clusters.kind.address_probe import AddressProbe
 from forge.host.clusters.kind.driver import KindClusters
+from forge.host.clusters.kind.nodes import Node
 from forge.host.clusters.state_files import ClusterDirectory
 from forge.host.clusters.targets import ClusterTarget
 from forge.host.engine import Engine, EngineError
@@ -157,6 +160,39 @@ class ClusterDrivers:
         with _engine_errors(f"cannot stop {key}"):
             self._driver(target.driver).stop(target)
 
+    def freeze(self, name: str) -> None:
+        if self.driver(name) is Driver.EMBEDDED:
+            from forge.host.clusters import embedded_freezer
+
+            embedded_freezer.freeze(self._state_dir, name)
+            return
+        with _engine_errors(f"cannot suspend cluster {name}"):
+            power.freeze(self._engine, self._kind_nodes(name))
+
+    def thaw(self, name: str, since: float) -> bool:
+        if self.driver(name) is Driver.EMBEDDED:
+            from forge.host.clusters import embedded_freezer
+
+            return embedded_freezer.thaw(self._state_dir, name, since)
+        with _engine_errors(f"cannot resume cluster {name}"):
+            return power.thaw(self._engine, self._kind_nodes(name), since)
+
+    def await_thawed(self, name: str, since: float, progress: Progress, cancel: Cancel) -> None:
+        try:
+            api = ClusterApi(kubeconfig.read(self._by_name(name).folder.kubeconfig))
+        except kubeconfig.InvalidKubeconfig as error:
+            raise _no_access(name, str(error)) from error
+        if self.driver(name) is Driver.EMBEDDED:
+            thaw.wait(api, name, since, lambda *_: False, progress, cancel)
+            return
+        with _engine_errors(f"cannot inspect cluster {name}"):
+            probe = AddressProbe(self._engine, self._kind_nodes(name))
+            thaw.wait(api, name, since, probe.is_pending, progress, cancel)
+
+    def _kind_nodes(self, name: str) -> tuple[Node, ...]:
+        full_name = self._by_name(name).full_name
+        return nodes.find(self._engine, full_name).get(full_name, ())
+
     def remove(self, observed: Observed, full_name: str, cancel: Cancel) -> None:  # noqa: ARG002 - it takes seconds at most
         target = self._target(observed.key, full_name, self._default)
         match target.driver:
@@ -192,9 +228,8 @@ class ClusterDrivers:
         return self._by_name(name).driver
 
     def nodes(self, name: str) -> tuple[NodeAccess, ...]:
-        full_name = self._by_name(name).full_name
         with _engine_errors(f"cannot list the nodes of cluster {name}"):
-            found = nodes.find(self._engine, full_name).get(full_name, ())
+            found = self._kind_nodes(name)
         return tuple(
             NodeAccess(node.name, node.role == "worker", tuple(self._engine.argv("exec", "-i", node.id)))
             for node in found

@@ -9,7 +9,7 @@ from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
 from forge.host.clusters.kind import recovery
 from forge.plan.objects import Object
 
-_LEASES: Final = "/apis/coordination.k8s.io/v1"
+LEASES: Final = "/apis/coordination.k8s.io/v1"
 
 
 def release_stale_leases(api: ClusterApi, started: Mapping[str, float]) -> bool:
@@ -19,9 +19,9 @@ def release_stale_leases(api: ClusterApi, started: Mapping[str, float]) -> bool:
     Returns whether the API answered.
     """
     try:
-        leases, pods = _items(api, f"{_LEASES}/leases"), _items(api, "/api/v1/pods")
+        leases, pods = list_items(api, f"{LEASES}/leases"), list_items(api, "/api/v1/pods")
         for lease in recovery.stale_leases(started, leases, pods):
-            path = "{}/namespaces/{namespace}/leases/{name}".format(_LEASES, **lease["metadata"])
+            path = "{}/namespaces/{namespace}/leases/{name}".format(LEASES, **lease["metadata"])
             api.put(path, {**lease, "spec": {**lease["spec"], "holderIdentity": ""}})
     except (ApiUnreachable, WrongCluster):
         return False
@@ -31,13 +31,14 @@ def release_stale_leases(api: ClusterApi, started: Mapping[str, float]) -> bool:
 def pending_pods(api: ClusterApi, started: Mapping[str, float]) -> str:
     """Name a pod that is not back yet, or not in its Service; empty when all are."""
     try:
-        pods, slices = _items(api, "/api/v1/pods"), _items(api, "/apis/discovery.k8s.io/v1/endpointslices")
+        pods = list_items(api, "/api/v1/pods")
+        slices = list_items(api, "/apis/discovery.k8s.io/v1/endpointslices")
     except (ApiUnreachable, WrongCluster) as error:
         return f"its API to answer ({error})"
     return recovery.pending(started, pods, None) or recovery.pending_endpoints(pods, slices)
 
 
-def _items(api: ClusterApi, path: str) -> list[Object]:
+def list_items(api: ClusterApi, path: str) -> list[Object]:
     status, body = api.get(path)
     if status != 200:
         raise ApiUnreachable(f"HTTP {status}")

@@ -229,6 +229,10 @@ class Engine:
         found = self._inspect("image", [reference])
         return [path for raw in found for path in (raw.get("Config") or {}).get("Volumes") or ()]
 
+    def image(self, reference: str) -> Mapping[str, Any] | None:
+        """Return an image as `inspect` prints it, or None if it is missing."""
+        return next(iter(self._inspect("image", [reference])), None)
+
     def image_id(self, reference: str) -> str | None:
         return next((normalize_image_id(raw["Id"]) for raw in self._inspect("image", [reference])), None)
 

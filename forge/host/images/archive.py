@@ -11,7 +11,7 @@ import io
 import json
 import tarfile
 from collections.abc import Callable, Collection, Iterable
-from typing import IO, Any
+from typing import IO, Any, TypedDict
 
 from forge.spec.images import qualify
 
@@ -22,6 +22,14 @@ _BLOBS = "blobs/sha256/"
 
 _Files = dict[str, tarfile.TarInfo | bytes]
 """An OCI archive: by path, a member of the saved archive or new content."""
+
+
+class Descriptor(TypedDict):
+    """A blob, as a manifest names it."""
+
+    mediaType: str
+    digest: str
+    size: int
 
 
 class SavedImage:
@@ -38,12 +46,21 @@ class SavedImage:
         try:
             with tarfile.open(fileobj=self.whole, mode="r:") as saved:
                 files = _oci_files(saved)
-                omitted = frozenset(files.keys() & map(_path, digests))
+                omitted = frozenset(files.keys() & map(blob_path, digests))
                 if omitted and omitted not in self._parts:
                     self._parts[omitted] = self._write(saved, files, sorted(files.keys() - omitted))
         except (tarfile.TarError, LookupError, ValueError, TypeError):
             return self.whole
         return self._parts.get(omitted, self.whole)
+
+    def layers(self) -> dict[str, Descriptor]:
+        """Map the digest of each layer's content to its blob. Empty if the archive is not understood."""
+        self.whole.seek(0)
+        try:
+            with tarfile.open(fileobj=self.whole, mode="r:") as saved:
+                return _layers(saved, _oci_files(saved), "index.json")
+        except (tarfile.TarError, LookupError, ValueError, TypeError):
+            return {}
 
     def _write(self, saved: tarfile.TarFile, files: _Files, paths: Iterable[str]) -> IO[bytes]:
         file = self._new_file()
@@ -64,23 +81,43 @@ def _oci_files(saved: tarfile.TarFile) -> _Files:
         return members
     (image,) = json.load(_open(saved, "manifest.json"))
     config = _open(saved, image["Config"]).read()
-    files: _Files = {_path(_digest(config)): config}
+    files: _Files = {blob_path(_digest(config)): config}
     digests = json.loads(config)["rootfs"]["diff_ids"]  # saved layers are not compressed
     for digest, name in zip(digests, image["Layers"], strict=True):
         if name in members:  # a repeated layer is a link to the first
-            files[_path(digest)] = members[name]
+            files[blob_path(digest)] = members[name]
 
     def describe(media_type: str, digest: str) -> dict[str, Any]:
-        return {"mediaType": media_type, "digest": digest, "size": _size(files[_path(digest)])}
+        return {"mediaType": media_type, "digest": digest, "size": _size(files[blob_path(digest)])}
 
     layers = [describe(_LAYER, digest) for digest in digests]
     manifest = _json(mediaType=_MANIFEST, config=describe(_CONFIG, _digest(config)), layers=layers)
-    files[_path(_digest(manifest))] = manifest
+    files[blob_path(_digest(manifest))] = manifest
     named = [
         describe(_MANIFEST, _digest(manifest)) | {"annotations": {"io.containerd.image.name": qualify(tag)}}
         for tag in image["RepoTags"]
     ]
     return files | {"oci-layout": b'{"imageLayoutVersion":"1.0.0"}', "index.json": _json(manifests=named)}
+
+
+def _layers(saved: tarfile.TarFile, files: _Files, path: str) -> dict[str, Descriptor]:
+    """Collect the layers of a manifest, or of those manifests of an index that the archive has."""
+    document = _document(saved, files[path])
+    found: dict[str, Descriptor] = {}
+    if "config" in document:
+        config = _document(saved, files[blob_path(document["config"]["digest"])])
+        for diff_id, layer in zip(config["rootfs"]["diff_ids"], document["layers"], strict=True):
+            found[diff_id] = Descriptor(
+                mediaType=layer["mediaType"], digest=layer["digest"], size=layer["size"]
+            )
+    for manifest in document.get("manifests", ()):
+        if blob_path(manifest["digest"]) in files:
+            found |= _layers(saved, files, blob_path(manifest["digest"]))
+    return found
+
+
+def _document(saved: tarfile.TarFile, content: tarfile.TarInfo | bytes) -> Any:
+    return json.loads(content if isinstance(content, bytes) else _open(saved, content).read())
 
 
 def _open(saved: tarfile.TarFile, member: tarfile.TarInfo | str) -> IO[bytes]:
@@ -102,5 +139,5 @@ def _digest(content: bytes) -> str:
     return f"sha256:{hashlib.sha256(content).hexdigest()}"
 
 
-def _path(digest: str) -> str:
+def blob_path(digest: str) -> str:
     return _BLOBS + digest.removeprefix("sha256:")

@@ -4,13 +4,11 @@ An image is saved once per command, to an unnamed file that all clusters share a
 Each node then imports the layers that it lacks, all in parallel, and the result is verified. With a local
 registry, the image is pushed once instead and the nodes pull it.
 
-With Docker's containerd store, the engine and the nodes use different ids for one image, so the mapping
-is cached on disk.
+After a live update nothing is saved: the nodes get the same small archive as the engine.
 """
 
 from __future__ import annotations
 
-import json
 import os
 import tempfile
 import threading
@@ -22,19 +20,21 @@ from functools import partial
 from pathlib import Path
 from typing import IO, TypeVar
 
-from forge import atomic
 from forge.errors import ForgeError, Interrupted, OperationFailed
 from forge.host import command
 from forge.host.clusters.kind import nodes
 from forge.host.clusters.kind.nodes import Node
 from forge.host.engine import Engine, EngineError
 from forge.host.images import image_list, kind_nodes, mirrors
+from forge.host.images.append import AppendedImage
 from forge.host.images.archive import SavedImage
-from forge.host.images.build import build_image
+from forge.host.images.builder import ImageBuilder
 from forge.host.images.kind_nodes import NodeStore
 from forge.host.images.push import push_image
+from forge.host.images.records import ImageRecords
 from forge.plan.interfaces.clusters import Images
 from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.live_update import ImageHistory
 from forge.plan.resources import ClusterResource, Driver, ImageResource, RegistryRoute
 from forge.plan.values import Owner
 from forge.spec.images import qualify
@@ -54,6 +54,9 @@ class EmbeddedImages:
 
     def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:  # noqa: ARG002 - part of the interface
         return ""
+
+    def history(self, reference: str) -> ImageHistory | None:  # noqa: ARG002
+        return None
 
     def on_nodes(self, cluster: ClusterResource, references: Collection[str]) -> Mapping[str, str]:
         return {r: r for r in references if r in cluster.images}
@@ -79,6 +82,8 @@ class EngineImages:
     def __init__(self, state_dir: Path, engine: Engine) -> None:
         self._cache = state_dir / "cache"
         self._engine = engine
+        self._records = ImageRecords(self._cache)
+        self._builder = ImageBuilder(engine, self._records, self._saved)
         self._archives: dict[tuple[str, str], SavedImage] = {}
         self._pushed: set[tuple[str, str]] = set()
         self._open_files = ExitStack()
@@ -86,8 +91,11 @@ class EngineImages:
         self._lock = threading.Lock()
         self._node_locks: dict[str, threading.Lock] = {}
 
-    def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:  # noqa: ARG002 - images have no owner
-        return build_image(self._engine, wanted, progress, cancel)
+    def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:
+        return self._builder.build(wanted, owner, progress, cancel)
+
+    def history(self, reference: str) -> ImageHistory | None:
+        return self._records.history(reference)
 
     def on_nodes(self, cluster: ClusterResource, references: Collection[str]) -> Mapping[str, str]:
         if cluster.driver is not Driver.KIND or not references:
@@ -111,7 +119,7 @@ class EngineImages:
         )
         stores = _on_each(self._nodes(clusters), lambda node: kind_nodes.inspect(engine, node))
         listings = {node: store.images for node, store in stores.items()}
-        current = {image_id, self._node_ids().get(image_id, image_id)}
+        current = {image_id, self._records.node_id(image_id)}
         if stale := {n: s for n, s in stores.items() if s.images.get(qualify(reference)) not in current}:
             if via is None:
                 loaded = self._import(reference, image_id, stale, progress, cancel)
@@ -153,13 +161,12 @@ class EngineImages:
         progress: Progress,
         cancel: Cancel,
     ) -> dict[Node, dict[str, str]]:
+        appended = self._builder.appended.get(image_id)
+        if appended is not None and all(appended.needs <= store.blobs for store in stale.values()):
+            with suppress(OperationFailed):  # a node may have deleted a layer since it was listed
+                return self._import_layer(reference, appended, stale, progress, cancel)
+        saved = self._saved(reference, image_id, progress, cancel)
         with self._exclusive(reference, cancel):
-            if (reference, image_id) not in self._archives:
-                progress("saving the image")
-                self._archives[reference, image_id] = SavedImage(
-                    self._save(reference, cancel), self._new_file
-                )
-            saved = self._archives[reference, image_id]
             # The rewritten archive names an image by its tags.
             files = {n: saved.without(() if "@" in reference else s.blobs) for n, s in stale.items()}
         size = max(os.fstat(file.fileno()).st_size for file in files.values())
@@ -175,6 +182,35 @@ class EngineImages:
 
         return self._on_each_alone(stale, import_into)
 
+    def _import_layer(
+        self,
+        reference: str,
+        appended: AppendedImage,
+        stale: Mapping[Node, NodeStore],
+        progress: Progress,
+        cancel: Cancel,
+    ) -> dict[Node, dict[str, str]]:
+        progress(f"loading one layer into {_count(stale)}")
+        file = self._new_file()
+        file.write(appended.archive)
+        file.flush()
+
+        def import_into(node: Node) -> dict[str, str]:
+            snapshotter = stale[node].snapshotter
+            return kind_nodes.import_archive(self._engine, node, snapshotter, reference, file, cancel)
+
+        return self._on_each_alone(stale, import_into)
+
+    def _saved(self, reference: str, image_id: str, progress: Progress, cancel: Cancel) -> SavedImage:
+        with self._exclusive(reference, cancel):
+            if (reference, image_id) not in self._archives:
+                progress("saving the image")
+                saved = SavedImage(self._save(reference, cancel), self._new_file)
+                self._archives[reference, image_id] = saved
+                if self._records.history(reference) is not None:
+                    self._records.add_layers(saved.layers())  # so that a live update need not save it
+            return self._archives[reference, image_id]
+
     def _on_each_alone(self, targets: Collection[Node], action: Callable[[Node], T]) -> dict[Node, T]:
         """Concurrent imports of one image into a node fail with "already exists"."""
 
@@ -187,7 +223,7 @@ class EngineImages:
     def _is_current(self, reference: str, node_id: str) -> bool:
         """Whether the nodes have the engine's version of the image, or the engine has none."""
         image_id = self._engine.image_id(reference)
-        return image_id is None or node_id in (image_id, self._node_ids().get(image_id))
+        return image_id is None or node_id in (image_id, self._records.node_id(image_id))
 
     def _nodes(self, clusters: Sequence[ClusterResource]) -> list[Node]:
         by_cluster = nodes.find(self._engine)
@@ -242,25 +278,12 @@ class EngineImages:
             if not self._ids_may_differ():
                 why = f"the node has {node_id}, but the engine has {image_id}"
                 raise kind_nodes.cannot_load(reference, first, why)
-            self._cache_node_id(image_id, node_id)
+            self._records.set_node_id(image_id, node_id)
         return node_id
 
     def _ids_may_differ(self) -> bool:
         """Docker's containerd store uses manifest digests as ids, and Podman may convert an image on save."""
         return self._engine.is_podman or "io.containerd.snapshotter" in self._engine.info("{{.DriverStatus}}")
-
-    def _node_ids(self) -> dict[str, str]:
-        """Map the engine's image ids to the nodes' ids."""
-        try:
-            return dict(json.loads((self._cache / "node-images.json").read_text(encoding="utf-8")))
-        except (OSError, ValueError, TypeError):
-            return {}
-
-    def _cache_node_id(self, image_id: str, node_id: str) -> None:
-        with self._lock:
-            known = self._node_ids() | {image_id: node_id}
-            self._cache.mkdir(mode=0o700, parents=True, exist_ok=True)
-            atomic.write(self._cache / "node-images.json", json.dumps(known).encode())
 
 
 def _on_each(targets: Sequence[Node], action: Callable[[Node], T]) -> dict[Node, T]:

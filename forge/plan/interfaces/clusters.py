@@ -10,6 +10,7 @@ from typing import Protocol
 from forge.plan.facts import ClusterAddresses
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.live_update import ImageHistory
 from forge.plan.objects import ObjectRef
 from forge.plan.resources import (
     BalancerResource,
@@ -85,6 +86,18 @@ class Clusters(Protocol):
         """Stop the cluster, keeping its data. For an empty `full_name`, see `remove`."""
         ...
 
+    def freeze(self, name: str) -> None:
+        """Freeze all processes of a cluster in memory. Idempotent. Not for EXISTING."""
+        ...
+
+    def thaw(self, name: str, since: float) -> bool:
+        """Undo a `freeze` of Unix time *since*. Returns False if the cluster has ended or restarted since."""
+        ...
+
+    def await_thawed(self, name: str, since: float, progress: Progress, cancel: Cancel) -> None:
+        """Wait until what was ready before the `freeze` is ready again. Raises Unhealthy FG0703."""
+        ...
+
     def remove(self, observed: Observed, full_name: str, cancel: Cancel) -> None:
         """Delete the cluster, if present, and its access file. An EXISTING cluster is kept.
 
@@ -141,7 +154,11 @@ class Images(Protocol):
     """Build images and load them onto cluster nodes."""
 
     def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:
-        """Build the image and return its digest. Raises OperationFailed with the end of the build log."""
+        """Build or live-update the image, and return its id. Raises OperationFailed with the build's log."""
+        ...
+
+    def history(self, reference: str) -> ImageHistory | None:
+        """Return the versions of an image with live updates, if this lab has built it."""
         ...
 
     def on_nodes(self, cluster: ClusterResource, references: Collection[str]) -> Mapping[str, str]:

@@ -12,13 +12,14 @@ from forge.plan.values import Owner
 class EnvironmentStatus(StrEnum):
     """Whether an environment's state directory still exists.
 
-    UP or STOPPED: it does. ORPHAN: it is gone or now belongs to another environment. UNKNOWN: the engine has
-    the environment's resources but no directory is registered (another user or machine). MOVED: it exists
-    under another path.
+    UP, STOPPED or SUSPENDED: it does. ORPHAN: it is gone or now belongs to another environment. UNKNOWN: the
+    engine has the environment's resources but no directory is registered (another user or machine). MOVED: it
+    exists under another path.
     """
 
     UP = "up"
     STOPPED = "stopped"
+    SUSPENDED = "suspended"
     MOVED = "moved"
     ORPHAN = "orphan"
     UNKNOWN = "unknown"

@@ -43,7 +43,7 @@ class LabStatus:
     is_up: the state file has resources. last_operation: the last command and its outcome, if any.
     config_error: set if forge.yaml is invalid; rows then show only recorded and live state.
     is_stopped: by `stop`, and nothing that it halted runs again. overdue: faults that should have ended.
-    lapsed: the name of each fault that has lost its effect, with the reason.
+    lapsed: the name of each fault that has lost its effect, with the reason. is_suspended: by `suspend`.
     """
 
     environment: str
@@ -56,6 +56,7 @@ class LabStatus:
     is_stopped: bool = False
     overdue: tuple[Fault, ...] = ()
     lapsed: tuple[tuple[str, str], ...] = ()
+    is_suspended: bool = False
 
     @property
     def ok(self) -> bool:

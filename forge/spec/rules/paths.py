@@ -87,6 +87,9 @@ def used_paths(environment: Environment) -> Iterator[PathReference]:
         if image.build:
             at: Path = ("spec", "images", index, "build")
             yield PathReference((*at, "context"), image.build.context)
+            for number, rule in enumerate(image.build.live_update):
+                source = posixpath.join(image.build.context, rule.source)
+                yield PathReference((*at, "liveUpdate", number, "source"), source)
             if image.build.file is not None:
                 yield PathReference((*at, "file"), image.build.file, text=True)
     balancer = spec.network.load_balancer if spec.network else None

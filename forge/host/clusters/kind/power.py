@@ -61,6 +61,19 @@ def start(engine: Engine, present: Sequence[Node], folder: ClusterDirectory) -> 
             nodes.start(engine, [node])
 
 
+def freeze(engine: Engine, present: Sequence[Node]) -> None:
+    if running := [node.id for node in present if node.running]:
+        engine.run("container", "pause", *running)
+
+
+def thaw(engine: Engine, present: Sequence[Node], since: float) -> bool:
+    """Unpause the nodes, and return whether they all run on from Unix time *since*."""
+    if paused := [node.id for node in present if node.state == "paused"]:
+        engine.run("container", "unpause", *paused)
+    outlasted = [node.state == "paused" or (node.running and node.started_at <= since) for node in present]
+    return bool(present) and all(outlasted)
+
+
 def _reconnect(engine: Engine, node: Node, network: str, *options: str) -> None:
     with suppress(EngineError):  # an interrupted start has already disconnected it
         engine.run("network", "disconnect", network, node.id)

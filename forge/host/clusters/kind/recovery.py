@@ -1,4 +1,4 @@
-"""Decide whether a KIND cluster has recovered from a node restart.
+"""Decide whether a KIND cluster has recovered from a node restart, or from a break in memory.
 
 After a restart the API serves the status that etcd stored before it: nodes Ready, pods Running, Deployments
 available. Only timestamps later than the node's start show what runs now.
@@ -30,7 +30,7 @@ def pending(started: Mapping[str, float], pods: Sequence[Object], lease: Object 
 
 def pending_endpoints(pods: Sequence[Object], slices: Sequence[Object]) -> str:
     """Name a ready pod that a Service still lists as unready or at an old address."""
-    ready = {pod["metadata"].get("uid"): pod for pod in _running(pods) if _ready(pod).get("status") == "True"}
+    ready = {pod["metadata"].get("uid"): pod for pod in ready_pods(pods)}
     for endpoint in (endpoint for one in slices for endpoint in one.get("endpoints") or ()):
         if pod := ready.get((endpoint.get("targetRef") or {}).get("uid", "")):
             addresses = {entry["ip"] for entry in pod["status"].get("podIPs", ())}
@@ -39,6 +39,37 @@ def pending_endpoints(pods: Sequence[Object], slices: Sequence[Object]) -> str:
             ):
                 return "pod {namespace}/{name} to rejoin its Service".format(**pod["metadata"])
     return ""
+
+
+def lapsed_lease(leases: Sequence[Object], now: float) -> str:
+    """Name a kubelet or the controller manager, if half of its lease has passed without a renewal."""
+    for lease in leases:
+        name = lease["metadata"]["name"]
+        is_kubelet = lease["metadata"]["namespace"] == "kube-node-lease"
+        if not is_kubelet and name != "kube-controller-manager":
+            continue
+        age_s = now - _seconds(lease["spec"].get("renewTime"))
+        if age_s > lease["spec"].get("leaseDurationSeconds", 0) / 2:
+            return f"{'node ' if is_kubelet else ''}{name} to renew its lease"
+    return ""
+
+
+def unready_since(objects: Sequence[Object], since: float) -> str:
+    """Name a node or a running pod that has stopped being ready since a Unix time."""
+    for one in objects:
+        metadata = one["metadata"]
+        is_pod = "namespace" in metadata
+        if "deletionTimestamp" in metadata or (is_pod and one["status"].get("phase") != "Running"):
+            continue
+        ready = _ready(one)
+        if ready.get("status") != "True" and _seconds(ready.get("lastTransitionTime")) >= int(since):
+            name = f"pod {metadata['namespace']}/{metadata['name']}" if is_pod else f"node {metadata['name']}"
+            return f"{name} to become ready"
+    return ""
+
+
+def ready_pods(pods: Sequence[Object]) -> list[Object]:
+    return [pod for pod in _running(pods) if _ready(pod).get("status") == "True"]
 
 
 def stale_leases(

@@ -1,0 +1,88 @@
+"""Follow a lab's live updates through one plan and its run, for the decisions about restarts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
+
+from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.live_update import EVERYTHING, ImageHistory, LiveUpdate, concerns, pending_update
+from forge.plan.resources import ImageResource, LiveSources
+from forge.plan.values import Change, Desired, Key, Observed, Verb
+from forge.stack.pod_inputs import short_reference
+
+
+class LiveUpdates:
+    """A *user* of an image is a service or a workload, such as `service/db` or `deployment/web`."""
+
+    def __init__(
+        self, lab: LabAdapters, desired: Mapping[Key, Desired], observed: Mapping[Key, Observed]
+    ) -> None:
+        self._lab = lab
+        self._histories: dict[str, ImageHistory | None] = {}
+        self._pending: dict[str, LiveUpdate] = {}
+        self._users: dict[str, set[str]] = {}
+        for key, one in desired.items():
+            sources = _live_sources(one)
+            if sources is None:
+                continue
+            name = short_reference(key.name)
+            self._histories[name] = lab.images.history(key.name)
+            image_id = observed[key].id if key in observed else ""
+            update = pending_update(self._histories[name], sources, image_id)
+            if update is not None and update.changed:
+                self._pending[name] = update
+
+    def needed_by(self, user: str, reference: str, image_id: str) -> str:
+        """Return the version that a user must run while the image has that id."""
+        history = self._histories.get(short_reference(reference))
+        return image_id if history is None else history.needed_by(user, image_id)
+
+    def may_restart(self, user: str, reference: str) -> bool:
+        """Whether this run's change of an image, if there is one, may concern a user."""
+        name = short_reference(reference)
+        self._users.setdefault(name, set()).add(user)
+        return name not in self._pending or concerns(self._pending[name].restart, user)
+
+    def refresh(self, reference: str) -> None:
+        """Read an image's history again, after it was built or loaded."""
+        if short_reference(reference) in self._histories:
+            self._histories[short_reference(reference)] = self._lab.images.history(reference)
+
+    def with_causes(self, changes: Iterable[Change]) -> Iterator[Change]:
+        for change in changes:
+            update = self._pending.get(short_reference(change.key.name))
+            if update is not None and change.key.kind == "image" and change.verb is Verb.UPDATE:
+                yield replace(change, cause=update.cause)
+            else:
+                yield change
+
+    def unmatched(self) -> Iterator[str]:
+        """Describe the patterns that match none of the users that `may_restart` was asked about."""
+        for name, update in self._pending.items():
+            users = sorted(self._users.get(name, ()))
+            for pattern in update.restart:
+                if pattern not in EVERYTHING and not any(concerns([pattern], user) for user in users):
+                    running = ", ".join(users) or "nothing"
+                    yield f"liveUpdate of {name} restarts {pattern}, but the image runs in: {running}"
+
+
+def with_rebuilds(desired: Mapping[Key, Desired]) -> dict[Key, Desired]:
+    """Build every image that has a recipe in full, for `up --rebuild`."""
+    result = dict(desired)
+    for key, one in desired.items():
+        image = one.resource
+        if not isinstance(image, ImageResource) or image.build is None:
+            continue
+        if image.build.live is not None:
+            live = replace(image.build.live, is_rebuilt=True)
+            image = replace(image, build=replace(image.build, live=live))
+        result[key] = replace(one, resource=image, always_runs=True)
+    return result
+
+
+def _live_sources(desired: Desired) -> LiveSources | None:
+    image = desired.resource
+    if isinstance(image, ImageResource) and image.build is not None:
+        return image.build.live
+    return None

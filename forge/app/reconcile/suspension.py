@@ -1,0 +1,155 @@
+"""Freeze a lab's processes in memory, and let them run again.
+
+The state names what is frozen before anything is, so `resume` also undoes an interrupted `suspend`. What a
+fault has paused is not named, and so stays paused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from functools import partial
+from typing import TypeVar
+
+from forge.app.lab import Lab, now, require_running
+from forge.app.reconcile.desired import RuntimeFactories, load_desired_state
+from forge.app.reconcile.journal import Journal
+from forge.app.reconcile.observed import ObservedState, observe_lab
+from forge.app.reconcile.service_monitor import ServiceGates
+from forge.errors import ForgeError
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.values import PAUSED, Condition, Key, Phase
+from forge.state.model import Suspension
+
+T = TypeVar("T")
+Note = Callable[[str], None]
+
+
+@dataclass(frozen=True, slots=True)
+class Thawed:
+    """What `thaw` found. ended: those that no longer run, as after a restart of the engine."""
+
+    suspension: Suspension
+    ended: tuple[Key, ...]
+
+    @property
+    def running(self) -> tuple[Key, ...]:
+        return tuple(key for key in self.suspension.frozen if key not in self.ended)
+
+
+def freeze(journal: Journal, factories: RuntimeFactories) -> tuple[Key, ...]:
+    """Freeze the lab's running services and clusters, under its lock. A repeat finishes the job."""
+    state = journal.state
+    host = factories.host(state.runtime)
+    clusters = factories.adapters(state.runtime).clusters
+    suspension = state.suspension
+    if suspension is None:
+        require_running(state)
+        suspension = Suspension(now(), _running(journal, factories))
+        journal.set_suspension(suspension)
+
+    def freeze_one(key: Key) -> None:
+        if key.traits.is_cluster:
+            clusters.freeze(key.name)
+            return
+        live = host.inspect_service(key, state.resources[key].name)
+        if live is not None and live.owner == state.owner and live.phase is Phase.RUNNING:
+            host.pause_service(live)
+
+    _on_each(suspension.frozen, freeze_one)
+    return suspension.frozen
+
+
+def _running(journal: Journal, factories: RuntimeFactories) -> tuple[Key, ...]:
+    state = journal.state
+    records = {key: record for key, record in state.resources.items() if _can_freeze(key)}
+    host = factories.host(state.runtime)
+    live_state = ObservedState(host, factories.adapters(state.runtime), state.owner, now(), records)
+    observed = observe_lab(live_state, {}, {})
+    faulted = {fault.key for fault in state.faults}
+    running = []
+    for key, record in records.items():
+        live = observed.get(key)
+        if live is None or live.owner != state.owner or live.kept:
+            continue
+        # A cluster whose API does not answer looks stopped, although its nodes may run.
+        may_run = key.traits.is_cluster and key not in faulted and not record.stopped
+        if live.phase is Phase.RUNNING or may_run:
+            running.append(key)
+    return tuple(sorted(running))
+
+
+def _can_freeze(key: Key) -> bool:
+    return key.traits.is_cluster or key.kind == "service"
+
+
+def thaw(journal: Journal, factories: RuntimeFactories) -> Thawed | None:
+    """Let a suspended lab run again, under its lock, without waiting for it. None if it is not suspended."""
+    state = journal.state
+    suspension = state.suspension
+    if suspension is None:
+        return None
+    host = factories.host(state.runtime)
+    clusters = factories.adapters(state.runtime).clusters
+
+    def thaw_one(key: Key) -> bool:
+        if key.traits.is_cluster:
+            return clusters.thaw(key.name, suspension.at)
+        live = host.inspect_service(key, state.resources[key].name) if key in state.resources else None
+        if live is None or live.owner != state.owner:
+            return False
+        if live.detail == PAUSED:
+            host.resume_service(live)
+        return live.detail == PAUSED or live.phase is Phase.RUNNING
+
+    runs = _on_each(suspension.frozen, thaw_one)
+    journal.set_suspension(None)
+    return Thawed(suspension, tuple(key for key in suspension.frozen if not runs[key]))
+
+
+def await_serving(
+    lab: Lab,
+    journal: Journal,
+    factories: RuntimeFactories,
+    thawed: Thawed,
+    note: Note,
+    cancel: Cancel,
+    timeout_s: float,
+) -> None:
+    """Wait until thawed clusters have recovered, and then for the services' health checks.
+
+    Raises Unhealthy FG0402 or FG0703, or Interrupted.
+    """
+    state = journal.state
+    if state.faults:
+        note("not waiting for the lab to serve, because it has active faults")
+        return
+    clusters = factories.adapters(state.runtime).clusters
+    recovering = [key for key in thawed.running if key.traits.is_cluster]
+
+    def report(key: Key, text: str) -> None:
+        note(f"{key}: {text}")
+
+    def await_cluster(key: Key) -> None:
+        clusters.await_thawed(key.name, thawed.suspension.at, partial(report, key), cancel)
+
+    with ThreadPoolExecutor(1) as pool:
+        recovery = pool.submit(_on_each, recovering, await_cluster)
+        try:
+            desired = load_desired_state(lab, state, factories, lambda _: None)[0].resources
+        except ForgeError as error:
+            note(f"warning: no health check of a service was run: {error.what}")
+            desired = {}
+    recovery.result()
+    gates = ServiceGates(factories.host(state.runtime), journal, desired, cancel, timeout_s)
+    gated = [key for key in thawed.running if key in desired and desired[key].gated]
+    _on_each(gated, lambda key: gates.await_gate(key, Condition.HEALTHY, lambda _: None))
+
+
+def _on_each(keys: Iterable[Key], action: Callable[[Key], T]) -> dict[Key, T]:
+    """Act on all at once, so that none sees the others hang. Raises the first error after all have ended."""
+    keys = tuple(keys)
+    with ThreadPoolExecutor(len(keys) or 1) as pool:
+        futures = {key: pool.submit(action, key) for key in keys}
+    return {key: future.result() for key, future in futures.items()}

@@ -1,0 +1,49 @@
+"""`suspend` and `resume`: take a break from a lab without ending any of its processes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from forge.app.lab import Lab, now, require_running
+from forge.app.reconcile import suspension
+from forge.app.reconcile.journal import Journal
+from forge.app.up import DEFAULTS, RunOptions
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.values import Key
+
+
+@dataclass(frozen=True, slots=True)
+class Resumed:
+    """running: what runs again. ended: what did not outlast the break, so that the lab needs a `start`."""
+
+    running: tuple[Key, ...] = ()
+    ended: tuple[Key, ...] = ()
+
+
+def suspend(
+    lab: Lab, note: Callable[[str], None], cancel: Cancel, request: RunOptions = DEFAULTS
+) -> tuple[Key, ...]:
+    """Freeze the lab's services and clusters, and return them. Needs no forge.yaml."""
+    environment = lab.state().owner.environment
+    with lab.locked(environment, "praxis-forge suspend", note, cancel.is_set, if_suspended=True):
+        state = lab.state()
+        return suspension.freeze(Journal(lab.store, state, now), request.factories(lab, state.owner))
+
+
+def resume(lab: Lab, note: Callable[[str], None], cancel: Cancel, request: RunOptions = DEFAULTS) -> Resumed:
+    """Let a suspended lab run again, and wait until it serves. Applies no edits.
+
+    Raises UsageError FG0870 for a stopped lab, and Unhealthy if it runs but does not recover.
+    """
+    environment = lab.state().owner.environment
+    with lab.locked(environment, "praxis-forge resume", note, cancel.is_set, if_suspended=True):
+        journal = Journal(lab.store, lab.state(), now)
+        factories = request.factories(lab, journal.state.owner)
+        thawed = suspension.thaw(journal, factories)
+        if thawed is None:
+            require_running(journal.state)
+            return Resumed()
+        if not thawed.ended:
+            suspension.await_serving(lab, journal, factories, thawed, note, cancel, request.timeout_s)
+        return Resumed(thawed.running, thawed.ended)

@@ -1,0 +1,53 @@
+"""Freeze an embedded cluster with SIGSTOP: its daemon, which would probe and restart pods, and its pods."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+from forge.embedded.lb import partition
+from forge.embedded.process import sessions
+from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.spec import ProcessPhase, ProcessStatus
+from forge.host.clusters.embedded_faults import data_folder
+from forge.host.clusters.state_files import ClusterDirectory
+
+_PAUSED_BEFORE = "paused-pods.json"
+"""The containers that a fault had paused already, and that stay paused afterwards."""
+
+
+def freeze(state_dir: Path, name: str) -> None:
+    daemon = _daemon(state_dir, name)
+    if daemon is None:
+        return
+    sessions.pause(daemon)
+    folder = ClusterDirectory(state_dir, name)
+    pods = partition.pod_processes(data_folder(state_dir, name))
+    if not (folder.path / _PAUSED_BEFORE).exists():
+        paused = [pod.name for pod in pods if sessions.is_paused(pod)]
+        folder.write_file(_PAUSED_BEFORE, json.dumps(paused).encode())
+    for pod in pods:
+        sessions.pause(pod)
+
+
+def thaw(state_dir: Path, name: str, since: float) -> bool:
+    """Return whether the daemon that was frozen at Unix time *since* runs again."""
+    file = ClusterDirectory(state_dir, name).path / _PAUSED_BEFORE
+    try:
+        paused = set(json.loads(file.read_bytes()))
+    except (OSError, ValueError, TypeError):
+        paused = set()
+    for pod in partition.pod_processes(data_folder(state_dir, name)):
+        if pod.name not in paused:
+            sessions.resume(pod)
+    file.unlink(missing_ok=True)
+    daemon = _daemon(state_dir, name)
+    if daemon is None:
+        return False
+    sessions.resume(daemon)
+    return (daemon.started_at or 0.0) <= since
+
+
+def _daemon(state_dir: Path, name: str) -> ProcessStatus | None:
+    daemon = SupervisorClient(state_dir / "runtime" / ".supervisor").status(f"cluster.{name}")
+    return daemon if daemon is not None and daemon.phase is ProcessPhase.RUNNING else None

@@ -1,0 +1,74 @@
+"""Wait for a cluster that was frozen in memory to notice the time that has passed, and to recover from it.
+
+Its API serves what it stored before the break, so everything looks fine at first. But after a long break the
+leases have lapsed, and the controller manager may mark the nodes and their pods unready until the kubelets
+report again. So a cluster has recovered only once those leases are fresh and everything is still ready.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Final
+
+from forge.errors import Unhealthy
+from forge.host.clusters import readiness
+from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
+from forge.host.clusters.kind import recovery
+from forge.host.clusters.restart import LEASES, list_items
+from forge.plan.interfaces.progress import Cancel, Progress
+
+IsPending = Callable[[str, int], bool]
+"""Whether a load-balancer address and port refuse connections."""
+
+_RECOVER_S: Final = 180.0
+_POLL_S: Final = 0.3
+_QUIET_S: Final = 2.0
+"""Shorter waits are not reported."""
+
+
+def wait(
+    api: ClusterApi, name: str, since: float, is_pending: IsPending, progress: Progress, cancel: Cancel
+) -> None:
+    """Wait for a cluster that was frozen at Unix time *since*. Raises Unhealthy FG0703, or Interrupted."""
+    began = time.monotonic()
+    reported = ""
+    was_fine = False
+    while True:
+        missing = _pending(api, since, is_pending if was_fine else None)
+        if was_fine and not missing:  # twice, since a controller acts just after it renews its lease
+            return
+        was_fine = not missing
+        waited_s = time.monotonic() - began
+        if missing and waited_s > _RECOVER_S:
+            raise Unhealthy(
+                "FG0703",
+                f"cluster {name!r} runs again, but has not recovered in {_RECOVER_S:.0f} s",
+                why=f"still waiting for {missing}",
+                hint=f"inspect it: praxis-forge cluster kubectl {name} -- get nodes,pods -A",
+                changed=True,
+            )
+        if missing not in ("", reported) and waited_s > _QUIET_S:
+            progress(f"waiting for {missing}")
+            reported = missing
+        if cancel.wait(_POLL_S):
+            raise readiness.interrupted(name)
+
+
+def _pending(api: ClusterApi, since: float, is_pending: IsPending | None) -> str:
+    try:
+        if lapsed := recovery.lapsed_lease(list_items(api, f"{LEASES}/leases"), time.time()):
+            return lapsed
+        pods = list_items(api, "/api/v1/pods")
+        if unready := recovery.unready_since([*list_items(api, "/api/v1/nodes"), *pods], since):
+            return unready
+        slices = list_items(api, "/apis/discovery.k8s.io/v1/endpointslices")
+        services = list_items(api, "/api/v1/services") if is_pending else []
+    except (ApiUnreachable, WrongCluster) as error:
+        return f"its API to answer ({error})"
+    if unlisted := recovery.pending_endpoints(pods, slices):
+        return unlisted
+    for address, port in recovery.load_balancer_ports(services, recovery.ready_pods(pods)):
+        if is_pending is not None and is_pending(address, port):
+            return f"load balancer address {address}:{port} to accept connections"
+    return ""

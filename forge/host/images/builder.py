@@ -1,0 +1,84 @@
+"""Bring a built image up to date, by a live update where that is safe and otherwise by a full build."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+
+from forge.host.engine import Engine
+from forge.host.images import live_update
+from forge.host.images.append import AppendedImage
+from forge.host.images.archive import Descriptor, SavedImage
+from forge.host.images.build import build_image
+from forge.host.images.records import ImageRecords
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.live_update import EVERYTHING, ImageHistory, ImageVersion, pending_update
+from forge.plan.patch_layer import FileChange, NeedsBuild
+from forge.plan.resources import ImageResource, LiveRule
+from forge.plan.values import Owner
+
+Save = Callable[[str, str, Progress, Cancel], SavedImage]
+"""Saves the image with a reference and an id."""
+
+
+class ImageBuilder:
+    """appended: by the engine's id, the images that this run made by a live update."""
+
+    def __init__(self, engine: Engine, records: ImageRecords, save: Save) -> None:
+        self._engine = engine
+        self._records = records
+        self._save = save
+        self.appended: dict[str, AppendedImage] = {}
+
+    def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:
+        """Return the image's new id, after adding it to its history."""
+        reference = wanted.reference
+        recipe = wanted.build
+        if recipe is None or recipe.live is None:
+            return build_image(self._engine, wanted, progress, cancel)
+        sources = recipe.live
+        history = self._records.history(reference)
+        old_id = self._engine.image_id(reference) or ""
+        update = pending_update(history, sources, old_id)
+        if history is None or update is None:
+            new_id = build_image(self._engine, wanted, progress, cancel)
+            versions: tuple[ImageVersion, ...] = (ImageVersion(new_id, new_id, EVERYTHING),)
+        elif not update.changed:  # an interrupted run got this far
+            return old_id
+        else:
+            changed = {path: history.files.get(path) for path in update.changed}
+            try:
+                changes = live_update.read_changes(Path(recipe.context), sources.rules, changed)
+                new_id = self._append(reference, old_id, changes, owner, progress, cancel)
+            except NeedsBuild as reason:
+                progress(f"building in full, because {reason}")
+                new_id = build_image(self._engine, wanted, progress, cancel)
+            versions = history.versions
+            if new_id != old_id:
+                versions = (*versions, ImageVersion(new_id, new_id, update.restart))
+        self._records.set_history(reference, ImageHistory(sources.other_inputs, sources.files, versions))
+        return new_id
+
+    def _append(
+        self,
+        reference: str,
+        old_id: str,
+        changes: Mapping[LiveRule, Sequence[FileChange]],
+        owner: Owner,
+        progress: Progress,
+        cancel: Cancel,
+    ) -> str:
+        def blobs_of(diff_ids: Sequence[str]) -> list[Descriptor]:
+            known = self._records.layers()
+            if not known.keys() >= set(diff_ids):
+                known = self._save(reference, old_id, progress, cancel).layers()
+            if not known.keys() >= set(diff_ids):
+                raise NeedsBuild("the engine saves images in an unknown format")
+            return [known[diff_id] for diff_id in diff_ids]
+
+        progress("adding the changed files as a layer")
+        new_id, appended = live_update.append_changes(self._engine, reference, changes, blobs_of, owner)
+        self._records.add_layers({appended.diff_id: appended.layer})
+        self._records.set_node_id(new_id, appended.node_id)
+        self.appended[new_id] = appended
+        return new_id

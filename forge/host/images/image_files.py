@@ -1,0 +1,71 @@
+"""Read the files of an image through a container that never starts, so the image needs no shell."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import posixpath
+import secrets
+import tarfile
+from collections.abc import Collection
+from concurrent.futures import ThreadPoolExecutor
+
+from forge.host import command
+from forge.host.engine import Engine, EngineError, containers, labels
+from forge.plan.patch_layer import ImageFile, parents
+from forge.plan.values import Key, Owner
+
+_MISSING = ("Could not find the file", "No such container:path")
+
+
+def read(engine: Engine, image_id: str, trees: Collection[str], owner: Owner) -> dict[str, ImageFile]:
+    """Describe everything in some *trees* of an image, and the directories above them. Raises EngineError."""
+    # With the labels of a service, `up` or `down` removes a container that a killed run has left.
+    key = Key("service", f"image-reader-{secrets.token_hex(4)}")
+    flags = [f"--label={name}={value}" for name, value in labels.resource_labels(key, owner, "").items()]
+    container = engine.run("container", "create", *flags, "--network=none", "--entrypoint=none", image_id)
+    above = {parent for tree in trees for parent in parents(tree)}
+    found: dict[str, ImageFile] = {}
+    try:
+        with ThreadPoolExecutor() as pool:
+            parts = [pool.submit(_copy, engine, container, path, whole=False) for path in above]
+            parts += [pool.submit(_copy, engine, container, path, whole=True) for path in trees]
+        for part in parts:
+            found |= part.result()
+    finally:
+        containers.force_remove(engine, container)
+    return found
+
+
+def _copy(engine: Engine, container: str, path: str, *, whole: bool) -> dict[str, ImageFile]:
+    """Read the archive that `docker cp` makes of a path, or only its first entry. Empty if it is missing."""
+    found: dict[str, ImageFile] = {}
+    argv = engine.argv("container", "cp", f"{container}:{path}", "-")
+    reader, writer = os.pipe()
+    with (
+        os.fdopen(reader, "rb") as stream,
+        os.fdopen(writer, "wb") as sink,
+        command.start(argv, stdout=sink) as running,
+    ):
+        sink.close()
+        if not stream.peek(1):
+            error = EngineError(running.output().err)
+            if any(words in error.message for words in _MISSING):
+                return found
+            raise error
+        with tarfile.open(fileobj=stream, mode="r|") as archive:
+            for member in archive:
+                place = posixpath.normpath(posixpath.join(posixpath.dirname(path), member.name))
+                found[place] = _describe(archive, member)
+                if not whole:
+                    break
+    return found
+
+
+def _describe(archive: tarfile.TarFile, member: tarfile.TarInfo) -> ImageFile:
+    content = archive.extractfile(member) if member.isfile() else None
+    digest = hashlib.sha256()
+    while content is not None and (chunk := content.read(2**20)):
+        digest.update(chunk)
+    hexdigest = "" if content is None else digest.hexdigest()
+    return ImageFile(member.isdir(), member.mode, member.uid, member.gid, hexdigest)

@@ -1,0 +1,96 @@
+"""Apply a live update to an image in the engine: append the changed files as a layer."""
+
+from __future__ import annotations
+
+import os
+import posixpath
+import stat
+import tarfile
+import time
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+
+from forge.host.engine import Engine, EngineError
+from forge.host.images import image_files
+from forge.host.images.append import AppendedImage, append_layer
+from forge.host.images.archive import Descriptor
+from forge.plan.live_update import rules_for, target_of
+from forge.plan.patch_layer import FileChange, LayerEntry, NeedsBuild, layer_entries
+from forge.plan.resources import LiveRule
+from forge.plan.values import Owner
+
+MOST_BYTES = 256 * 2**20
+"""A layer is put together in memory."""
+
+LayerBlobs = Callable[[Sequence[str]], list[Descriptor]]
+"""Returns the blobs of an image's layers, given the digests of their content."""
+
+
+def read_changes(
+    context: Path, rules: Sequence[LiveRule], changed: Mapping[str, str | None]
+) -> dict[LiveRule, list[FileChange]]:
+    """Read the changed files of a build context, given with their earlier digests. Raises NeedsBuild."""
+    found: dict[LiveRule, list[FileChange]] = {}
+    room = MOST_BYTES
+    for path, before in changed.items():
+        content, is_executable = _read(context, path, room)
+        room -= len(content or b"")
+        for rule in rules_for(path, rules):
+            change = FileChange(target_of(path, rule), before, content, is_executable)
+            found.setdefault(rule, []).append(change)
+    return found
+
+
+def _read(context: Path, path: str, room: int) -> tuple[bytes | None, bool]:
+    """Return a file's content, or None if it is gone, and whether it is executable."""
+    try:
+        status = os.lstat(context / path)
+        if not stat.S_ISREG(status.st_mode):
+            raise NeedsBuild(f"{path} is not a regular file")
+        if status.st_size > room:
+            raise NeedsBuild(f"more than {MOST_BYTES // 2**20} MiB have changed")
+        return (context / path).read_bytes(), bool(status.st_mode & stat.S_IXUSR)
+    except FileNotFoundError:
+        return None, False
+    except OSError as error:
+        raise NeedsBuild(f"cannot read {path}: {error.strerror}") from None
+
+
+def append_changes(
+    engine: Engine,
+    reference: str,
+    changes: Mapping[LiveRule, Sequence[FileChange]],
+    blobs_of: LayerBlobs,
+    owner: Owner,
+) -> tuple[str, AppendedImage]:
+    """Give the engine's image one more layer, and return its new id. Raises NeedsBuild."""
+    if engine.is_podman:
+        raise NeedsBuild("Podman cannot load a single layer")
+    inspected = engine.image(reference)
+    if inspected is None:
+        raise NeedsBuild("the engine no longer has the image")
+    try:
+        entries = _entries(engine, inspected["Id"], changes, owner)
+        base = blobs_of(inspected["RootFS"]["Layers"])
+        appended = append_layer(reference, inspected, base, entries, time.time())
+        engine.run("image", "load", "--quiet", stdin=appended.archive)
+    except (EngineError, tarfile.TarError) as error:
+        raise NeedsBuild(f"the engine reports: {error}") from None
+    loaded = engine.image(reference)
+    if loaded is None or loaded["RootFS"]["Layers"][-1:] != [appended.diff_id]:
+        raise NeedsBuild("the engine did not take the layer")
+    return loaded["Id"], appended
+
+
+def _entries(
+    engine: Engine, image_id: str, changes: Mapping[LiveRule, Sequence[FileChange]], owner: Owner
+) -> list[LayerEntry]:
+    trees = {rule.target for rule in changes}
+    for rule in changes:
+        if rule.target.endswith(".py"):  # a single file, whose bytecode is beside it
+            trees.add(posixpath.join(posixpath.dirname(rule.target), "__pycache__"))
+    image = image_files.read(engine, image_id, trees, owner)
+    for rule in changes:
+        if rule.target not in image:
+            raise NeedsBuild(f"the image has no {rule.target}")
+    return layer_entries([change for part in changes.values() for change in part], image, trees)

@@ -1,0 +1,83 @@
+"""What a lab remembers about its images, in its cache folder.
+
+A missing or damaged file counts as empty. That costs a load, or a full build and a restart, but never leaves
+old code running.
+"""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from forge import atomic
+from forge.errors import OperationFailed
+from forge.host.images.archive import Descriptor
+from forge.plan.live_update import ImageHistory, ImageVersion
+
+_NODE_IDS = "node-images.json"
+_LAYERS = "image-layers.json"
+_HISTORIES = "image-histories.json"
+
+
+class ImageRecords:
+    """Thread-safe. Methods that write raise OperationFailed FG0756."""
+
+    def __init__(self, cache: Path) -> None:
+        self._cache = cache
+        self._lock = threading.Lock()
+
+    def node_id(self, image_id: str) -> str:
+        """Return the id under which nodes list an image of the engine."""
+        return str(self._read(_NODE_IDS).get(image_id, image_id))
+
+    def set_node_id(self, image_id: str, node_id: str) -> None:
+        self._update(_NODE_IDS, {image_id: node_id})
+
+    def layers(self) -> dict[str, Descriptor]:
+        """Map the digest of a layer's content to the blob that the engine exports it as."""
+        return self._read(_LAYERS)
+
+    def add_layers(self, layers: Mapping[str, Descriptor]) -> None:
+        self._update(_LAYERS, layers)
+
+    def history(self, reference: str) -> ImageHistory | None:
+        node_ids = self._read(_NODE_IDS)
+        try:
+            stored = self._read(_HISTORIES)[reference]
+            versions = tuple(
+                ImageVersion(image_id, node_ids.get(image_id, image_id), tuple(restart))
+                for image_id, restart in stored["versions"]
+            )
+            return ImageHistory(stored["otherInputs"], dict(stored["files"]), versions) if versions else None
+        except (KeyError, TypeError, ValueError):
+            return None
+
+    def set_history(self, reference: str, history: ImageHistory) -> None:
+        stored = {
+            "otherInputs": history.other_inputs,
+            "files": dict(history.files),
+            "versions": [[version.id, version.restart] for version in history.versions],
+        }
+        self._update(_HISTORIES, {reference: stored})
+
+    def _read(self, name: str) -> dict[str, Any]:
+        try:
+            return dict(json.loads((self._cache / name).read_bytes()))
+        except (OSError, ValueError, TypeError):
+            return {}
+
+    def _update(self, name: str, entries: Mapping[str, object]) -> None:
+        with self._lock:
+            try:
+                self._cache.mkdir(mode=0o700, parents=True, exist_ok=True)
+                atomic.write(self._cache / name, json.dumps({**self._read(name), **entries}).encode())
+            except OSError as error:
+                raise OperationFailed(
+                    "FG0756",
+                    f"cannot write {self._cache / name}",
+                    why=error.strerror or str(error),
+                    hint="check free space and permissions, then run `praxis-forge up` again",
+                ) from error

@@ -1,0 +1,103 @@
+"""Decide whether an edit is a live update of an image, and which services and workloads it restarts.
+
+A live update changes only files that `build.liveUpdate` maps into the image. The image's history lists its
+versions since the last other change, each with what it restarts. A container is up to date as long as no
+later version concerns it, although new containers get the newest one.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+
+from forge.plan.resources import LiveRule, LiveSources
+
+MOST_UPDATES = 50
+"""Each update is a layer, and Docker allows an image 125."""
+
+EVERYTHING = ("*",)
+
+
+@dataclass(frozen=True, slots=True)
+class ImageVersion:
+    """One version of an image. Nodes may know it by another id than the engine.
+
+    restart: patterns such as `deployment/web-*`, for the users that must restart to get it.
+    """
+
+    id: str
+    node_id: str
+    restart: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ImageHistory:
+    """An image's versions, oldest first, and the build inputs of the newest, as in `LiveSources`."""
+
+    other_inputs: str
+    files: Mapping[str, str]
+    versions: tuple[ImageVersion, ...]
+
+    def needed_by(self, user: str, image_id: str) -> str:
+        """Return the id of the newest version up to *image_id* that concerns a user, such as `service/db`."""
+        is_node_id = all(version.id != image_id for version in self.versions)
+        is_reached = False
+        for version in reversed(self.versions):
+            is_reached = is_reached or image_id in (version.id, version.node_id)
+            if is_reached and concerns(version.restart, user):
+                return version.node_id if is_node_id else version.id
+        return image_id
+
+
+@dataclass(frozen=True, slots=True)
+class LiveUpdate:
+    """changed: the added, edited and deleted paths of the build context. restart: as in `ImageVersion`."""
+
+    changed: tuple[str, ...]
+    restart: tuple[str, ...]
+
+    @property
+    def cause(self) -> str:
+        others = len(self.changed) - 1
+        return f"live update of {self.changed[0]}" + (f" and {others} more" if others else "")
+
+
+def pending_update(history: ImageHistory | None, sources: LiveSources, image_id: str) -> LiveUpdate | None:
+    """Return the update that brings the engine's image up to date, or None if that takes a full build."""
+    if history is None or sources.is_rebuilt or history.other_inputs != sources.other_inputs:
+        return None
+    if history.versions[-1].id != image_id:  # someone else has built it
+        return None
+    if len(history.versions) > MOST_UPDATES:
+        return None
+    changed: list[str] = []
+    restart: set[str] = set()
+    for path in sorted({*history.files, *sources.files}):
+        if history.files.get(path) == sources.files.get(path):
+            continue
+        changed.append(path)
+        for rule in rules_for(path, sources.rules):
+            restart.update(rule.restart)
+    return LiveUpdate(tuple(changed), tuple(sorted(restart)))
+
+
+def rules_for(path: str, rules: Sequence[LiveRule]) -> list[LiveRule]:
+    """Return the rules that map a path of the build context: those with the longest source that holds it."""
+    holding = [rule for rule in rules if _holds(rule.source, path)]
+    longest = max((len(rule.source) for rule in holding), default=0)
+    return [rule for rule in holding if len(rule.source) == longest]
+
+
+def target_of(path: str, rule: LiveRule) -> str:
+    inner = path.removeprefix(rule.source).lstrip("/")
+    return posixpath.normpath(posixpath.join(rule.target, inner))
+
+
+def concerns(restart: Iterable[str], user: str) -> bool:
+    return any(fnmatchcase(user, pattern) for pattern in restart)
+
+
+def _holds(source: str, path: str) -> bool:
+    return source in ("", path) or path.startswith(f"{source}/")

@@ -1,0 +1,152 @@
+"""Decide what the layer of a live update holds, from the changed files and what the image has now.
+
+A layer must never leave old code running. So a change is refused unless the image holds the file's previous
+content at the mapped path, which proves that the build only copies it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import posixpath
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+
+class NeedsBuild(Exception):
+    """A change cannot be made by a layer. The message says why."""
+
+
+@dataclass(frozen=True, slots=True)
+class ImageFile:
+    """A path in an image. digest: the hex SHA-256 of a regular file, otherwise empty."""
+
+    is_directory: bool
+    mode: int
+    uid: int
+    gid: int
+    digest: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class FileChange:
+    """A changed file at its place in the image. before: its earlier digest. content: None if deleted."""
+
+    path: str
+    before: str | None
+    content: bytes | None
+    is_executable: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class LayerEntry:
+    path: str
+    file: ImageFile
+    content: bytes = b""
+
+
+_WHITEOUT = ".wh."
+_CACHE = "__pycache__"
+_ROOT = ImageFile(is_directory=True, mode=0o755, uid=0, gid=0)
+
+
+def layer_entries(
+    changes: Sequence[FileChange], image: Mapping[str, ImageFile], targets: Collection[str]
+) -> list[LayerEntry]:
+    """Return the layer's entries, parents first. Raises NeedsBuild.
+
+    image: by absolute path, everything in the mapped *targets*, and the directories above them.
+    """
+    children: dict[str, list[str]] = {}
+    for path in image:
+        children.setdefault(posixpath.dirname(path), []).append(path)
+    written: dict[str, LayerEntry] = {}
+    deleted: set[str] = set()
+    for change in changes:
+        _require_plain_copy(change, image, children)
+        deleted.update(_bytecode_of(change.path, children))
+        if change.content is not None:
+            written[change.path] = LayerEntry(change.path, _attributes(change, image), change.content)
+        elif change.path in image:
+            deleted.add(change.path)
+    inside = {path for path in image if any(parent in targets for parent in parents(path))}
+    whiteouts = [_whiteout(path) for path in _with_emptied_directories(deleted, written, children, inside)]
+    entries = {entry.path: entry for entry in (*written.values(), *whiteouts)}
+    # A layer without its parent directories would reset their owner and mode.
+    for path in tuple(entries):
+        for parent in parents(path):
+            entries[parent] = LayerEntry(parent, _nearest_directory(parent, image))
+    return [entries[path] for path in sorted(entries)]
+
+
+def parents(path: str) -> Iterator[str]:
+    """Yield the directories above an absolute path, nearest first and without the root."""
+    while (path := posixpath.dirname(path)) != "/":
+        yield path
+
+
+def _require_plain_copy(
+    change: FileChange, image: Mapping[str, ImageFile], children: Mapping[str, list[str]]
+) -> None:
+    path = change.path
+    if any(part.startswith(_WHITEOUT) for part in path.split("/")):
+        raise NeedsBuild(f"a layer cannot hold the name {path}")
+    for parent in parents(path):
+        if parent in image and not image[parent].is_directory:
+            raise NeedsBuild(f"{parent} is not a directory in the image")
+    present = image.get(path)
+    if present is None and change.before is not None and change.content is not None:
+        raise NeedsBuild(f"the image has no {path}")
+    after = None if change.content is None else hashlib.sha256(change.content).hexdigest()
+    if present is not None and present.digest not in (change.before, after):
+        raise NeedsBuild(f"{path} in the image is not a copy of its source")
+    if path.endswith(".py"):
+        module = path.removesuffix("py")
+        for sibling in children.get(posixpath.dirname(path), ()):
+            if sibling.startswith(module) and sibling.endswith(".so"):
+                raise NeedsBuild(f"Python would import {sibling} instead")
+
+
+def _bytecode_of(path: str, children: Mapping[str, list[str]]) -> list[str]:
+    """List a Python file's bytecode, which may be of the kind that is used without a look at the source."""
+    if not path.endswith(".py"):
+        return []
+    folder, name = posixpath.split(path.removesuffix("py"))
+    candidates = (*children.get(folder, ()), *children.get(posixpath.join(folder, _CACHE), ()))
+    return [one for one in candidates if posixpath.basename(one).startswith(name) and one.endswith(".pyc")]
+
+
+def _attributes(change: FileChange, image: Mapping[str, ImageFile]) -> ImageFile:
+    """An edited file keeps its owner and mode. A new one gets the owner of its directory."""
+    if change.path in image:
+        return image[change.path]
+    directory = _nearest_directory(change.path, image)
+    return replace(directory, is_directory=False, mode=0o755 if change.is_executable else 0o644)
+
+
+def _nearest_directory(path: str, image: Mapping[str, ImageFile]) -> ImageFile:
+    for one in (path, *parents(path)):
+        if one in image:
+            return image[one]
+    return _ROOT
+
+
+def _with_emptied_directories(
+    deleted: set[str], written: Collection[str], children: Mapping[str, list[str]], inside: Collection[str]
+) -> list[str]:
+    """Delete a Python package whole once its last file goes: an empty directory could still be imported."""
+    in_use = {parent for path in written for parent in parents(path)}
+    gone = set(deleted)
+    for module in (path for path in deleted if path.endswith(".py")):
+        for parent in parents(module):
+            if parent in in_use or parent not in inside:
+                break
+            if any(one not in gone and posixpath.basename(one) != _CACHE for one in children[parent]):
+                break
+            gone.add(parent)
+    return [path for path in gone if gone.isdisjoint(parents(path))]
+
+
+def _whiteout(path: str) -> LayerEntry:
+    folder, name = posixpath.split(path)
+    marker = ImageFile(is_directory=False, mode=0o600, uid=0, gid=0)
+    return LayerEntry(posixpath.join(folder, _WHITEOUT + name), marker)
