@@ -21,6 +21,8 @@ _GENERATED_FILES = (
     "cache/merged.*",
     "cache/.*.tmp",
     "cache/node-images.*",
+    "cache/image-histories.*",
+    "cache/image-layers.*",
     "evidence/*.tmp",
     "evidence/*.json",
     "logs/*.failed.log",
