@@ -21,6 +21,7 @@ _GENERATED_FILES = (
     "cache/merged.*",
     "cache/.*.tmp",
     "cache/node-images.*",
+    "cache/file-digests.*",
     "cache/image-histories.*",
     "cache/image-layers.*",
     "evidence/*.tmp",

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import threading
 from contextlib import suppress
-
-from rich.console import Console as RichConsole
-from rich.live import Live
+from typing import TYPE_CHECKING
 
 from forge.cli.console import Console, clock
 from forge.plan.reports.run import ActionEvent
-from forge.render.live import ProgressTable
 from forge.render.run import event_line
+
+if TYPE_CHECKING:  # importing rich takes a tenth of a second, and many runs draw no table
+    from rich.live import Live
+
+    from forge.render.live import ProgressTable
 
 
 class ProgressDisplay:
@@ -37,6 +39,11 @@ class ProgressDisplay:
             self._live = None
 
     def _table(self) -> ProgressTable:
+        from rich.console import Console as RichConsole
+        from rich.live import Live
+
+        from forge.render.live import ProgressTable
+
         with self._opening:
             if self._board is None:
                 self._board = ProgressTable()

@@ -6,7 +6,6 @@ stay inside spec.root after symbolic links are resolved.
 
 from __future__ import annotations
 
-import hashlib
 import os
 import posixpath
 from collections.abc import Callable, Iterator
@@ -15,6 +14,7 @@ from typing import TypeVar
 
 from forge import atomic
 from forge.errors import OperationFailed
+from forge.host.digest_cache import DigestCache
 from forge.plan.ignore import DockerIgnore
 from forge.spec.files import resolve
 
@@ -37,7 +37,9 @@ class LabFiles:
         state_dir: Path,
         boundary: Path | None = None,
         on_read: Callable[[Path], None] = lambda _: None,
+        digests: DigestCache | None = None,
     ) -> None:
+        self._digests = digests or DigestCache(state_dir)
         self._on_read = on_read
         self._folder = folder
         self._state_dir = state_dir
@@ -45,10 +47,10 @@ class LabFiles:
 
     def within(self, root: str) -> LabFiles:
         """Return a view whose paths must stay inside *root*, the value of spec.root."""
-        return LabFiles(self._folder, self._state_dir, self._folder / root, self._on_read)
+        return LabFiles(self._folder, self._state_dir, self._folder / root, self._on_read, self._digests)
 
     def unwatched(self) -> LabFiles:
-        return LabFiles(self._folder, self._state_dir, self._boundary)
+        return LabFiles(self._folder, self._state_dir, self._boundary, digests=self._digests)
 
     @property
     def config_dir(self) -> Path:
@@ -99,10 +101,12 @@ class LabFiles:
 
     def _digest(self, path: str, full_path: Path) -> str:
         try:
-            with full_path.open("rb", buffering=0) as file:
-                return hashlib.file_digest(file, "sha256").hexdigest()
+            return self._digests.digest(full_path)
         except OSError as error:
             raise self._unreadable(path, error.strerror or str(error)) from None
+
+    def save_digests(self) -> None:
+        self._digests.save()
 
     def tree(self, path: str, ignored: DockerIgnore) -> Iterator[tuple[str, str]]:
         """Only directories are checked against the root: a file that is no link lies where they do."""

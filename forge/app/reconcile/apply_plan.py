@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from forge import catalog
-from forge.app.lab import now
+from forge.app.lab import Lab, now
 from forge.app.reconcile.desired import (
     plan_context,
     runtime_facts,
@@ -30,7 +30,7 @@ from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult
 from forge.plan.reports.run import ActionEvent, RunOutcome
-from forge.plan.values import Action, Condition, Desired, Key, Phase, Plan, RecordPhase, Verb
+from forge.plan.values import Action, Condition, Desired, Key, Owner, Phase, Plan, RecordPhase, Verb
 from forge.scheduler import SchedulerCallbacks, apply
 from forge.stack.drift import observe_objects
 from forge.state.registry import RegistryEntry, register
@@ -59,13 +59,10 @@ def apply_plan(
         journal.begin_operation("up", desired_state.runtime, desired_state.allocation)
         journal.activity.begin(_title(prepared), len(plan.actions))
         on_event = journal.activity.recording(on_event, is_masked=True)
-    owner = journal.state.owner
-    entry = RegistryEntry(
-        owner.environment, owner.environment_id, str(lab.state_dir), str(lab.config), desired_state.runtime
-    )
-    register(entry)
+    _register(lab, journal.state.owner, desired_state.runtime)
     lab.save_overrides()
     adapters = prepared.factories.adapters(desired_state.runtime)
+    adapters.files.save_digests()
     is_secret = partial(contains_secret, loaded=desired_state.loaded, journal=journal, adapters=adapters)
     journal.hide_captures(desired_state.resources, is_secret)
     _repair_records(journal, prepared)
@@ -138,6 +135,12 @@ class LateValues:
             self.adapters,
         )
         return catalog.resolve(desired_state.spec, context, desired)
+
+
+def _register(lab: Lab, owner: Owner, runtime: str) -> None:
+    register(
+        RegistryEntry(owner.environment, owner.environment_id, str(lab.state_dir), str(lab.config), runtime)
+    )
 
 
 def _title(prepared: PreparedPlan) -> str:

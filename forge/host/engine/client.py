@@ -236,6 +236,19 @@ class Engine:
     def image_id(self, reference: str) -> str | None:
         return next((normalize_image_id(raw["Id"]) for raw in self._inspect("image", [reference])), None)
 
+    def image_ids(self, references: Sequence[str]) -> dict[str, str]:
+        """Return the ids of those images that exist, in one call if all of them do."""
+        found = self._inspect("image", references)
+        if len(found) == len(references):
+            return {name: normalize_image_id(raw["Id"]) for name, raw in zip(references, found, strict=True)}
+        ids = {}
+        for reference in (
+            references if len(references) > 1 else ()
+        ):  # the output does not say which is missing
+            if image_id := self.image_id(reference):
+                ids[reference] = image_id
+        return ids
+
     def manifest_digest(self, reference: str, platform: str) -> str | None:
         """Return the digest of an image's manifest for a platform; None if unknown, as before Docker 28.1."""
         with suppress(EngineError):

@@ -5,11 +5,11 @@ from __future__ import annotations
 import os
 import subprocess
 import time
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 
 from forge.errors import ForgeError, OperationFailed
@@ -59,28 +59,35 @@ class ContainerHost:
         engine = self._engine
         names = [name for key, name in wanted.items() if key.kind == "service"]
         named = [name for key, name in wanted.items() if key.kind == "volume"]
+        images = {key: name for key, name in wanted.items() if key.kind == "image"}
         with ThreadPoolExecutor() as pool:
             stored = pool.submit(engine.volumes, f"{labels.ENVIRONMENT_ID}={owner.environment_id}", named)
             listing = pool.submit(engine.containers, ("label", labels.ENVIRONMENT_ID), names=names)
-            images = {
-                k: pool.submit(engine.image_id, name) for k, name in wanted.items() if k.kind == "image"
-            }
+            inspecting = pool.submit(engine.image_ids, list(images.values()))
             all_networks = engine.networks()
         matched = match_keys("network", all_networks, owner, wanted)
         found = {key: observe_network(key, network) for key, network in matched.items()}
-        image_ids = {key: image_id for key, image in images.items() if (image_id := image.result())}
-        found |= {k: Observed(k, None, None, Phase.PRESENT, id=image_id) for k, image_id in image_ids.items()}
+        image_ids = inspecting.result()
+        for key, name in images.items():
+            if name in image_ids:
+                found[key] = Observed(key, None, None, Phase.PRESENT, id=image_ids[name])
+        manifest_digest = cache(engine.manifest_digest)
         for key, container in match_keys("service", listing.result(), owner, wanted).items():
-            current = self._with_current_image(container, image_ids.values())
+            current = self._with_current_image(container, image_ids.values(), manifest_digest)
             found[key] = self._observe_service(key, current, {network.id for network in all_networks})
         return found | {v.key: v for v in volumes.observe(stored.result(), listing.result(), owner, wanted)}
 
-    def _with_current_image(self, container: ContainerInfo, known: Collection[str]) -> ContainerInfo:
+    def _with_current_image(
+        self,
+        container: ContainerInfo,
+        known: Collection[str],
+        manifest_digest: Callable[[str, str], str | None],
+    ) -> ContainerInfo:
         """Report the image's new id if only its attestations changed, as after a cached `docker build`."""
         if not known or container.image_id in known or container.manifest is None:
             return container
         platform, digest = container.manifest
-        if self._engine.manifest_digest(container.image, platform) != digest:
+        if manifest_digest(container.image, platform) != digest:
             return container
         return replace(container, image_id=self._engine.image_id(container.image) or container.image_id)
 

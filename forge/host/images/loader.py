@@ -100,10 +100,16 @@ class EngineImages:
     def on_nodes(self, cluster: ClusterResource, references: Collection[str]) -> Mapping[str, str]:
         if cluster.driver is not Driver.KIND or not references:
             return {}
-        running = [node for node in self._nodes((cluster,)) if node.running]
-        listings = _on_each(running, lambda node: kind_nodes.list_images(self._engine, node)).values()
-        ids = {reference: kind_nodes.common_id(listings, reference) for reference in references}
-        return {r: i for r, i in ids.items() if i is not None and self._is_current(r, i)}
+        with ThreadPoolExecutor(1) as pool:
+            in_engine = pool.submit(self._engine.image_ids, list(references))
+            running = [node for node in self._nodes((cluster,)) if node.running]
+            listings = _on_each(running, lambda node: kind_nodes.list_images(self._engine, node)).values()
+        current = {}
+        for reference in references:
+            node_id = kind_nodes.common_id(listings, reference)
+            if node_id is not None and self._is_current(node_id, in_engine.result().get(reference)):
+                current[reference] = node_id
+        return current
 
     def load(
         self,
@@ -220,9 +226,8 @@ class EngineImages:
 
         return _on_each(tuple(targets), locked)
 
-    def _is_current(self, reference: str, node_id: str) -> bool:
+    def _is_current(self, node_id: str, image_id: str | None) -> bool:
         """Whether the nodes have the engine's version of the image, or the engine has none."""
-        image_id = self._engine.image_id(reference)
         return image_id is None or node_id in (image_id, self._records.node_id(image_id))
 
     def _nodes(self, clusters: Sequence[ClusterResource]) -> list[Node]:

@@ -11,8 +11,6 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-import httpx
-
 from forge.errors import Interrupted, OperationFailed
 from forge.host import command
 from forge.host.engine import Engine, EngineError, errors
@@ -105,6 +103,8 @@ def _pull(engine: Engine, reference: str, progress: Progress, cancel: Cancel) ->
 
 async def _pull_until_cancelled(endpoint: str, reference: str, progress: Progress, cancel: Cancel) -> str:
     """On return, asyncio.run cancels the request, and the closed connection ends the engine's pull."""
+    import httpx  # slow, and most commands download nothing
+
     request = asyncio.ensure_future(_pull_by_api(endpoint, reference, PullProgress(progress)))
     while not request.done() and not cancel.is_set():
         await asyncio.wait([request], timeout=_POLL_S)
@@ -115,6 +115,8 @@ async def _pull_until_cancelled(endpoint: str, reference: str, progress: Progres
 
 
 async def _pull_by_api(endpoint: str, reference: str, progress: PullProgress) -> str:
+    import httpx  # slow, and most commands download nothing
+
     name, tag = split_reference(reference)
     transport = httpx.AsyncHTTPTransport(uds=endpoint.removeprefix("unix://"), trust_env=False)
     async with (

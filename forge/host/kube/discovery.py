@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
 
 from kubernetes.dynamic.client import DynamicClient
@@ -22,6 +23,7 @@ class ResourceDiscovery:
     def __init__(self, session: ApiSession) -> None:
         self._session = session
         self._by_version: dict[tuple[DynamicClient, str], ResourceIndex] = {}
+        self._version_locks: dict[str, threading.Lock] = {}
         self._by_name: dict[tuple[DynamicClient, str], ApiResource | None] = {}
 
     def clear(self) -> None:
@@ -33,9 +35,11 @@ class ResourceDiscovery:
         if builtin := BUILTIN.kind(api_version, kind):
             return builtin
         key = self._session.client(), api_version
-        index = self._by_version.get(key)
-        if index is None or index.kind(api_version, kind) is None:
-            index = self._by_version[key] = self.fetch(lambda served: served == api_version)
+        with self._version_locks.setdefault(api_version, threading.Lock()):  # one lookup serves all who wait
+            index = self._by_version.get(key)
+            if index is None or index.kind(api_version, kind) is None:
+                index = self.fetch(lambda served: served == api_version)
+                self._by_version[key] = index
         return index.kind(api_version, kind)
 
     def resolve(self, name: str) -> ApiResource | None:

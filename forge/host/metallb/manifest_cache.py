@@ -9,8 +9,6 @@ import hashlib
 from collections.abc import Mapping
 from pathlib import Path
 
-import httpx
-
 from forge import atomic
 from forge.errors import OperationFailed
 from forge.plan.interfaces.progress import Progress
@@ -62,6 +60,8 @@ def _local(path: Path) -> bytes:
 
 
 def _download(url: str, progress: Progress) -> bytes:
+    import httpx  # slow, and most commands download nothing
+
     progress(f"downloading {url}")
     try:
         with httpx.stream("GET", url, follow_redirects=True, timeout=_TIMEOUT_S) as response:

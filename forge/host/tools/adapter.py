@@ -18,8 +18,6 @@ from functools import partial
 from pathlib import Path
 from typing import IO
 
-import httpx
-
 from forge.errors import OperationFailed, ToolMissing
 from forge.host import command
 from forge.host.kube import kubeconfig
@@ -87,6 +85,8 @@ class LabTools:
         return download(url, sha256, self._cache, cancel)
 
     def http_get(self, url: str, *, ca: bytes | None, timeout_s: float) -> HttpResponse:
+        import httpx  # slow, and most commands download nothing
+
         try:
             context = _tls_context(ca)
             with (

@@ -6,8 +6,6 @@ import hashlib
 from contextlib import suppress
 from pathlib import Path
 
-import httpx
-
 from forge import atomic
 from forge.errors import Interrupted, OperationFailed
 from forge.plan.interfaces.progress import Cancel
@@ -35,6 +33,8 @@ def download(url: str, sha256: str, cache: Path, cancel: Cancel) -> bytes:
 
 def _fetch(url: str, cancel: Cancel) -> bytes:
     """GET a URL, following only HTTPS redirects. Raises OperationFailed FG0738, Interrupted."""
+    import httpx  # slow, and most commands download nothing
+
     data = bytearray()
     try:
         with (

@@ -44,6 +44,10 @@ class Files(Protocol):
         """Return the hex SHA-256 of a file of any size."""
         ...
 
+    def save_digests(self) -> None:
+        """Keep the digests of large files for the next command. Call it only under the lab's lock."""
+        ...
+
     def folder(self, path: str) -> tuple[str, ...] | None:
         """List a directory in sorted order, or return None if the path is not a directory."""
         ...
