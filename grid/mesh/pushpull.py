@@ -25,9 +25,6 @@ TIMEOUT_S: Final = 10.0
 MAX_CONNECTIONS: Final = 16
 """Maximum concurrent connections. Exchanges are rare even with a thousand members."""
 
-_TURNS_TO_SERVE: Final = 6
-"""Event loop iterations between accepting a connection and entering `serve`, plus one spare."""
-
 _SIZE = struct.Struct(">I")
 
 FrameHandler = Callable[[bytes], bytes | None]
@@ -69,16 +66,14 @@ class PushPullServer:
         return len(self._writers)
 
     async def close(self) -> None:
-        """Abort all connections, including those just accepted, and refuse new ones."""
-        for _ in range(_TURNS_TO_SERVE):
-            await asyncio.sleep(0)
+        """Abort all connections, and refuse new ones."""
         self._closed = True
         for writer in self._writers:
             writer.transport.abort()
         await self._idle.wait()
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Handle one connection. This is the callback for `asyncio.start_server`."""
+        """Handle one connection."""
         if self._closed or self.connections >= MAX_CONNECTIONS:
             self._counts["exchange_no_place"] += 1
             writer.close()

@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from typing import Final, assert_never
 
 from grid.mesh.addresses import AddressResolver, HostPort
+from grid.mesh.listener import accepting
 from grid.mesh.pushpull import MAX_FRAME, FrameTooLarge, PushPullServer, push_pull
 from grid.mesh.tcp_failures import TcpFailures
 from grid.seal.aead import MAX_DATAGRAM, DecryptedMessage, DropReason, Keyring
@@ -323,17 +324,14 @@ async def open_mesh(
         lambda: _BatchReader(mesh, udp), sock=udp
     )
     served = PushPullServer(mesh.answer, mesh.counts)
-    server = await asyncio.start_server(served.serve, sock=tcp)
-    try:
-        yield mesh
-    finally:
-        mesh.close()
-        transport.close()
-        # Stop accepting and abort connections first: closing the server can leak those just accepted.
-        asyncio.get_running_loop().remove_reader(tcp)
-        await served.close()
-        server.close()
-        await mesh.closed.wait()  # free the port for a restart
+    async with accepting(group, tcp, served.serve):
+        try:
+            yield mesh
+        finally:
+            mesh.close()
+            transport.close()
+            await served.close()
+            await mesh.closed.wait()  # free the port for a restart
 
 
 def _bind(host: str, port: int) -> tuple[socket.socket, socket.socket]:

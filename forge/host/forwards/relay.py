@@ -11,6 +11,7 @@ import struct
 import threading
 from collections.abc import Iterator
 from contextlib import AsyncExitStack, closing, contextmanager, suppress
+from functools import partial
 
 from forge.errors import ForgeError, OperationFailed
 from forge.host.forwards.endpoints import find_endpoints
@@ -24,8 +25,7 @@ log = logging.getLogger(__name__)
 
 _ATTEMPTS = 3
 """Pods to try for one connection. An EndpointSlice lists a deleted pod for a moment longer."""
-_TURNS_TO_SERVE = 6
-"""Event loop iterations between accepting a connection and entering its handler, plus one spare."""
+_ACCEPT_AGAIN_S = 1.0
 
 
 @contextmanager
@@ -84,12 +84,10 @@ class ServiceRelay:
         done = asyncio.Event()
 
         async def serve() -> None:
-            server = await asyncio.start_server(self._serve_client, sock=listener)
-            await done.wait()
-            loop.remove_reader(listener)  # closing the server first would leak connections just accepted
-            for _ in range(_TURNS_TO_SERVE):
-                await asyncio.sleep(0)
-            server.close()
+            async with asyncio.TaskGroup() as group:
+                accepting = group.create_task(self._serve_clients(listener))
+                await done.wait()
+                accepting.cancel()
 
         def run() -> None:
             with asyncio.Runner(loop_factory=lambda: loop) as runner:
@@ -118,7 +116,24 @@ class ServiceRelay:
                 failure = error
         raise failure
 
-    async def _serve_client(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve_clients(self, listener: socket.socket) -> None:
+        """Accept until cancelled. Closing an `asyncio.Server` would leak the connections just accepted."""
+        listener.setblocking(False)  # noqa: FBT003 - it takes no keyword
+        with listener:
+            async with asyncio.TaskGroup() as clients:
+                while True:
+                    connection = await _accept(listener)
+                    client = clients.create_task(self._serve_client(connection))
+                    client.add_done_callback(partial(_close, connection))  # also if it never starts
+
+    async def _serve_client(self, connection: socket.socket) -> None:
+        try:
+            await self._relay(connection)
+        except Exception:
+            log.exception("a connection failed")  # the others go on
+
+    async def _relay(self, connection: socket.socket) -> None:
+        reader, writer = await asyncio.open_connection(sock=connection)
         writer.transport.set_write_buffer_limits(0)  # so that closing loses nothing
         try:
             async with AsyncExitStack() as stack:
@@ -127,11 +142,34 @@ class ServiceRelay:
             log.warning("%s", error)
             with suppress(OSError):  # a reset, so that the client does not take a cut response for whole
                 linger = struct.pack("ii", 1, 0)
-                writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
-        except asyncio.CancelledError:  # before Python 3.12.8, asyncio logs a cancelled handler as an error
-            writer.transport.abort()  # closing would wait for a client that does not read
+                connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
         finally:
-            writer.close()
+            writer.transport.abort()  # closing would wait for a client that does not read
+
+
+async def _accept(listener: socket.socket) -> socket.socket:
+    """Wait for a connection. `loop.sock_accept` would leak one that arrives as it is cancelled."""
+    loop = asyncio.get_running_loop()
+    while True:
+        readable = asyncio.Event()
+        loop.add_reader(listener, readable.set)
+        try:
+            await readable.wait()
+        finally:
+            loop.remove_reader(listener)
+        try:
+            connection, _ = listener.accept()
+        except (BlockingIOError, ConnectionError):  # the client has left
+            continue
+        except OSError as error:  # such as too many open files
+            log.warning("cannot accept a connection: %s", error)
+            await asyncio.sleep(_ACCEPT_AGAIN_S)
+        else:
+            return connection
+
+
+def _close(connection: socket.socket, _: object) -> None:
+    connection.close()
 
 
 async def _exchange(client: Stream, pod: Stream) -> None:
