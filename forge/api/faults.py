@@ -17,9 +17,9 @@ from forge.api.observations import FAULT, NOTE, RESTORE, FaultSpan, TimelineEven
 from forge.api.runner import OnEvent, Runner, UseCase
 from forge.api.schedule import KINDS, draw
 from forge.api.timeline import Timeline
-from forge.app import fault as use_case
+from forge.app.faults import inject as use_case
+from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions
 from forge.app.log_bundle import workload_logs
-from forge.app.network_fault import ALL_TRAFFIC, TrafficOptions
 from forge.errors import LockHeld, UsageError
 from forge.plan.faults import Direction, Fault, FaultMode, matching_faults, parse
 from forge.spec.links import fraction

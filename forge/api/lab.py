@@ -25,7 +25,7 @@ from forge.api.runner import OnEvent, Runner
 from forge.api.timeline import Timeline
 from forge.api.traffic import Traffic, function_name
 from forge.api.waiting import poll
-from forge.app import clusters, down, evidence, log_bundle, logs, pause, services, stacks, status, up
+from forge.app import clusters, down, evidence, log_bundle, logs, services, stacks, status, stop, up
 from forge.app import lab as labs
 from forge.app.monitor.monitor import Monitor
 from forge.errors import ForgeError, UsageError
@@ -160,7 +160,7 @@ class Lab:
 
     def up(self, *, keep_data: bool = False, on_event: OnEvent | None = None) -> None:
         """Create or update the lab, and end all faults. *keep_data* refuses edits that may delete data."""
-        use_case = pause.start if keep_data and self.is_up else up.up
+        use_case = stop.start if keep_data and self.is_up else up.up
         with self._fault._repairing():
             self._runner.apply(lambda *run: use_case(self._lab, *run), on_event)
 

@@ -14,8 +14,8 @@ from forge.api.observations import CRASH, NOTE, FaultSpan, TimelineEvent
 from forge.api.runner import Runner
 from forge.api.spans import spans_from_log
 from forge.api.traffic import Traffic
-from forge.app import fault_checks
-from forge.app.fault import active_faults
+from forge.app.faults import checks
+from forge.app.faults.inject import active_faults
 from forge.plan.crashes import ServiceRun, crashes
 from forge.state.activity import INJECTED, Activity, ActivityLog, describe
 from forge.state.lock import current_holder
@@ -77,7 +77,7 @@ class Timeline:
             if not holding or not is_steady:
                 return before
             with self.runner.reading() as options:
-                lapses = fault_checks.lapses(self.runner.lab, options)
+                lapses = checks.lapses(self.runner.lab, options)
             if self.faults() == before:  # otherwise another command was changing the faults meanwhile
                 for span in holding:
                     if span.name in lapses:
@@ -87,7 +87,7 @@ class Timeline:
     def find_crashes(self, *, report: bool = True) -> None:
         """Record each crash since the last call as an event, which lasts back to that call."""
         with self._lock:
-            runs = fault_checks.service_runs(self.runner.lab)
+            runs = checks.service_runs(self.runner.lab)
             now = time.time()
             if report and self._runs is not None:
                 for name, how in crashes(self._runs, runs).items():

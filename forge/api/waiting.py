@@ -8,7 +8,7 @@ from functools import partial
 
 from forge.api.observations import NO_CALL, Request
 from forge.api.traffic import call_now, is_not_run
-from forge.host.kube.threads import CallAbandoned, call_until
+from forge.threads import CallAbandoned, call_until
 
 _POLL_S = 0.05
 

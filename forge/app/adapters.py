@@ -80,7 +80,7 @@ class Adapters:
     @property
     def links(self) -> Links:
         if self._runtime == "embedded":
-            from forge.host.embedded.links import EmbeddedLinks
+            from forge.host.embedded.link_tables import EmbeddedLinks
 
             return EmbeddedLinks(self._state_dir)
         from forge.host.engine import Engine
@@ -90,7 +90,7 @@ class Adapters:
 
     def _tool_images(self) -> tuple[str, ...]:
         """A fault must end even if forge.yaml does not load. Forge then finds an image by itself."""
-        from forge.app.reconcile.links import tool_images
+        from forge.app.reconcile.link_sync import tool_images
 
         try:
             return tool_images(self._lab.load().environment)

@@ -10,11 +10,11 @@ from pathlib import Path
 from forge.app import lab as labs
 from forge.app.lab import Lab
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
-from forge.app.reconcile.links import tool_images
+from forge.app.reconcile.link_sync import tool_images
 from forge.app.up import RunOptions
 from forge.errors import ForgeError, ToolMissing
 from forge.host.clusters.kind.preflight import missing_node_images
-from forge.host.embedded.links import why_services_cannot_link
+from forge.host.embedded.link_tables import why_services_cannot_link
 from forge.host.system import machine
 from forge.plan.impairment import LinkResource
 from forge.plan.interfaces.host import Host, PortHolder

@@ -15,8 +15,8 @@ from pathlib import Path
 
 from forge.app import state_cleanup
 from forge.app.clusters import unmerge
-from forge.app.fault import restore_foreign_workloads
-from forge.app.fault_injections import FaultContext
+from forge.app.faults.inject import restore_foreign_workloads
+from forge.app.faults.targets import FaultContext
 from forge.app.lab import DIRECTORY, NAMED_LABS, Lab, now
 from forge.app.reconcile.desired import RuntimeFactories
 from forge.app.reconcile.executor import Executor, ExecutorContext

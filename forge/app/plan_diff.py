@@ -20,9 +20,9 @@ from forge.plan.values import Desired, Key, Owner, Phase, Verb
 from forge.spec.steps import ForEachStep
 from forge.stack.cluster_view import ClusterView
 from forge.stack.handover import HELM_MANAGER, has_forge_fields, release_of
-from forge.stack.helm_crds import chart_crds
-from forge.stack.helm_fields import is_patched
-from forge.stack.helm_handover import ReleaseObjects
+from forge.stack.helm.crds import chart_crds
+from forge.stack.helm.fields import is_patched
+from forge.stack.helm.handover import ReleaseObjects
 from forge.stack.inventory import Identity, identities
 from forge.stack.recreate import is_immutable_error, is_recreatable
 from forge.stack.step_drift import steps_of

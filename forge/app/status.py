@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
-from forge.app.fault_checks import lapses
+from forge.app.faults.checks import lapses
 from forge.app.lab import Lab, now
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
 from forge.app.reconcile.observed import ObservedState, observe_lab

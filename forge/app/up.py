@@ -14,7 +14,7 @@ from forge.app.reconcile.desired import (
     RuntimeFactories,
 )
 from forge.app.reconcile.journal import Journal
-from forge.app.reconcile.links import unsupported_link
+from forge.app.reconcile.link_sync import unsupported_link
 from forge.app.reconcile.preflight import preflight
 from forge.app.reconcile.prepare import PreparedPlan, prepare
 from forge.errors import ForgeError, Unhealthy

@@ -20,7 +20,7 @@ from forge.stack.directories import list_manifests
 from forge.stack.drift import in_parallel, tracked_ref
 from forge.stack.embedded_limits import unserved_kinds
 from forge.stack.handover import with_metadata
-from forge.stack.helm_handover import take_from_chart
+from forge.stack.helm.handover import take_from_chart
 from forge.stack.ignored_fields import DriftCheckedStep, may_have_placeholders
 from forge.stack.manifests import ManifestDocument, read
 from forge.stack.other_labs import other_lab, taken

@@ -2,7 +2,7 @@
 
     in a cluster     cluster > routes, images and certificate Secrets > stack steps, in order;
                      load balancer > the first step that may need it
-    across clusters  a step or service that reads captures.X.k waits for the capturing step; links.py
+    across clusters  a step or service that reads captures.X.k waits for the capturing step; file_order.py
                      adds `after`, and the files that steps pass to each other
     on disk          certificates and secrets precede all stacks; a service waits for the steps that
                      write into its mounts and for the stacks listed in `after`
@@ -26,8 +26,8 @@ from forge.spec.model import Cluster, Environment
 from forge.spec.services import Service
 from forge.spec.steps import ForEachStep, Step
 from forge.stack.expand import leaf_steps
+from forge.stack.file_order import StepLinks
 from forge.stack.late_certificates import late_keys, with_late_certificates
-from forge.stack.links import StepLinks
 from forge.stack.load_balancer import may_install_cni, needs_load_balancer
 from forge.stack.service_env import env_sources
 from forge.stack.template import Scope, TemplateFailed, render

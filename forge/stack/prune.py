@@ -15,8 +15,8 @@ from forge.plan.values import Key, RecordPhase
 from forge.stack.cluster_view import ClusterView
 from forge.stack.coredns import remove_zone
 from forge.stack.handover import without_forge_marks
-from forge.stack.helm_client import uninstall
-from forge.stack.helm_handover import ReleaseObjects
+from forge.stack.helm.client import uninstall
+from forge.stack.helm.handover import ReleaseObjects
 from forge.stack.other_labs import lab_of, other_lab, others_in
 from forge.stack.undo import run_undos
 

@@ -15,7 +15,7 @@ import pytest
 
 from forge.api import Lab, open_lab, parse_bounds
 from forge.api.bounds import invalid
-from forge.app.fault_checks import service_runs
+from forge.app.faults.checks import service_runs
 from forge.app.lab import LabOptions, find
 from forge.errors import ForgeError
 from forge.render.problems import error_text

@@ -9,13 +9,10 @@ import asyncio
 import secrets
 import shlex
 import socket
-import threading
 from collections.abc import AsyncIterator, Callable, Mapping
-from concurrent.futures import Future
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 from aiohttp import web
@@ -23,10 +20,9 @@ from aiohttp import web
 from forge.api import Lab, Snapshot
 from forge.errors import ForgeError, OperationFailed
 from forge.render.problems import error_text
+from forge.threads import in_background
 from forge.ui import guards
 from forge.ui.offers import Offer, offers
-
-T = TypeVar("T")
 
 _STATIC = Path(__file__).parent / "static"
 _MEDIA_TYPES = {".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
@@ -143,22 +139,9 @@ class _Page:
 
 def _view(path: str, read: Callable[[Mapping[str, str]], object]) -> web.RouteDef:
     async def handle(request: web.Request) -> web.Response:
-        body = await _in_daemon(lambda: msgspec.json.encode(read(request.query)))
+        # With `asyncio.to_thread`, a cluster that hangs would fill the pool and delay the exit.
+        reading = in_background(lambda: msgspec.json.encode(read(request.query)))
+        body = await asyncio.wrap_future(reading)
         return web.Response(body=body, content_type="application/json")
 
     return web.get(path, handle)
-
-
-async def _in_daemon(call: Callable[[], T]) -> T:
-    """Unlike `asyncio.to_thread`, a cluster that hangs neither fills a pool nor delays the exit."""
-    result = Future[T]()
-
-    def run() -> None:
-        if result.set_running_or_notify_cancel():
-            try:
-                result.set_result(call())
-            except Exception as error:  # noqa: BLE001 - raised in the caller
-                result.set_exception(error)
-
-    threading.Thread(target=run, daemon=True).start()
-    return await asyncio.wrap_future(result)

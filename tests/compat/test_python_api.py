@@ -15,6 +15,7 @@ import pytest
 from packaging.version import Version
 
 import forge
+from forge import moved
 from tests.kit import release
 
 ALWAYS = (
@@ -104,6 +105,13 @@ def test_a_removed_name_or_changed_parameter_is_noticed(old: str) -> None:
     assert len(list(breaks(ast.parse(old), release, "release"))) == 1
 
 
+@pytest.mark.parametrize(("old", "new"), moved.MOVED.items())
+def test_a_moved_module_has_its_released_name_too(old: str, new: str) -> None:
+    package, _, name = old.rpartition(".")
+    assert importlib.import_module(old) is importlib.import_module(new)
+    assert getattr(importlib.import_module(package), name) is importlib.import_module(new)
+
+
 def test_the_version_differs_from_every_release() -> None:
     assert Version(forge.__version__) > max(map(Version, release.COMMITS))
 
@@ -115,6 +123,13 @@ def test_scripts_that_a_release_installed_still_find_their_function(released, ve
     ].values():
         module, function = target.split(":")
         assert callable(getattr(importlib.import_module(module), function))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", tomllib.loads((release.ROOT / "pyproject.toml").read_text())["project"]["scripts"])
+def test_every_command_prints_its_version(name: str) -> None:
+    said = subprocess.check_output([Path(sys.executable).with_name(name), "--version"], text=True)
+    assert forge.__version__ in said
 
 
 @pytest.mark.slow

@@ -8,7 +8,7 @@ import tarfile
 import pytest
 
 from forge.host.files import LabFiles
-from forge.stack.local_chart import read_chart
+from forge.stack.helm.local_chart import read_chart
 from tests.kit.praxis_forge import read_until, watching
 from tests.real.stack_lab import BOTH_HELMS, MAP
 

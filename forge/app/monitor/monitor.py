@@ -24,7 +24,7 @@ from forge.app.monitor.clusters import LOG_LINES, ClusterReader, Workload
 from forge.app.monitor.drift import Drift, dependencies, read_drift
 from forge.app.monitor.files import WatchedFiles
 from forge.app.monitor.items import Findings, host_addresses, items, workload_id
-from forge.app.monitor.links import link_items
+from forge.app.monitor.link_items import link_items
 from forge.app.monitor.masking import Masker
 from forge.app.monitor.reading import Reading, Result, describe
 from forge.app.monitor.services import LiveService, ServiceReader, learn_environments

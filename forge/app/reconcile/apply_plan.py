@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from forge import catalog
+from forge.app.faults import workloads as workload_faults
 from forge.app.lab import Lab, now
 from forge.app.reconcile.desired import (
     plan_context,
@@ -15,13 +16,12 @@ from forge.app.reconcile.desired import (
 )
 from forge.app.reconcile.executor import Executor, ExecutorContext, retry_transient
 from forge.app.reconcile.journal import Journal
-from forge.app.reconcile.links import LinkSync
+from forge.app.reconcile.link_sync import LinkSync
 from forge.app.reconcile.masking import contains_secret, masked
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.reconcile.rollouts import with_rollouts
 from forge.app.reconcile.service_monitor import ServiceGates
 from forge.errors import ForgeError
-from forge.kinds import fault as faults
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import KIND as FAULT
 from forge.plan.fingerprint import has_other_key
@@ -169,7 +169,7 @@ def restore_fault(journal: Journal, links: LinkSync, key: Key, context: ApplyCon
         if fault.traffic is not None:
             links.end(fault)
             continue
-        if retry_transient(partial(faults.restore, fault, context), context) is not None:
+        if retry_transient(partial(workload_faults.restore, fault, context), context) is not None:
             records = journal.state.resources.values()
             refs = {ref for record in records for ref in record.objects if ref.uid == fault.uid}
             journal.refresh_objects(observe_objects(context.kube(fault.target.cluster), refs))

@@ -59,7 +59,7 @@ def preflight(
 def _ignored_settings(spec: Environment, runtime: str) -> Iterator[str]:
     if runtime != "embedded":
         return
-    from forge.host.embedded.links import why_services_cannot_link
+    from forge.host.embedded.link_tables import why_services_cannot_link
 
     if spec.spec.network is not None and spec.spec.network.subnet is not None:
         yield "the embedded runtime ignores network.subnet and uses loopback addresses"

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import threading
 import time
 from collections.abc import Mapping
+from concurrent.futures import Future
 from dataclasses import replace
+from functools import partial
 
 from forge.app.reconcile.executor import interrupt_error
 from forge.app.reconcile.journal import Journal
@@ -17,6 +18,7 @@ from forge.plan.resources import HealthCheck, ProbeType, ServiceResource
 from forge.plan.values import Condition, Desired, Key, Observed, Phase
 from forge.probes.result import ProbeResult
 from forge.spec.redaction.logs import LogRedactor
+from forge.threads import in_background
 
 LOG_LINES = 20
 """Log lines shown with a service failure; enough for the end of a traceback."""
@@ -100,7 +102,8 @@ class ServiceMonitor:
         self._failures = 0
         self._restarts: int | None = None
         self._next_counted: float | None = None
-        self._probing: _BackgroundProbe | None = None
+        self._probing: Future[ProbeResult] | None = None
+        self._is_counted = False
         self._last_detail = ""
         self._observed: Observed | None = None
         self._observed_at = 0.0
@@ -143,49 +146,22 @@ class ServiceMonitor:
 
         At most one failure counts per interval, so fast polling does not use up `retries`.
         """
-        if self._probing is None or not self._probing.ended.is_set():
+        if self._probing is None or not self._probing.done():
             return None, False
-        probing, self._probing = self._probing, None
-        if probing.error is not None:
-            raise probing.error
-        return probing.result, probing.counted
+        finished = self._probing
+        self._probing = None
+        return finished.result(), self._is_counted
 
     def _probe(self, observed: Observed, check: HealthCheck, now: float) -> None:
         if self._probing is not None:
             return
         if self._next_counted is None:
             self._next_counted = now + check.interval_s
-        counted = now >= self._next_counted
-        if counted:
+        self._is_counted = now >= self._next_counted
+        if self._is_counted:
             self._next_counted = now + check.interval_s
-        self._probing = _BackgroundProbe(self._host, observed, self._resource, check, counted=counted)
-
-
-class _BackgroundProbe:
-    """One health probe in its own thread. `ended` is set once `result` or `error` is available."""
-
-    def __init__(
-        self,
-        host: Host,
-        observed: Observed,
-        resource: ServiceResource,
-        check: HealthCheck,
-        *,
-        counted: bool,
-    ) -> None:
-        self.counted = counted
-        self.ended = threading.Event()
-        self.result: ProbeResult | None = None
-        self.error: BaseException | None = None
-
-        def run() -> None:
-            try:
-                self.result = host.probe(observed, resource, check)
-            except BaseException as error:  # noqa: BLE001 - re-raised by the polling thread
-                self.error = error
-            self.ended.set()
-
-        threading.Thread(target=run, name=f"probe {observed.key}", daemon=True).start()
+        probe = partial(self._host.probe, observed, self._resource, check)
+        self._probing = in_background(probe, f"probe {observed.key}")
 
 
 def _is_up(observed: Observed | None) -> bool:

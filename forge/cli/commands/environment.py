@@ -131,11 +131,11 @@ def stop(flags: GlobalFlags) -> None:
 
     Existing clusters keep running. Works without a valid forge.yaml.
     """
-    from forge.app import pause
+    from forge.app import stop as stopping
     from forge.cli.signals import cancel_on_signal
 
     with session(flags) as (lab, console), cancel_on_signal(console.note_from_signal) as cancel:
-        stopped = list(map(str, pause.stop(lab, console.note, cancel)))
+        stopped = list(map(str, stopping.stop(lab, console.note, cancel)))
         hint = console.hint("The lab is stopped; `praxis-forge start` resumes it.")
         console.result([*(f"stopped {key}" for key in stopped), hint], {"stopped": stopped})
 
@@ -147,13 +147,13 @@ def start(flags: GlobalFlags, *, parallel: Parallel = PARALLEL, timeout: Timeout
 
     Like `up`, it applies edits to forge.yaml, but refuses those that may delete data.
     """
-    from forge.app import pause
+    from forge.app import stop as stopping
     from forge.app.up import RunOptions
     from forge.cli.runner import run_plan
 
     with session(flags) as (lab, console):
         request = RunOptions(parallel=parallel, timeout_s=timeout)
-        run_plan("start", console, lambda listener, cancel: pause.start(lab, listener, cancel, request))
+        run_plan("start", console, lambda listener, cancel: stopping.start(lab, listener, cancel, request))
 
 
 @app.command()
@@ -179,7 +179,7 @@ def resume(flags: GlobalFlags, *, timeout: Timeout = TIMEOUT_S) -> None:
 
     If its processes have ended meanwhile, as after a reboot, this runs `start`.
     """
-    from forge.app import pause
+    from forge.app import stop as stopping
     from forge.app import suspend as use_case
     from forge.app.up import RunOptions
     from forge.cli.runner import run_plan
@@ -191,7 +191,9 @@ def resume(flags: GlobalFlags, *, timeout: Timeout = TIMEOUT_S) -> None:
             resumed = use_case.resume(lab, console.note, cancel, request)
         if resumed.ended:
             console.note(f"{', '.join(map(str, resumed.ended))} ended during the break; starting the lab")
-            run_plan("resume", console, lambda listener, cancel: pause.start(lab, listener, cancel, request))
+            run_plan(
+                "resume", console, lambda listener, cancel: stopping.start(lab, listener, cancel, request)
+            )
             return
         running = list(map(str, resumed.running))
         lines = [f"resumed {key}" for key in running] or ["The lab is not suspended."]

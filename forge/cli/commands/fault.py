@@ -15,7 +15,7 @@ from forge.cli.session import session
 from forge.errors import UsageError
 
 if TYPE_CHECKING:
-    from forge.app.network_fault import TrafficOptions
+    from forge.app.faults.network import TrafficOptions
 
 app = typer.Typer(
     help="Inject faults into services, workloads or clusters.\n\n"
@@ -87,7 +87,13 @@ def stop(
     duration: Duration = None,
     timeout: Timeout = TIMEOUT_S,
 ) -> None:
-    """Stop targets gracefully until `fault restore`."""
+    """Stop targets gracefully until `fault restore`.
+
+    \b
+    Examples:
+      praxis-forge fault stop web
+      praxis-forge fault stop east/shop/deployment/api --for 30s
+    """
     _inject(flags, names, "stop", timeout, duration, grace=grace)
 
 
@@ -99,6 +105,11 @@ def kill(
     """SIGKILL services or workloads until `fault restore`.
 
     Returns when the processes have exited. In an `existing` cluster, pods get SIGTERM first.
+
+    \b
+    Examples:
+      praxis-forge fault kill primary
+      praxis-forge fault kill east/statefulset/db
     """
     _inject(flags, names, "kill", timeout, duration)
 
@@ -111,6 +122,10 @@ def pause(
     """Freeze services or workloads until `fault restore`.
 
     They keep their memory and connections, and answer nothing. Not for workloads of an `existing` cluster.
+
+    \b
+    Examples:
+      praxis-forge fault pause web --for 10s
     """
     _inject(flags, names, "pause", timeout, duration)
 
@@ -130,6 +145,11 @@ def partition(
 
     With --peer, only from those. They keep running, and this machine still reaches their ports and API.
     Of an embedded cluster, only traffic to load-balancer addresses and node ports is cut.
+
+    \b
+    Examples:
+      praxis-forge fault partition east
+      praxis-forge fault partition web --peer db --direction out
     """
     _inject(flags, names, "partition", timeout, duration, traffic=_traffic(peers, direction))
 
@@ -154,6 +174,11 @@ def delay(
     """Delay traffic until `fault restore`.
 
     The delay is one way, and adds to that of a declared link.
+
+    \b
+    Examples:
+      praxis-forge fault delay east --by 200ms --jitter 20ms
+      praxis-forge fault delay web --peer db --by 1s --for 1m
     """
     traffic = _traffic(peers, direction, delay_s=by, jitter_s=jitter or 0.0)
     _inject(flags, names, "delay", timeout, duration, traffic=traffic)
@@ -177,12 +202,16 @@ def loss(
     """Drop packets at random until `fault restore`.
 
     On the embedded runtime a TCP stream loses nothing, and stalls as for a retransmission instead.
+
+    \b
+    Examples:
+      praxis-forge fault loss east --percent 5
     """
     _inject(flags, names, "loss", timeout, duration, traffic=_traffic(peers, direction, loss=percent / 100))
 
 
 def _traffic(peers: list[str] | None, direction: str, **values: float) -> TrafficOptions:
-    from forge.app.network_fault import TrafficOptions
+    from forge.app.faults.network import TrafficOptions
     from forge.plan.faults import Direction
 
     return TrafficOptions(tuple(peers or ()), Direction(direction), **values)
@@ -198,8 +227,8 @@ def _inject(
     grace: float = 10.0,
     traffic: TrafficOptions | None = None,
 ) -> None:
-    from forge.app import fault as use_case
-    from forge.app.network_fault import ALL_TRAFFIC
+    from forge.app.faults import inject as use_case
+    from forge.app.faults.network import ALL_TRAFFIC
     from forge.app.up import RunListener
     from forge.cli.signals import cancel_on_signal
     from forge.plan.faults import FaultMode
@@ -238,8 +267,14 @@ def restore(
     parallel: Parallel = PARALLEL,
     timeout: Timeout = TIMEOUT_S,
 ) -> None:
-    """End faults and wait until their targets are ready."""
-    from forge.app import fault as use_case
+    """End faults and wait until their targets are ready.
+
+    \b
+    Examples:
+      praxis-forge fault restore web
+      praxis-forge fault restore --all
+    """
+    from forge.app.faults import inject as use_case
     from forge.app.up import RunOptions
     from forge.cli.runner import run_plan
 
@@ -258,8 +293,13 @@ def restore(
 @app.command("list")
 @global_flags(*LAB, "output", read_only=True)
 def list_(flags: GlobalFlags) -> None:
-    """List the active faults."""
-    from forge.app.fault import active_faults
+    """List the active faults.
+
+    \b
+    Examples:
+      praxis-forge fault list --output json
+    """
+    from forge.app.faults.inject import active_faults
     from forge.render.faults import faults_json, faults_lines
 
     with session(flags, search=()) as (lab, console):

@@ -15,8 +15,8 @@ from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.machinery.values import Event, Json
 from forge.embedded.lb import balancer, frontends, pools
 from forge.embedded.lb.frontends import Address, Frontend
+from forge.embedded.lb.impairments import Links
 from forge.embedded.lb.interface import NetworkInterface
-from forge.embedded.lb.links import Links
 from forge.embedded.lb.partition import Partition
 from forge.embedded.node.objects import SERVICES, SLICES, ObjectClient, name_of
 from forge.embedded.node.recorder import EventRecorder

@@ -11,8 +11,8 @@ import threading
 from forge.embedded.api.controllers import runner
 from forge.embedded.daemon import ClusterSettings, RunningCluster
 from forge.embedded.lb.balancer import LoadBalancerController
+from forge.embedded.lb.impairments import Links
 from forge.embedded.lb.interface import NetworkInterface
-from forge.embedded.lb.links import Links
 from forge.embedded.lb.partition import RELOAD_SIGNAL, Partition
 from forge.embedded.lb.proxy import ServiceProxy
 from forge.embedded.node.controllers.deployments import DeploymentController

@@ -24,11 +24,11 @@ from forge.host.kube.discovery import ResourceDiscovery
 from forge.host.kube.labels import label_for_apply
 from forge.host.kube.retry import WRITE_BUDGET_S, RetryBudget
 from forge.host.kube.session import MAX_SINGLE_GETS, METADATA, METADATA_LIST, ApiSession
-from forge.host.kube.threads import parallel_map
 from forge.plan.interfaces.kube import ExistingCallback, IntentCallback
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef
 from forge.plan.values import Owner
+from forge.threads import parallel_map
 
 _WORKERS = 8
 """Enough to hide the round trips, and few enough for a small API server."""

@@ -18,7 +18,6 @@ from forge.host.kube.discovery import ResourceDiscovery
 from forge.host.kube.namespace_contents import list_user_objects
 from forge.host.kube.retry import WRITE_BUDGET_S, RetryBudget
 from forge.host.kube.session import MAX_SINGLE_GETS, METADATA, METADATA_LIST, ApiSession
-from forge.host.kube.threads import parallel_map
 from forge.host.kube.watch import ObjectWatch
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.kube import ExistingCallback, IntentCallback
@@ -26,6 +25,7 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef
 from forge.plan.ownership import MANAGED
 from forge.plan.values import Owner
+from forge.threads import parallel_map
 
 _ENDPOINT_ID = "endpoint-"
 _IDENTITY_BUDGET_S = 0.5

@@ -11,7 +11,7 @@ from kubernetes.dynamic.resource import ResourceList
 from forge.host.kube import errors
 from forge.host.kube.api_resources import BUILTIN, ApiResource, ResourceIndex
 from forge.host.kube.session import ApiSession
-from forge.host.kube.threads import parallel_map
+from forge.threads import parallel_map
 
 _ACTION = "discover API resources"
 _WORKERS = 8

@@ -23,7 +23,7 @@ from kubernetes.config.kube_config import ConfigNode
 
 from forge.errors import OperationFailed, ToolMissing
 from forge.host.kube.kubeconfig import InvalidKubeconfig, KubeContext
-from forge.host.kube.threads import CallAbandoned, call_until
+from forge.threads import CallAbandoned, call_until
 
 TIMEOUT_S = 60.0
 """Applies without a terminal, where a plugin that waits for a login would never return."""

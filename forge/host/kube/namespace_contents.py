@@ -8,8 +8,8 @@ from forge.host.kube.api_resources import ApiResource
 from forge.host.kube.apply import object_ref
 from forge.host.kube.discovery import ResourceDiscovery
 from forge.host.kube.session import METADATA_LIST, ApiSession
-from forge.host.kube.threads import parallel_map
 from forge.plan.objects import Object, ObjectRef
+from forge.threads import parallel_map
 
 _WORKERS = 8
 _TELEMETRY_KINDS: Final = frozenset(

@@ -21,8 +21,8 @@ from forge.errors import ForgeError, Interrupted
 from forge.host.kube import errors, exec_plugin, kubeconfig
 from forge.host.kube.api_client import ContextApiClient, connection_failure
 from forge.host.kube.retry import ApiFailure, RetryBudget
-from forge.host.kube.threads import CallAbandoned, call_until
 from forge.plan.interfaces.progress import Cancel
+from forge.threads import CallAbandoned, call_until
 
 T = TypeVar("T")
 METADATA = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json"

@@ -20,9 +20,9 @@ from forge.host.kube.api_resources import ApiResource
 from forge.host.kube.discovery import ResourceDiscovery
 from forge.host.kube.retry import RetryBudget
 from forge.host.kube.session import ApiSession
-from forge.host.kube.threads import CANCEL_POLL_S
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.objects import Object, ObjectRef
+from forge.threads import CANCEL_POLL_S
 
 _RECONNECT_S = 0.5
 _DISCOVERY_INTERVAL_S = 1.0

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from forge.stack.helm_client import uninstall
+from forge.stack.helm.client import uninstall
 from forge.stack.steps.helm import HelmStep
 from forge.stack.task import StepResult, StepTask
 

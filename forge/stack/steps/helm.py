@@ -20,18 +20,18 @@ from forge.plan.interfaces.tools import CommandResult
 from forge.plan.objects import Chart, HelmRelease, Object, ObjectRef, StepOutput
 from forge.plan.ownership import ENVIRONMENT, ENVIRONMENT_ID, is_owned
 from forge.spec.fields import Flag, Label, NonBlank, RelativePath, Text, field_error
-from forge.stack.chart_build import may_have_crds, needs_download
 from forge.stack.commands import command_failed, kube_contexts, secrets_to_mask
 from forge.stack.directories import list_files
 from forge.stack.drift import in_parallel, tracked_ref
 from forge.stack.embedded_limits import unserved_kinds
 from forge.stack.handover import has_forge_fields, without_forge_marks
-from forge.stack.helm_chart import ChartOptions, chart_arguments, local_chart, render
-from forge.stack.helm_client import HelmClient
-from forge.stack.helm_crds import apply_crds
-from forge.stack.helm_fields import reapply
-from forge.stack.helm_handover import ReleaseObjects, is_known, reset_adopted, take_into_chart
-from forge.stack.helm_storage import located_objects, record_ref, with_status
+from forge.stack.helm.chart import ChartOptions, chart_arguments, local_chart, render
+from forge.stack.helm.chart_build import may_have_crds, needs_download
+from forge.stack.helm.client import HelmClient
+from forge.stack.helm.crds import apply_crds
+from forge.stack.helm.fields import reapply
+from forge.stack.helm.handover import ReleaseObjects, is_known, reset_adopted, take_into_chart
+from forge.stack.helm.storage import located_objects, record_ref, with_status
 from forge.stack.ignored_fields import DriftCheckedStep
 from forge.stack.inputs import File, StepInput, digest, is_local
 from forge.stack.namespaces import DefaultNamespaces

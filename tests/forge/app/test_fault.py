@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from forge.app import fault as use_case
+from forge.app.faults import inject as use_case
+from forge.app.faults import workloads as kinds_fault
 from forge.app.reconcile.journal import Journal
 from forge.app.status import status
 from forge.errors import UsageError
-from forge.kinds import fault as kinds_fault
 from forge.plan.faults import Fault, FaultMode
 from forge.plan.objects import ObjectRef
 from forge.plan.values import Key, Observed, Owner, Phase, Recorded, RecordPhase

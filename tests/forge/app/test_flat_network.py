@@ -8,7 +8,8 @@ from itertools import combinations
 
 import pytest
 
-from forge.app import fault, pause
+from forge.app import stop as pause
+from forge.app.faults import inject as fault
 from forge.app.lab import LabOptions, find
 from forge.app.up import plan
 from forge.errors import UsageError

@@ -8,8 +8,11 @@ from dataclasses import replace
 
 import pytest
 
-from forge.app import fault, fault_timer, pause, services
-from forge.app.network_fault import TrafficOptions
+from forge.app import services
+from forge.app import stop as pause
+from forge.app.faults import inject as fault
+from forge.app.faults import timer as fault_timer
+from forge.app.faults.network import TrafficOptions
 from forge.app.status import status
 from forge.app.up import up as run_up
 from forge.errors import ForgeError, OperationFailed

@@ -5,8 +5,10 @@ import threading
 
 import pytest
 
-from forge.app import fault, pause, stacks
+from forge.app import stacks
+from forge.app import stop as pause
 from forge.app import up as up_case
+from forge.app.faults import inject as fault
 from forge.errors import UsageError
 from forge.plan.faults import FaultMode
 from tests.kit.fake_adapters import FakeClusterLab

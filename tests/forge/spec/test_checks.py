@@ -13,7 +13,6 @@ from forge.spec.rules import (
     clusters,
     flat_network,
     images,
-    links,
     mounts,
     names,
     paths,
@@ -26,6 +25,7 @@ from forge.spec.rules import (
     variables,
     writes,
 )
+from forge.spec.rules import link_ends as links
 from tests.forge.spec.reading import problems
 
 MODULES = (

@@ -12,8 +12,8 @@ from forge.plan.resources import StepResource
 from forge.plan.values import Owner
 from forge.stack.cluster_view import ClusterView
 from forge.stack.handover import HELM_MANAGER, has_forge_fields, release_of, to_forge, to_helm
-from forge.stack.helm_fields import reapply
-from forge.stack.helm_storage import decode, release_objects, without_objects
+from forge.stack.helm.fields import reapply
+from forge.stack.helm.storage import decode, release_objects, without_objects
 from forge.stack.inventory import identities
 from forge.stack.other_labs import revisions
 from forge.stack.string_data import data_claim, with_data_only

@@ -6,8 +6,8 @@ import threading
 
 import pytest
 
+from forge.app.faults import workloads as faults
 from forge.errors import Interrupted, OperationFailed, Unhealthy
-from forge.kinds import fault as faults
 from forge.plan.faults import FaultMode
 from forge.plan.objects import Object
 from forge.plan.resources import Driver

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from forge import atomic
-from forge.embedded.lb import links, partition
+from forge.embedded.lb import impairments, partition
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.socket_calls import why_unsupported
 from forge.embedded.process.wire import SupervisorPaths
@@ -40,7 +40,7 @@ class EmbeddedLinks:
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:  # noqa: ARG002 - everything is rewritten
         clusters = embedded_faults.embedded_clusters(self._state_dir)
         texts = {name: json.dumps(self._peers(Key("cluster", name), wanted)) for name in clusters}
-        embedded_faults.publish(self._state_dir, texts, links.WANTED, links.APPLIED)
+        embedded_faults.publish(self._state_dir, texts, impairments.WANTED, impairments.APPLIED)
         paths = _service_paths(wanted)
         if not self._supervisor.folder.is_dir() or not (paths or self._supervisor.links.exists()):
             return
@@ -61,7 +61,8 @@ class EmbeddedLinks:
             own, folder = Key("cluster", name), embedded_faults.data_folder(self._state_dir, name)
             is_running = embedded_faults.daemon_pid(self._state_dir, name) is not None
             known = [
-                _read(folder / file) for file in (links.WANTED, *([links.APPLIED] if is_running else ()))
+                _read(folder / file)
+                for file in (impairments.WANTED, *([impairments.APPLIED] if is_running else ()))
             ]
             for peer, settings in self._peers(own, wanted).items():
                 if any(one.get(peer) != settings for one in known):

@@ -12,11 +12,11 @@ from forge.errors import OperationFailed
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import Chart, HelmRelease
-from forge.stack.chart_build import build, needs_build
 from forge.stack.commands import command_failed, kube_contexts
-from forge.stack.helm_storage import split_crds
+from forge.stack.helm.chart_build import build, needs_build
+from forge.stack.helm.local_chart import LocalChart, read_chart
+from forge.stack.helm.storage import split_crds
 from forge.stack.inputs import is_local
-from forge.stack.local_chart import LocalChart, read_chart
 from forge.stack.step import StepSources
 
 _VALUES = "{values}"

@@ -1,4 +1,4 @@
-"""Run blocking API calls in parallel, or so that the caller can stop waiting for them."""
+"""Run blocking calls in parallel, or so that the caller can stop waiting for them."""
 
 from __future__ import annotations
 
@@ -35,17 +35,25 @@ def parallel_map(function: Callable[[T], R], items: Sequence[T], workers: int) -
         return list(pool.map(call, items))
 
 
-def call_until(function: Callable[[], R], should_stop: Callable[[], bool]) -> R:
-    """Return the result of *function*. Raises CallAbandoned once *should_stop* is true."""
+def in_background(function: Callable[[], R], name: str | None = None) -> Future[R]:
+    """Call a function in a thread of its own. Unlike in a pool, a call that hangs does not delay the exit."""
     future: Future[R] = Future()
 
     def run() -> None:
+        if not future.set_running_or_notify_cancel():
+            return
         try:
             future.set_result(function())
         except BaseException as error:  # noqa: BLE001 - raised in the caller
             future.set_exception(error)
 
-    threading.Thread(target=run, daemon=True).start()
+    threading.Thread(target=run, name=name, daemon=True).start()
+    return future
+
+
+def call_until(function: Callable[[], R], should_stop: Callable[[], bool]) -> R:
+    """Return the result of *function*. Raises CallAbandoned once *should_stop* is true."""
+    future = in_background(function)
     while not wait([future], CANCEL_POLL_S).done:
         if should_stop():
             raise CallAbandoned

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from forge.app.faults import workloads
+from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions, network_fault
 from forge.app.lab import Lab, now
-from forge.app.network_fault import ALL_TRAFFIC, TrafficOptions, network_fault
 from forge.app.reconcile.journal import Journal
-from forge.app.reconcile.links import LinkSync, unsupported_paths
+from forge.app.reconcile.link_sync import LinkSync, unsupported_paths
 from forge.errors import UsageError
-from forge.kinds import fault as faults
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import (
     API_VERSION,
@@ -265,14 +265,14 @@ def _workload_injection(context: FaultContext, target: FaultTarget, how: FaultMo
     if how is FaultMode.PAUSE and context.adapters.clusters.driver(target.cluster) is Driver.EXISTING:
         why = f"{target.cluster} is an existing cluster, whose nodes Forge cannot reach"
         raise _unsupported(f"cannot pause {name}", why, "stop or kill the workload instead")
-    count = faults.replicas(instance)
+    count = workloads.replicas(instance)
     if not count and not _has_fault(context, name):
         raise _not_running(name, "it has 0 replicas")
 
     def act(fault: Fault) -> None:
-        faults.inject(fault, context.apply_context(name))
+        workloads.inject(fault, context.apply_context(name))
 
-    return Fault(name, how, now(), count, meta["uid"], faults.generation(instance)), act
+    return Fault(name, how, now(), count, meta["uid"], workloads.generation(instance)), act
 
 
 def _find_workload(context: FaultContext, target: FaultTarget, kube: Kube) -> Object:

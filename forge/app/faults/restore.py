@@ -13,7 +13,7 @@ from dataclasses import replace
 from forge.app.lab import Lab, now
 from forge.app.reconcile.apply_plan import restore_fault
 from forge.app.reconcile.journal import Journal
-from forge.app.reconcile.links import LinkSync
+from forge.app.reconcile.link_sync import LinkSync
 from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.app.up import RunListener, RunOptions, up
 from forge.errors import ForgeError, Interrupted, LockHeld, OperationFailed

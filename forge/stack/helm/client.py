@@ -14,8 +14,8 @@ from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.interfaces.tools import CommandResult
 from forge.plan.objects import HelmRelease, Object
 from forge.stack.commands import command_failed
-from forge.stack.helm_handover import ReleaseObjects
-from forge.stack.helm_storage import release_objects
+from forge.stack.helm.handover import ReleaseObjects
+from forge.stack.helm.storage import release_objects
 from forge.stack.other_labs import other_lab
 
 

@@ -2,8 +2,10 @@
 
 import pytest
 
-from forge.app import fault, pause, services, stacks
+from forge.app import services, stacks
+from forge.app import stop as pause
 from forge.app.environments import environments
+from forge.app.faults import inject as fault
 from forge.app.status import status
 from forge.errors import Interrupted, OperationFailed, UsageError
 from forge.plan.faults import FaultMode

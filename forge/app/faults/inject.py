@@ -6,16 +6,15 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 
-from forge.app import fault_timer
-from forge.app.fault_injections import FaultContext, network_injections, parse_target, whole_injections
-from forge.app.fault_restore import end_faults
+from forge.app.faults import timer, workloads
+from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions, check_duration, impairment_of
+from forge.app.faults.restore import end_faults
+from forge.app.faults.targets import FaultContext, network_injections, parse_target, whole_injections
 from forge.app.lab import Lab, now, require_running
-from forge.app.network_fault import ALL_TRAFFIC, TrafficOptions, check_duration, impairment_of
 from forge.app.reconcile.journal import Journal
-from forge.app.reconcile.links import LinkSync, tool_images
+from forge.app.reconcile.link_sync import LinkSync, tool_images
 from forge.app.up import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, UsageError
-from forge.kinds import fault as faults
 from forge.plan.faults import (
     Fault,
     FaultMode,
@@ -72,9 +71,7 @@ def inject(  # noqa: PLR0913 - the options of six commands
         def record(fault: Fault) -> Fault:
             return context.journal.add_fault(replace(fault, until=duration_s and now() + duration_s))
 
-        with (
-            fault_timer.started(lab, [fault.name for fault, _ in injections]) if duration_s else nullcontext()
-        ):
+        with timer.started(lab, [fault.name for fault, _ in injections]) if duration_s else nullcontext():
             injected = []
             for fault, act in injections:
                 injected.append(record(replace(fault, at=now())))
@@ -91,7 +88,7 @@ def reinstate(
         active = {(fault.name, fault.at) for fault in context.state.faults}
         wanted = [fault for fault in earlier if (fault.name, fault.at) in active]
         timed = [fault.name for fault in wanted if fault.until is not None]
-        with fault_timer.started(lab, timed) if timed else nullcontext():
+        with timer.started(lab, timed) if timed else nullcontext():
             for fault in wanted:
                 context.journal.add_fault(fault)
             if any(fault.traffic for fault in wanted):
@@ -128,7 +125,7 @@ def restore_foreign_workloads(context: FaultContext, observed: Mapping[Key, Obse
         if not fault.uid or fault.uid in ours or cluster is None or not cluster.kept:
             continue
         try:
-            faults.restore(fault, context.apply_context(fault.name))
+            workloads.restore(fault, context.apply_context(fault.name))
         except ForgeError as error:
             context.note(
                 f"cannot scale {fault.name} back to {fault.replicas} replicas: {error.why or error.what}"

@@ -12,7 +12,7 @@ import tarfile
 from collections.abc import Mapping, Sequence
 
 from forge.errors import OperationFailed
-from forge.stack.local_chart import Dependency, LocalChart
+from forge.stack.helm.local_chart import Dependency, LocalChart
 from forge.stack.step import StepSources
 
 _VERSION = r"v?\d+\.\d+\.\d+([-+][\w.+-]+)?"

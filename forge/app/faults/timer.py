@@ -1,0 +1,112 @@
+"""End faults when their duration is over: `python -m forge.app.faults.timer CONFIG STATE_DIR NAME...`.
+
+The command that injects them starts this process first, in a session of its own, so they also end if that
+command is killed. The timer follows the state, and exits when none of its faults has a deadline any more. If
+it fails or dies, `status` and `fault list` report the fault as overdue.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+import forge
+from forge.app.faults.restore import end_faults
+from forge.app.lab import Lab, LabOptions, now
+from forge.app.up import DEFAULTS, RunListener, RunOptions
+from forge.errors import ForgeError, OperationFailed
+from forge.plan.faults import Fault
+
+LOG: Final = "runtime/.fault-timer.log"
+_POLL_S: Final = 0.5
+_SUSPENDED_POLL_S: Final = 2.0
+_RETRY_S: Final = 5.0
+_ATTEMPTS: Final = 12
+
+
+@contextmanager
+def started(lab: Lab, names: Collection[str]) -> Iterator[None]:
+    """Start a timer, which begins to read the state when the block or this process ends."""
+    packages = filter(None, (str(Path(forge.__file__).parent.parent), os.environ.get("PYTHONPATH")))
+    try:
+        (lab.state_dir / LOG).parent.mkdir(mode=0o700, exist_ok=True)
+        with (lab.state_dir / LOG).open("ab") as log:
+            process = subprocess.Popen(
+                [sys.executable, "-P", "-m", __name__, str(lab.config), str(lab.state_dir), *names],
+                env={**os.environ, "PYTHONPATH": os.pathsep.join(packages)},  # forge.yaml may read the rest
+                stdin=subprocess.PIPE,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+    except OSError as error:
+        raise OperationFailed(
+            "FG0828", "cannot start the fault's timer", why=str(error), changed=False
+        ) from error
+    try:
+        yield
+    finally:
+        threading.Thread(target=process.communicate, daemon=True).start()  # closes its stdin, and reaps it
+
+
+def end_expired(lab: Lab, names: Collection[str], request: RunOptions = DEFAULTS) -> None:
+    """Restore those of the faults whose time is over. Raises ForgeError."""
+    due = [fault for fault in _timed(lab, names) if fault.until is not None and fault.until <= now()]
+    if not due:
+        return
+
+    def require_unchanged() -> None:
+        if not set(due) <= set(_timed(lab, names)):
+            raise _not_ended(due, "another command has changed it meanwhile")
+
+    listener = RunListener(lambda _: None, lambda _: None, lambda _: None)
+    same = replace(lab, options=replace(lab.options, runtime=lab.state().runtime))
+    _, outcome = end_faults(same, due, listener, threading.Event(), request, require_unchanged)
+    for error in outcome.failed.values():
+        raise _not_ended(due, str(error))
+
+
+def _timed(lab: Lab, names: Collection[str]) -> list[Fault]:
+    """A lab that is stopped or going down has none: `start` ends every fault."""
+    state = lab.store.read()
+    last = state.last_operation if state else None
+    is_going = last is not None and (last.command, last.outcome) == ("down", "running")
+    faults = () if state is None or state.is_stopped or is_going else state.faults
+    return [fault for fault in faults if fault.name in names and fault.until is not None]
+
+
+def _is_suspended(lab: Lab) -> bool:
+    state = lab.store.read()
+    return state is not None and state.suspension is not None
+
+
+def _not_ended(faults: Collection[Fault], why: str) -> OperationFailed:
+    return OperationFailed("FG0828", f"cannot end {', '.join(map(str, faults))}", why=why)
+
+
+def main(config: str, state_dir: str, *names: str) -> None:
+    sys.stdin.read()
+    lab, failures = Lab(Path(config), Path(state_dir), LabOptions()), 0
+    while failures < _ATTEMPTS and (faults := _timed(lab, names)):
+        if _is_suspended(lab):  # faults that are due end right after `resume`
+            time.sleep(_SUSPENDED_POLL_S)
+            continue
+        time.sleep(max(0.0, min(_POLL_S, *((fault.until or 0.0) - now() for fault in faults))))
+        try:
+            end_expired(lab, names)
+        except ForgeError as error:
+            failures += 1
+            sys.stderr.write(f"{time.strftime('%F %T')} {error}\n")
+            time.sleep(_RETRY_S if _timed(lab, names) else 0.0)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
