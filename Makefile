@@ -17,6 +17,8 @@ install = (index=$(INDEX); [ -z "$$index" ] || export UV_DEFAULT_INDEX="$$index"
   || { echo "uv failed; installing with pip instead, which is slower"; $(PIP) $(1); }
 # Without bytecode, each of a lab's processes would compile its imports again.
 unexport PYTHONDONTWRITEBYTECODE
+# The tests must see output buffered as users do.
+unexport PYTHONUNBUFFERED
 
 .DEFAULT_GOAL := help
 .PHONY: help lab lab-down image lock compiled real-tools test test-slow test-real test-compiled test-long test-real-long lint docs format bench bench-edge oracle clean

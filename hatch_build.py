@@ -1,8 +1,10 @@
 """Compiles the gateway's request path ahead of time, when a wheel is built or the project is installed.
 
-    PRAXIS_COMPILE=auto   the default: compile where it can be done, else build the wheel without
-    PRAXIS_COMPILE=1      compile, or fail
     PRAXIS_COMPILE=0      the wheel is pure Python, as an editable install always is
+    PRAXIS_COMPILE=1      compile, or fail
+    PRAXIS_COMPILE=auto   compile where it can be done, else build the wheel without
+
+Compiling takes minutes and only the gateway gains from it, so the default is not to.
 
 Installers hide the output of a successful build, so the reason for not compiling goes into the wheel, where
 `praxis-edge --version` and the start-up log read it.
@@ -62,9 +64,11 @@ class MypycBuildHook(BuildHookInterface[Any]):
         if version == "editable":
             return
         build_data["force_include"] |= _bundled_files(Path(self.root), self.config["bundle"])
-        if _compile_mode() == "0":
-            return
         folder = self._folder = Path(tempfile.mkdtemp(prefix="praxis-compile-"))
+        if _compile_mode() == "0":
+            if not os.environ.get("PRAXIS_COMPILE"):
+                _include_reason("PRAXIS_COMPILE=1 was not set for the install", folder, build_data)
+            return
         try:
             if reason := _missing_prerequisite():
                 raise CannotCompile(reason)
@@ -76,8 +80,7 @@ class MypycBuildHook(BuildHookInterface[Any]):
             is_plain = isinstance(error, CannotCompile)
             reason = str(error) if is_plain else f"compiling failed, {type(error).__name__}: {error}"
             self.app.display_warning(f"the gateway is not compiled: {reason}")
-            (folder / "why").write_text(f"{reason}\n", "utf-8")
-            build_data["force_include"][str(folder / "why")] = _REASON_FILE
+            _include_reason(reason, folder, build_data)
             return
         build_data["force_include"] |= {str(path): name for path, name in made}
         build_data["pure_python"] = False
@@ -86,6 +89,11 @@ class MypycBuildHook(BuildHookInterface[Any]):
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:  # noqa: ARG002
         if self._folder is not None:
             shutil.rmtree(self._folder, ignore_errors=True)
+
+
+def _include_reason(reason: str, folder: Path, build_data: dict[str, Any]) -> None:
+    (folder / "why").write_text(f"{reason}\n", "utf-8")
+    build_data["force_include"][str(folder / "why")] = _REASON_FILE
 
 
 def _bundled_files(root: Path, names: list[str]) -> dict[str, str]:
@@ -106,7 +114,7 @@ def _has_cel_wheel() -> bool:
 
 
 def _compile_mode() -> str:
-    return os.environ.get("PRAXIS_COMPILE") or "auto"
+    return os.environ.get("PRAXIS_COMPILE") or "0"
 
 
 def _missing_prerequisite() -> str | None:

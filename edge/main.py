@@ -58,7 +58,7 @@ from edge.telemetry.metrics import EdgeMetrics
 from edge.telemetry.request_ids import RequestIdGenerator
 from edge.telemetry.usage_file import UsageFileError, read_totals
 from edge.tls import ListenerTls
-from edge.version import BUILD, EXTENSION, version, why_interpreted
+from edge.version import BUILD, EXTENSION, HOW_TO_COMPILE, version, why_interpreted
 from edge.wire.engine import Engine
 from grid.telemetry import logs
 from grid.telemetry.log_writer import raw_stdout
@@ -84,6 +84,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     if args.command and (args.validate or args.dump or args.expand):
         parser.error(f"{args.command} cannot be combined with -t, -T or --expand")
     if args.version:
+        if BUILD == "interpreted":
+            sys.stderr.write(f"To halve its CPU per request, {HOW_TO_COMPILE}.\n")
         why = why_interpreted()
         return _print(f"praxis-edge {version()} ({BUILD}{f': {why}' if why else ''}){EXTENSION}\n")
     given = args.key_config or args.config
@@ -181,7 +183,9 @@ def _serve(
     logs.configure(log_writer, config.loaded.gateway.runtime.log_level)
     log.info("starting", extra={"version": version(), "build": BUILD})
     if why := why_interpreted():
-        log.warning("not compiled: a request costs twice the CPU", extra={"reason": why})
+        log.warning(
+            "not compiled: a request costs twice the CPU", extra={"reason": why, "fix": HOW_TO_COMPILE}
+        )
     # Objects loaded so far live until exit, so exclude them from garbage collection and collect rarely.
     gc.collect()
     gc.freeze()

@@ -13,10 +13,11 @@ from edge.wire.native import PARSE_REQUEST
 BUILD: Final = "interpreted" if isinstance(ActiveRequest.begin, FunctionType) else "compiled"
 """Both builds behave the same; the compiled one needs half the CPU per request."""
 EXTENSION: Final = "" if PARSE_REQUEST is None else " with the C extension"
+HOW_TO_COMPILE: Final = "install a release wheel, or reinstall with a C compiler and PRAXIS_COMPILE=1"
 
 
 def why_interpreted() -> str | None:
-    """Return why compilation failed at install time; None if it succeeded or was not attempted."""
+    """Return why the install did not compile; None if it did, or was told not to."""
     try:
         return Path(__file__).with_name("interpreted.txt").read_text("utf-8").strip()
     except OSError:

@@ -19,7 +19,8 @@ ROOT = Path(__file__).parents[1]
 @pytest.mark.parametrize(
     ("wish", "says"),
     [
-        pytest.param("auto", "(interpreted: there was no C compiler (/none/cc))", id="as it comes"),
+        pytest.param("auto", "(interpreted: there was no C compiler (/none/cc))", id="if it can"),
+        pytest.param("", "(interpreted: PRAXIS_COMPILE=1 was not set for the install)", id="as it comes"),
         pytest.param("0", "(interpreted)", id="as was wished"),
     ],
 )
@@ -27,6 +28,7 @@ def test_a_wheel_without_a_compiler_is_pure_and_says_why(tmp_path: Path, wish: s
     argv = [sys.executable, "-m", "edge", "--version"]
     done = subprocess.run(argv, cwd=installed(tmp_path, wish), capture_output=True, text=True, check=True)
     assert done.stdout.endswith(f" {says}\n")
+    assert "PRAXIS_COMPILE=1" in done.stderr
 
 
 def test_the_gateway_logs_a_warning_when_not_compiled(

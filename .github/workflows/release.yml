@@ -5,8 +5,43 @@ on:
 permissions:
   contents: read
 jobs:
+  tests:
+    uses: ./.github/workflows/stage.yml
+    strategy:
+      matrix:
+        stage: [lint, test, slow]
+    with:
+      stage: ${{ matrix.stage }}
+      python: "3.11"
+  sdist-and-pure-wheel:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v4
+      - name: Check that the tag is the version
+        run: grep -Fx "__version__ = \"${GITHUB_REF_NAME#v}\"" forge/__init__.py
+      - run: pipx run build  # builds the wheel from the sdist
+      - run: pipx run --spec dist/*.whl praxis-forge --version
+      - uses: actions/upload-artifact@v4
+        with:
+          name: sdist-and-pure-wheel
+          path: dist
+  draft:
+    needs: [tests, sdist-and-pure-wheel]
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: sdist-and-pure-wheel
+          path: dist
+      - run: gh release create "$GITHUB_REF_NAME" --draft --repo "$GITHUB_REPOSITORY" dist/*
+        env:
+          GH_TOKEN: ${{ github.token }}
+  # The draft does not wait for these builds. Whatever succeeds is added to it.
   wheels:
     strategy:
+      fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
     runs-on: ${{ matrix.runner }}
@@ -26,8 +61,6 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v4
-      - name: Check that the tag is the version
-        run: grep -Fx "__version__ = \"${GITHUB_REF_NAME#v}\"" forge/__init__.py
       - run: helm package --version "${GITHUB_REF_NAME#v}" --destination dist grid/deploy edge/deploy helm/site
       - run: make image PRAXIS_COMPILE=1
       - run: docker save praxis-grid/praxis:dev | gzip > dist/praxis-image-amd64.tar.gz
@@ -35,8 +68,9 @@ jobs:
         with:
           name: image-and-charts
           path: dist
-  draft:
-    needs: [wheels, image-and-charts]
+  attach:
+    needs: [draft, wheels, image-and-charts]
+    if: ${{ !cancelled() && needs.draft.result == 'success' }}
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -45,6 +79,6 @@ jobs:
         with:
           path: dist
           merge-multiple: true
-      - run: gh release create "$GITHUB_REF_NAME" --draft --repo "$GITHUB_REPOSITORY" dist/*
+      - run: gh release upload "$GITHUB_REF_NAME" --clobber --repo "$GITHUB_REPOSITORY" dist/*
         env:
           GH_TOKEN: ${{ github.token }}

@@ -7,6 +7,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Literal, get_args
 
+from grid.telemetry.version import version
+
 Mode = Literal["echo", "random"]
 MetricSet = Literal["vllm", "all"]
 StreamHeaders = Literal["first-token", "early"]
@@ -125,6 +127,7 @@ def parse(argv: Sequence[str], environ: Mapping[str, str]) -> Settings:
         epilog=_EPILOG,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
+    parser.add_argument("--version", action="version", version=f"%(prog)s {version()}")
     for name, text in _HELP.items():
         default = getattr(base, name)
         kind: Callable[[str], object] = type(default) if isinstance(default, int | float) else str

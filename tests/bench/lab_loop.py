@@ -52,8 +52,8 @@ class Arm:
         ignore = shutil.ignore_patterns(".forge", "__pycache__")
         for name in ("forge", "grid", "edge", "e2e", "requirements", "environments"):
             shutil.copytree(tree / name, folder / name, ignore=ignore)
-        for name in (".dockerignore", "LICENSE", "README.md", "hatch_build.py", "pyproject.toml"):
-            shutil.copy(tree / name, folder)
+        for file in filter(Path.is_file, tree.iterdir()):
+            shutil.copy(file, folder)
         wheelhouse.make(folder / "wheelhouse")
         self.config = folder / "environments/grid-edge/forge.yaml"
         if metallb := os.environ.get("LAB_LOOP_METALLB"):

@@ -1,0 +1,5 @@
+"""`python -m e2e` is `grid-e2e`."""
+
+from e2e.main import main
+
+main()
