@@ -22,6 +22,7 @@ from forge.plan.links import needed_modules, paths_of
 from forge.plan.reports.doctor import DoctorFinding, HostFacts, HostRequirements, Severity, diagnose
 from forge.plan.reports.memory import memory_needed
 from forge.plan.resources import Driver, ImageResource, ServiceResource
+from forge.plan.runtimes import traits_of
 from forge.plan.values import Key, Observed, Owner
 from forge.state.lock import host_directory
 from forge.state.model import State
@@ -72,7 +73,7 @@ def doctor(
 
 def _kind_nodes(lab: Lab, runtime: str) -> int:
     """Count from forge.yaml alone, because the desired state needs an engine that responds."""
-    if runtime == "embedded":
+    if traits_of(runtime).driver is not Driver.KIND:
         return 0
     try:
         clusters = lab.load().environment.spec.clusters
@@ -146,7 +147,7 @@ def _engine(host: Host) -> tuple[str | None, str]:
 
 def _missing_programs(desired_state: DesiredState | None) -> dict[str, str] | None:
     """Return the service programs that the embedded runtime would not find."""
-    if desired_state is None or desired_state.runtime != "embedded":
+    if desired_state is None or traits_of(desired_state.runtime).runs_images:
         return None
     # From the file: a service whose arguments read a value that `up` generates has no resource yet.
     spec = desired_state.spec.spec

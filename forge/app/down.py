@@ -127,6 +127,7 @@ def delete_cluster(
 def _plan(
     lab: Lab, state: State, factories: RuntimeFactories, cluster: str | None = None
 ) -> tuple[Plan, dict[Key, Observed]]:
+    """Plan the removal of the lab, or of one cluster, from what exists now. Also returns what it observed."""
     name = state.owner.environment
     if not state.runtime:
         return Plan(name, "", ()), {}
@@ -134,16 +135,25 @@ def _plan(
     observed = observe_lab(live, {}, {})
     if cluster is not None:
         observed = {k: o for k, o in observed.items() if k.cluster == cluster or k == Key("cluster", cluster)}
-    kept, note = _newly_kept(lab, [k for k in filter(is_named_volume, observed) if not observed[k].kept])
-    observed |= {key: replace(observed[key], kept=True) for key in kept}
-    removals = [
-        replace(c, cause=c.cause + note) if c.key in kept else c for c in removal(state.owner, observed)
-    ]
-    changes = LossFinder(live, {}, observed).mark(_with_keys_kept(removals, observed))
+
+    disposable = [key for key, found in observed.items() if is_named_volume(key) and not found.kept]
+    newly_kept, note = _newly_kept(lab, disposable)
+    for key in newly_kept:
+        observed[key] = replace(observed[key], kept=True)
+
+    proposed = []
+    for change in removal(state.owner, observed):
+        if change.key in newly_kept:
+            proposed.append(replace(change, cause=change.cause + note))
+        else:
+            proposed.append(change)
+    changes = LossFinder(live, {}, observed).mark(_with_keys_kept(proposed, observed))
+    removed = [change for change in changes if change.verb is Verb.REMOVE]
+    kept = tuple(change for change in changes if change.verb is Verb.KEEP)
+
     made_at = {key: record.at for key, record in state.resources.items()}
-    actions = removal_order((change for change in changes if change.verb is Verb.REMOVE), made_at)
-    actions = with_teardown_order(actions, observed, state.resources)
-    return Plan(name, state.runtime, actions, tuple(c for c in changes if c.verb is Verb.KEEP)), observed
+    actions = with_teardown_order(removal_order(removed, made_at), observed, state.resources)
+    return Plan(name, state.runtime, actions, kept), observed
 
 
 def _with_keys_kept(changes: Sequence[Change], observed: Mapping[Key, Observed]) -> Iterator[Change]:
@@ -157,16 +167,30 @@ def _with_keys_kept(changes: Sequence[Change], observed: Mapping[Key, Observed])
 
 
 def _newly_kept(lab: Lab, volumes: Collection[Key]) -> tuple[set[Key], str]:
-    """Find the volumes that forge.yaml keeps, or may keep, though no `up` has recorded that; add a note."""
-    try:
-        declared = lab.load().environment.spec.volumes if volumes else ()
-    except ForgeError:
-        with suppress(OSError):
-            if found := re.search(rb"\bkeep\b|\binclude(?=\W*:)", lab.config.read_bytes()):
-                word = found[0].decode()
-                return set(volumes), f", because {lab.config.name} mentions `{word}` and does not load"
+    """Find the volumes that forge.yaml keeps now, although the last `up` recorded them as disposable.
+
+    If the file does not load, a mere mention of `keep` or `include` keeps them all. The note says so.
+    """
+    if not volumes:
         return set(), ""
-    return set(volumes) & {Key("volume", v.name) for v in declared if v.keep}, ""
+    try:
+        declared = lab.load().environment.spec.volumes
+    except ForgeError:
+        word = _word_that_may_keep(lab.config)
+        if word is None:
+            return set(), ""
+        return set(volumes), f", because {lab.config.name} mentions `{word}` and does not load"
+    kept_in_file = {Key("volume", volume.name) for volume in declared if volume.keep}
+    return kept_in_file.intersection(volumes), ""
+
+
+def _word_that_may_keep(config: Path) -> str | None:
+    try:
+        text = config.read_bytes()
+    except OSError:
+        return None
+    found = re.search(rb"\bkeep\b|\binclude(?=\W*:)", text)
+    return None if found is None else found[0].decode()
 
 
 def _announce(lab: Lab, state: State, plan: Plan, listener: RunListener) -> None:

@@ -15,6 +15,7 @@ from forge.plan.fingerprint import fingerprint
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.kind_config import kind_config, with_absolute_mounts, with_ranges
 from forge.plan.resources import ClusterResource, Driver
+from forge.plan.runtimes import traits_of
 from forge.plan.values import Change, Desired, Key, Need, Observed, Verb
 from forge.retry import Deadline
 from forge.spec.images import declared_name
@@ -37,7 +38,7 @@ def driver_of(cluster: Cluster, runtime: str) -> Driver:
     """Return the cluster's configured driver, or the runtime's default."""
     if cluster.driver is not None:
         return Driver(cluster.driver)
-    return Driver.EMBEDDED if runtime == "embedded" else Driver.KIND
+    return traits_of(runtime).driver
 
 
 def _resource(cluster: Cluster, spec: Environment, context: PlanContext) -> ClusterResource:
@@ -70,8 +71,8 @@ def _resource(cluster: Cluster, spec: Environment, context: PlanContext) -> Clus
 
 
 def _check_drivers(resources: tuple[ClusterResource, ...], runtime: str) -> None:
-    unsupported = Driver.KIND if runtime == "embedded" else Driver.EMBEDDED
-    problems = [r for r in resources if r.driver is unsupported]
+    supported = (traits_of(runtime).driver, Driver.EXISTING)
+    problems = [r for r in resources if r.driver not in supported]
     if problems:
         raise UsageError(
             "FG0718",

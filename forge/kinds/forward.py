@@ -31,7 +31,7 @@ def _desired(forward: Forward, spec: Environment, context: PlanContext, last_ste
         forward.service or forward.name,
         forward.namespace,
         forward.port,
-        direct=context.runtime == "embedded" and driver != "existing",
+        direct=context.traits.uses_loopback and driver != "existing",
     )
     local = forward_binding(forward, context.allocation.ports)
     resource = ForwardResource(forward.name, target, local.bind, local.host)

@@ -31,7 +31,7 @@ _MOST_FILES = 20_000
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     """Return the required images. Raises UsageError FG0721 if a build context has too many files."""
-    if context.runtime == "embedded":
+    if not context.traits.runs_images:
         return ()
     declared = {image.name: image for image in spec.spec.images}
     references = dict.fromkeys(

@@ -23,7 +23,7 @@ KIND: Final = "load"
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     """Return one load per image and cluster. Raises UsageError FG0719 if one cannot reach its cluster."""
-    if context.runtime == "embedded":
+    if not context.traits.runs_images:
         return ()
     _refuse_existing(spec)
     return tuple(

@@ -36,7 +36,7 @@ def _resource(cluster: Cluster, spec: Environment, context: PlanContext) -> Bala
     balancer = spec.spec.network.load_balancer if spec.spec.network is not None else None
     if pool is None or cluster.driver == "existing" or (balancer is not None and balancer.type == "none"):
         return None
-    if context.runtime == "embedded":
+    if context.traits.has_load_balancer:
         return BalancerResource(cluster.name, pool)
     if balancer is None:
         return None

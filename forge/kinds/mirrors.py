@@ -21,7 +21,7 @@ KIND: Final = "mirrors"
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
-    if (registry := spec.spec.registry) is None or context.runtime == "embedded":
+    if (registry := spec.spec.registry) is None or not context.traits.runs_images:
         return ()
     local = local_registry(spec, context.allocation)
     services = [*([LOCAL] if local else []), *(cache.service for cache in registry.caches)]

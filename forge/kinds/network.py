@@ -26,7 +26,7 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     if subnet is None:
         return ()
     name = f"{spec.metadata.name}-net"
-    dynamic = None if context.runtime == "embedded" else dynamic_range(subnet)
+    dynamic = None if context.traits.uses_loopback else dynamic_range(subnet)
     resource = NetworkResource(name, subnet, dynamic)
     ipv6 = any(needs_ipv6(c.kind_config) for c in spec.spec.clusters if c.driver != "existing")
     return (Desired(LAB, name, fingerprint(resource), replace(resource, ipv6=ipv6)),)

@@ -25,7 +25,7 @@ _DNS_INDEX: Final = 10
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     """Return the routes of each member. Raises UsageError FG0821 on the embedded runtime."""
     members = [cluster for cluster in spec.spec.clusters if cluster.flat_network]
-    if members and context.runtime == "embedded":
+    if members and context.traits.uses_loopback:
         raise UsageError(
             "FG0821",
             "the embedded runtime does not support flatNetwork",

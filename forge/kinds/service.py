@@ -23,6 +23,7 @@ from forge.plan.resources import (
     Secret,
     ServiceResource,
 )
+from forge.plan.runtimes import traits_of
 from forge.plan.values import Change, Condition, Desired, Key, Need, Observed, Verb
 from forge.spec.images import declared_name
 from forge.spec.model import Environment
@@ -38,7 +39,7 @@ _LAB = Key("network", "lab")
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     desired = tuple(_desired_or_pending(service, spec, context) for service in spec.spec.services)
-    if context.runtime == "embedded":
+    if not context.traits.runs_images:
         _refuse_unmapped(spec)
         _refuse_image_checks(spec)
     return desired
@@ -71,12 +72,13 @@ def _desired_or_pending(service: Service, spec: Environment, context: PlanContex
 
 def services_with_address(spec: Environment, runtime: str) -> tuple[str, ...]:
     """The services that get an address of their own on the lab network."""
-    return tuple(s.name for s in spec.spec.services if runtime == "embedded" or s.network == "environment")
+    all_have_one = traits_of(runtime).uses_loopback
+    return tuple(s.name for s in spec.spec.services if all_have_one or s.network == "environment")
 
 
 def _desired(service: Service, spec: Environment, context: PlanContext) -> Desired:
     resource = _resource(service, spec, context)
-    attached = context.runtime == "embedded" or resource.network is NetworkMode.ENVIRONMENT
+    attached = context.traits.uses_loopback or resource.network is NetworkMode.ENVIRONMENT
     volumes = [Key("volume", volume.name) for volume in service.volumes if volume.name]
     bases = tuple(dict.fromkeys([_LAB, *volumes] if attached else volumes))
     return Desired(
@@ -105,7 +107,7 @@ def _needs(
     service: Service, spec: Environment, context: PlanContext, bases: tuple[Key, ...]
 ) -> tuple[Need, ...]:
     needs = list(map(Need, bases))
-    if context.runtime != "embedded":
+    if context.traits.runs_images:
         needs.append(Need(Key("image", declared_name(spec.spec.images, service.image))))
     services = {s.name: s for s in spec.spec.services}
     for dependency in service.depends_on:
@@ -147,7 +149,7 @@ def _mount(volume: Volume, spec: Environment, context: PlanContext) -> Mount:
         return Mount(volume.engine_name, volume.target, volume=True)
     if volume.source is None:
         place = volume_location(str(volume.name), spec.metadata.name, context)
-        return Mount(place, volume.target, volume.read_only, volume=context.runtime != "embedded")
+        return Mount(place, volume.target, volume.read_only, volume=context.traits.has_volumes)
     path = PurePosixPath(volume.source)
     inside = path.parts[:1] == (".forge",)
     source = (

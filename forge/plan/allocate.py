@@ -21,6 +21,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network, ip_network
 
 from forge.errors import OperationFailed, UsageError
+from forge.plan.runtimes import traits_of
 from forge.plan.values import Allocation
 
 ENGINE_PREFIX = 22
@@ -97,7 +98,7 @@ def dynamic_range(subnet: str) -> str:
 def service_range(runtime: str, subnet: str) -> Iterator[IPv4Address]:
     """Addresses for services, lowest first."""
     network = IPv4Network(subnet)
-    if runtime == "embedded":
+    if traits_of(runtime).uses_loopback:
         return (network[i] for i in range(257, _BLOCK) if i % 256 not in (0, 255))
     quarter = network.num_addresses // 4
     return (network[i] for i in range(quarter, 2 * quarter))
@@ -268,7 +269,7 @@ def _candidates(request: AllocationRequest) -> Iterator[IPv4Network]:
     """Yield candidate subnets, starting at a hash of the lab's name so the choice is stable and rarely
     collides.
     """
-    if request.runtime == "embedded":
+    if traits_of(request.runtime).uses_loopback:
         blocks: Iterable[IPv4Network] = [IPv4Network(f"127.{x}.0.0/16") for x in _LOOPBACK_BLOCKS]
     else:
         blocks = _ENGINE_RANGE.subnets(new_prefix=ENGINE_PREFIX)

@@ -24,7 +24,9 @@ def image_volume_key(service: str, target: str) -> Key:
 
 def volume_location(name: str, environment: str, context: PlanContext) -> str:
     """Return a named volume's name on the engine, or its directory on the embedded runtime."""
-    return f"{context.state_dir}/volumes/{name}" if context.runtime == "embedded" else f"{environment}_{name}"
+    if context.traits.has_volumes:
+        return f"{environment}_{name}"
+    return f"{context.state_dir}/volumes/{name}"
 
 
 def is_named_volume(key: Key) -> bool:
@@ -34,10 +36,14 @@ def is_named_volume(key: Key) -> bool:
 def with_retention(
     live: Observed, owner: Owner, desired: Desired | None, record: Recorded | None
 ) -> Observed:
-    """Add a named volume's recorded `keep`, and adopt one that an earlier lab of the same name kept."""
-    setting = None if record is None else record.fingerprint
-    is_claimed = record is not None or (desired is not None and desired.fingerprint == KEEP)
-    is_adopted = is_claimed and live.owner is not None and live.owner.environment == owner.environment
-    return replace(
-        live, owner=owner if is_adopted else live.owner, fingerprint=setting, kept=setting != DISPOSABLE
-    )
+    """Return a named volume's observation, with whether `down` keeps it and whose it is.
+
+    A lab gets a new id after `down`. So it adopts a volume that an earlier lab of the same name has kept.
+    """
+    recorded_setting = None if record is None else record.fingerprint
+    is_declared_kept = desired is not None and desired.fingerprint == KEEP
+    is_claimed = record is not None or is_declared_kept
+    has_our_name = live.owner is not None and live.owner.environment == owner.environment
+    if is_claimed and has_our_name:
+        live = replace(live, owner=owner)
+    return replace(live, fingerprint=recorded_setting, kept=recorded_setting != DISPOSABLE)

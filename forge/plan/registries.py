@@ -14,6 +14,7 @@ from typing import Any
 from forge.plan.data import CACHE_VOLUMES
 from forge.plan.host_ports import port_bindings
 from forge.plan.resources import RegistryRoute
+from forge.plan.runtimes import traits_of
 from forge.plan.values import Allocation
 from forge.spec.images import qualify
 from forge.spec.model import Environment
@@ -73,7 +74,7 @@ class LocalRegistry:
 
 def with_registry_services(spec: Environment, runtime: str) -> Environment:
     """Add a service for each registry. The embedded runtime pulls no images, and gets none."""
-    if (registry := spec.spec.registry) is None or runtime == "embedded":
+    if (registry := spec.spec.registry) is None or not traits_of(runtime).runs_images:
         return spec
     added = [_local_service(registry)] if registry.local else []
     added += [_cache_service(registry, cache) for cache in registry.caches]

@@ -18,7 +18,7 @@ from forge.plan.interfaces.resource_kind import (
     LabAdapters,
     PlanContext,
 )
-from forge.plan.resources import StepResource
+from forge.plan.resources import Driver, StepResource
 from forge.plan.values import Change, Desired, Key, Observed, Phase, Recorded, Verb
 from forge.spec.expression import evaluate_when
 from forge.spec.fields import seconds
@@ -129,7 +129,7 @@ def _cluster_steps(step: StepResource, spec: Environment, context: PlanContext) 
 
 
 def _is_embedded(cluster: Cluster, context: PlanContext) -> bool:
-    return cluster.driver == "embedded" or (cluster.driver is None and context.runtime == "embedded")
+    return (cluster.driver or context.traits.driver) == Driver.EMBEDDED
 
 
 def _target(resource: StepResource) -> str:

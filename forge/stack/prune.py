@@ -24,35 +24,43 @@ from forge.stack.undo import run_undos
 def prune(
     key: Key, dropped: ApplyIntent, step: StepResource, view: ClusterView, context: ApplyContext
 ) -> ApplyIntent | None:
-    """Remove what no step can claim, and return the rest. `step` is the last one that has run."""
+    """Remove what the step *key* has dropped, and return what must stay because another step may take it.
+
+    *step* is the last one that has run. Nothing goes until it is known what all the cluster's steps declare.
+    """
     objects = _applied_by(key, dropped.objects, view.kube, context)
     outputs = _unshared(key, dropped.outputs, context)
     if not (objects or outputs or dropped.releases):
         return None
     declared = view.inventory
-    unclaimed = [ref for ref in objects if not declared.has(ref)]
-    later = view.releases_after(step) if unclaimed else []
-    if not declared.is_complete or any(view.chart(release) is None for release in later):
+    undeclared = [ref for ref in objects if not declared.has(ref)]
+    later_releases = view.releases_after(step) if undeclared else []
+    if not declared.is_complete or any(view.chart(release) is None for release in later_releases):
         return dropped
-    charted = view.charted(later)
-    unclaimed = [ref for ref in unclaimed if ref.identity not in charted]
+
+    in_later_charts = view.charted(later_releases)
+    unclaimed = [ref for ref in undeclared if ref.identity not in in_later_charts]
     _delete(unclaimed, step.cluster, context)
-    _remove_outputs(key, [one for one in outputs if one not in declared.outputs], view.kube, context)
-    releases = []
+
+    kept_outputs = tuple(output for output in outputs if output in declared.outputs)
+    unclaimed_outputs = [output for output in outputs if output not in declared.outputs]
+    _remove_outputs(key, unclaimed_outputs, view.kube, context)
+
+    kept_releases = []
     for recorded in dropped.releases:
-        if (release := view.namespaces.recorded(recorded)) in declared.releases:
-            releases.append(recorded)
+        release = view.namespaces.recorded(recorded)
+        if release in declared.releases:
+            kept_releases.append(recorded)
         elif not other_lab(release, view.kube, context.owner):
+            # Objects that another step declares leave the release first, so that they outlive it.
             objects += ReleaseObjects(release, view.kube).offer(view, step, str(key), context)
             uninstall(release, step.cluster, context)
-    gone = set(unclaimed)
-    left = ApplyIntent(
-        dropped.cluster,
-        tuple(ref for ref in objects if ref not in gone),
-        tuple(releases),
-        tuple(one for one in outputs if one in declared.outputs),
-    )
-    return left if left.objects or left.releases or left.outputs else None
+
+    deleted = set(unclaimed)
+    kept_objects = tuple(ref for ref in objects if ref not in deleted)
+    if not (kept_objects or kept_releases or kept_outputs):
+        return None
+    return ApplyIntent(dropped.cluster, kept_objects, tuple(kept_releases), kept_outputs)
 
 
 def remove_all(key: Key, dropped: ApplyIntent, context: ApplyContext) -> None:
@@ -80,27 +88,34 @@ def _applied_by(key: Key, refs: Iterable[ObjectRef], kube: Kube, context: ApplyC
 
 
 def _delete(refs: Collection[ObjectRef], cluster: str, context: ApplyContext) -> None:
+    """Delete the lab's objects, except a Namespace in which another lab has something."""
     kube = context.kube(cluster)
-    for ref in tuple(refs):
-        if ref.identity[:2] == ("", "Namespace") and (theirs := others_in(ref.name, kube, context.owner)):
+    doomed = []
+    for ref in refs:
+        is_namespace = ref.identity[:2] == ("", "Namespace")
+        theirs = others_in(ref.name, kube, context.owner) if is_namespace else None
+        if theirs:
             context.progress(f"keeping {ref}: another lab has {theirs[0]} in it")
             kube.patch(*ref.address, without_forge_marks(context.owner))
-            refs = [other for other in refs if other != ref]
-    if refs:
-        count = "an object that is" if len(refs) == 1 else f"{len(refs)} objects that are"
+        else:
+            doomed.append(ref)
+    if doomed:
+        count = "an object that is" if len(doomed) == 1 else f"{len(doomed)} objects that are"
         context.progress(f"removing {count} no longer declared")
-        delete.own_objects(refs, cluster, context)
+        delete.own_objects(doomed, cluster, context)
 
 
 def _unshared(key: Key, outputs: Collection[StepOutput], context: ApplyContext) -> list[StepOutput]:
     """Return the outputs that no other step has recorded. A zone belongs to a cluster, a file to the lab."""
-    shared = {
-        output
-        for record in (context.records().values() if outputs else ())
-        if record.key != key and record.phase is not RecordPhase.REMOVING
-        for output in record.outputs
-        if output.kind == "file" or record.key.cluster == key.cluster
-    }
+    if not outputs:
+        return []
+    shared = set()
+    for record in context.records().values():
+        if record.key == key or record.phase is RecordPhase.REMOVING:
+            continue
+        for output in record.outputs:
+            if output.kind == "file" or record.key.cluster == key.cluster:
+                shared.add(output)
     return [output for output in outputs if output not in shared]
 
 

@@ -126,7 +126,9 @@ def test_scripts_that_a_release_installed_still_find_their_function(released, ve
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", tomllib.loads((release.ROOT / "pyproject.toml").read_text())["project"]["scripts"])
+@pytest.mark.parametrize(
+    "name", tomllib.loads((release.ROOT / "pyproject.toml").read_text())["project"]["scripts"]
+)
 def test_every_command_prints_its_version(name: str) -> None:
     said = subprocess.check_output([Path(sys.executable).with_name(name), "--version"], text=True)
     assert forge.__version__ in said

@@ -29,6 +29,7 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import Object
 from forge.plan.resources import Driver
+from forge.plan.runtimes import traits_of
 from forge.plan.values import PAUSED, Key, Phase
 from forge.state.model import State
 
@@ -123,14 +124,15 @@ def network_injections(
     asked = (Traffic(target, tuple(peers), options.direction, impairment) for target in targets)
     new = [network_fault(how, traffic, ends, now()) for traffic in asked]
     paths = {str(fault): fault.traffic.paths for fault in new if fault.traffic}
-    if state.runtime != "embedded" and (
-        error := unsupported_paths(paths, lab.load().environment, context.host)
-    ):
-        raise error
+    shapes_in_kernel = traits_of(state.runtime).shapes_in_kernel
+    if shapes_in_kernel:
+        error = unsupported_paths(paths, lab.load().environment, context.host)
+        if error is not None:
+            raise error
     for own in paths.values():
         context.adapters.links.prepare(own)
     kinds = {frozenset((sender.kind, receiver.kind)) for own in paths.values() for sender, receiver in own}
-    if state.runtime == "embedded" and frozenset(("service", "cluster")) in kinds:
+    if not shapes_in_kernel and frozenset(("service", "cluster")) in kinds:
         context.note(
             "warning: the embedded runtime impairs only what a service sends to a cluster, and the replies"
         )

@@ -24,7 +24,12 @@ Verdict = tuple[ItemHealth, str, str]
 
 @dataclass(frozen=True, slots=True)
 class Findings:
-    """spec: None if forge.yaml is invalid. state: empty if the lab is down. drift: None if it is outdated."""
+    """Everything that the monitor has read about a lab, from which it makes the items of a snapshot.
+
+    spec: None if forge.yaml is invalid.
+    state: empty if the lab is down.
+    drift: None if it is outdated.
+    """
 
     spec: EnvironmentSpec | None
     state: State

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from difflib import get_close_matches
 from functools import cache
@@ -29,51 +29,110 @@ def plan_changes(
     triggers: Sequence[RestartTrigger],
     replacements: Collection[str],
 ) -> tuple[tuple[Change, ...], frozenset[Key]]:
-    """Return the changes, and the steps among them that must run even if their fingerprint is unchanged."""
-    replaced = {
-        key for text in replacements if (key := _replaceable(text, desired)) in observed or key.cluster
-    }
+    """Return the changes, and the steps among them that must run even if their fingerprint is unchanged.
+
+    A step that runs may overwrite what another step has applied, so that one must run too. The diff is
+    repeated until it brings no further step.
+    """
+    replaced = _requested_replacements(replacements, desired, observed)
     causes = dict.fromkeys(replaced, _REQUESTED)
+    clusters = _Clusters(live, desired, observed)
     examined: set[Key] = set()
     forced: set[Key] = set()
+    while True:
+        changes = diff(live.owner, desired.values(), _as_broken(observed, causes), live.recorded, triggers)
+        running = _steps_that_run(changes)
+        unexamined = [key for key in running if key not in examined]
+        if not unexamined:
+            break
+        examined.update(unexamined)
+        for key in unexamined:
+            for other in clusters.affected_by(key):
+                forced.add(other)
+                if other not in running:
+                    causes.setdefault(other, f"overlaps with {key}")
 
-    @cache
-    def view_of(cluster: str) -> ClusterView | None:
-        found, steps = observed.get(Key("cluster", cluster)), steps_of(cluster, desired)
+    final = []
+    for change in changes:
+        if change.key in replaced:
+            final.append(Change(Verb.REPLACE, change.key, _REQUESTED))
+        else:
+            final.append(change)
+    with_losses = LossFinder(live, desired, observed, clusters.view_of).mark(final, forced)
+    return with_losses, frozenset(forced)
+
+
+class _Clusters:
+    """What the steps of each running cluster declare. It is worked out once, and only if a plan needs it."""
+
+    def __init__(
+        self, live: ObservedState, desired: Mapping[Key, Desired], observed: Mapping[Key, Observed]
+    ) -> None:
+        self._live = live
+        self._desired = desired
+        self._observed = observed
+        self.view_of = cache(self._view_of)
+        self._overlaps_in = cache(self._find_overlaps)
+
+    def affected_by(self, step: Key) -> Iterable[Key]:
+        """Return the other steps that must run when this one does."""
+        overlaps = self._overlaps_in(str(step.cluster))
+        if overlaps is None:
+            return ()
+        return overlaps.affected_by(step, is_edited=self._is_edited(step))
+
+    def _is_edited(self, step: Key) -> bool:
+        if step not in self._desired:
+            return False
+        found = self._observed.get(step)
+        if found is None or found.phase is Phase.BROKEN:
+            return True
+        return found.fingerprint != self._desired[step].fingerprint
+
+    def _view_of(self, cluster: str) -> ClusterView | None:
+        found = self._observed.get(Key("cluster", cluster))
+        steps = steps_of(cluster, self._desired)
         if not steps or found is None or found.phase is not Phase.RUNNING:
             return None
-        return ClusterView(
-            next(iter(steps.values())), live.lab, live.lab.kube(cluster), live.recorded, Event()
-        )
+        any_step = next(iter(steps.values()))
+        lab = self._live.lab
+        return ClusterView(any_step, lab, lab.kube(cluster), self._live.recorded, Event())
 
-    @cache
-    def overlaps(cluster: str) -> StepOverlaps | None:
-        view = view_of(cluster)
-        return None if view is None else StepOverlaps(view, steps_of(cluster, desired), live.recorded)
+    def _find_overlaps(self, cluster: str) -> StepOverlaps | None:
+        view = self.view_of(cluster)
+        if view is None:
+            return None
+        return StepOverlaps(view, steps_of(cluster, self._desired), self._live.recorded)
 
-    while True:
-        broken = {
-            k: replace(observed[k], phase=Phase.BROKEN, detail=c) for k, c in causes.items() if k in observed
-        }
-        changes = diff(live.owner, desired.values(), {**observed, **broken}, live.recorded, triggers)
-        active = dict.fromkeys(c.key for c in changes if c.verb is not Verb.KEEP and c.key.traits.in_sequence)
-        if not (new := [key for key in active if key not in examined]):
-            break
-        examined.update(new)
-        for key in new:
-            is_edited = key in desired and (
-                key not in observed
-                or observed[key].phase is Phase.BROKEN
-                or observed[key].fingerprint != desired[key].fingerprint
-            )
-            for other in (
-                index.affected_by(key, is_edited=is_edited) if (index := overlaps(str(key.cluster))) else ()
-            ):
-                forced.add(other)
-                if other not in active:
-                    causes.setdefault(other, f"overlaps with {key}")
-    final = (Change(Verb.REPLACE, c.key, _REQUESTED) if c.key in replaced else c for c in changes)
-    return LossFinder(live, desired, observed, view_of).mark(final, forced), frozenset(forced)
+
+def _as_broken(observed: Mapping[Key, Observed], causes: Mapping[Key, str]) -> dict[Key, Observed]:
+    """Make the diff redo the resources that have a cause."""
+    result = dict(observed)
+    for key in causes.keys() & observed.keys():
+        result[key] = replace(observed[key], phase=Phase.BROKEN, detail=causes[key])
+    return result
+
+
+def _steps_that_run(changes: Iterable[Change]) -> dict[Key, None]:
+    """Return them as an ordered set."""
+    steps: dict[Key, None] = {}
+    for change in changes:
+        if change.verb is not Verb.KEEP and change.key.traits.in_sequence:
+            steps[change.key] = None
+    return steps
+
+
+def _requested_replacements(
+    arguments: Collection[str], desired: Mapping[Key, Desired], observed: Mapping[Key, Observed]
+) -> set[Key]:
+    """A missing service or cluster is simply created. A step's objects may exist although it never ran."""
+    keys = set()
+    for text in arguments:
+        key = _replaceable(text, desired)
+        is_step = key.cluster is not None
+        if key in observed or is_step:
+            keys.add(key)
+    return keys
 
 
 def _replaceable(text: str, desired: Mapping[Key, Desired]) -> Key:

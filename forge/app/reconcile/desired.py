@@ -20,7 +20,8 @@ from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import PlanContext
 from forge.plan.registries import with_registry_services
-from forge.plan.resources import ClusterResource, PortBinding
+from forge.plan.resources import ClusterResource, Driver, PortBinding
+from forge.plan.runtimes import traits_of
 from forge.plan.values import Allocation, Desired, Key
 from forge.spec.flat_network import all_ranges
 from forge.spec.load import Loaded
@@ -169,9 +170,9 @@ def _allocation_request(spec: Environment, runtime: str) -> AllocationRequest:
         runtime=runtime,
         network=bool(services or own) or (network is not None and network.cross_cluster),
         services=services,
-        subnet=None if network is None or runtime == "embedded" else network.subnet,
+        subnet=None if network is None or traits_of(runtime).uses_loopback else network.subnet,
         clusters=own,
-        embedded=own if runtime == "embedded" else (),
+        embedded=own if traits_of(runtime).driver is Driver.EMBEDDED else (),
         pool_size=(balancer.pool_size if balancer is not None else DEFAULT_POOL_SIZE)
         if pooled and own
         else 0,

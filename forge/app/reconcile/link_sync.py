@@ -12,6 +12,7 @@ from forge.plan.faults import Fault
 from forge.plan.impairment import LinkResource
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.runtimes import traits_of
 from forge.plan.values import Change, Key, Plan, Verb
 from forge.spec.model import Environment
 
@@ -56,7 +57,7 @@ def unsupported_link(plan: Plan, spec: Environment, host: Host) -> ForgeError | 
 
 def unsupported_paths(paths: Mapping[str, links.Paths], spec: Environment, host: Host) -> ForgeError | None:
     """Return the error for the first link or fault, by name, that lacks a kernel module."""
-    if host.runtime == "embedded":
+    if not traits_of(host.runtime).shapes_in_kernel:
         return None
     missing = host.missing_modules(tool_images(spec)) or ()
     for what, own in paths.items():

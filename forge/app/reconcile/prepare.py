@@ -12,7 +12,7 @@ from forge.app.reconcile.desired import (
     RuntimeFactories,
     load_desired_state,
 )
-from forge.app.reconcile.live_updates import with_rebuilds
+from forge.app.reconcile.live_updates import LiveUpdates, with_rebuilds
 from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.app.reconcile.restarts import RestartTracker
 from forge.app.reconcile.resume import with_resumed, without_reruns
@@ -69,37 +69,26 @@ def prepare(
 ) -> PreparedPlan:
     """Plan the resources in *only*, or all. For *pull*, see `choose_runtime`."""
     desired_state, host = load_desired_state(lab, state, factories, note, pull)
-    owner = state.owner if state is not None else Owner(desired_state.environment, "")
-    recorded = state.resources if state is not None else {}
-    faults = state.faults if state is not None else ()
-    key = state.key if state is not None else b""
-    if any(has_other_key(record, key) for record in recorded.values()):
-        note(
-            f"warning: the key in {lab.store.key_path} was lost, so `up` replaces services and reruns steps; "
-            "volumes and clusters stay, even if their settings changed meanwhile"
-        )
-    desired_state = replace(desired_state, resources=with_resumed(desired_state.resources, recorded))
-    if rebuild:
-        desired_state = replace(desired_state, resources=with_rebuilds(desired_state.resources))
-    running = recorded.keys() - {fault.key for fault in faults}
-    desired_state = _requested_state(desired_state, faults, only, running)
-    named = set(only) - {fault.key for fault in faults}
-    desired_state = replace(desired_state, resources=_with_named_services_running(desired_state, named))
+    known = state or State(Owner(desired_state.environment, ""))
+    recorded = known.resources
+    _warn_of_a_lost_key(lab, known, note)
+    desired_state = _requested_state(desired_state, known, only, rebuild=rebuild)
+
     adapters = factories.adapters(desired_state.runtime)
-    live_state = ObservedState(host, adapters, owner, now(), recorded, faulted_uids(faults), key, faults)
+    held = faulted_uids(known.faults)
+    live_state = ObservedState(host, adapters, known.owner, now(), recorded, held, known.key, known.faults)
     found = observe_lab(live_state, desired_state.resources, desired_state.clusters, partial=bool(only))
     observed = _selected_observations(found, desired_state, only)
-    settled = without_reruns(owner, desired_state.resources, observed, recorded)
-    desired_state = replace(desired_state, resources=settled)
+
+    desired = without_reruns(known.owner, desired_state.resources, observed, recorded)
+    desired_state = replace(desired_state, resources=desired)
     restarts = RestartTracker(lab.state_dir, live_state, desired_state, observed)
-    changes, forced = plan_changes(
-        live_state, desired_state.resources, observed, restarts.triggers(), replacements
-    )
-    changes = with_link_causes(changes, desired_state.resources)
-    changes = tuple(restarts.live_updates.with_causes(changes))
-    is_all_seen = not only and all(live.phase is not Phase.STOPPED for live in observed.values())
-    for warning in restarts.live_updates.unmatched() if is_all_seen else ():
-        note(f"warning: {warning}")
+    changes, forced = plan_changes(live_state, desired, observed, restarts.triggers(), replacements)
+    changes = _explained(changes, desired, known.faults, restarts.live_updates)
+    if not only:
+        _warn_of_unmatched_restarts(restarts.live_updates, observed, note)
+
+    plan = _plan(desired_state, changes, observed, recorded)
     return PreparedPlan(
         lab,
         desired_state,
@@ -107,11 +96,40 @@ def prepare(
         factories,
         state,
         observed,
-        _plan(desired_state, with_fault_causes(faults, changes), observed, recorded),
+        plan,
         restarts,
         partial=bool(only),
         forced=forced,
     )
+
+
+def _warn_of_a_lost_key(lab: Lab, state: State, note: Callable[[str], None]) -> None:
+    if any(has_other_key(record, state.key) for record in state.resources.values()):
+        note(
+            f"warning: the key in {lab.store.key_path} was lost, so `up` replaces services and reruns steps; "
+            "volumes and clusters stay, even if their settings changed meanwhile"
+        )
+
+
+def _warn_of_unmatched_restarts(
+    live_updates: LiveUpdates, observed: Mapping[Key, Observed], note: Callable[[str], None]
+) -> None:
+    if any(live.phase is Phase.STOPPED for live in observed.values()):
+        return  # the workloads of a stopped cluster are unknown
+    for warning in live_updates.unmatched():
+        note(f"warning: {warning}")
+
+
+def _explained(
+    changes: tuple[Change, ...],
+    desired: Mapping[Key, Desired],
+    faults: tuple[Fault, ...],
+    live_updates: LiveUpdates,
+) -> tuple[Change, ...]:
+    """Name the link, live update or fault behind a change, in place of the general cause."""
+    changes = with_link_causes(changes, desired)
+    changes = tuple(live_updates.with_causes(changes))
+    return with_fault_causes(faults, changes)
 
 
 def _plan(
@@ -131,15 +149,29 @@ def _plan(
 
 
 def _requested_state(
-    desired_state: DesiredState, faults: tuple[Fault, ...], only: tuple[Key, ...], running: set[Key]
+    desired_state: DesiredState, state: State, only: tuple[Key, ...], *, rebuild: bool
 ) -> DesiredState:
-    """Add the restoration of active faults, then narrow to the requested resources."""
-    restored = with_faults_restored(faults, desired_state.resources, partial=bool(only))
+    """Turn what forge.yaml describes into what this command must bring about."""
+    faulted = {fault.key for fault in state.faults}
+    resources = with_resumed(desired_state.resources, state.resources)
+    if rebuild:
+        resources = with_rebuilds(resources)
+    resources = _with_faults_ended(resources, state.faults, only)
+    running = state.resources.keys() - faulted
+    resources, selected = with_routes(resources, only, running)
+    narrowed = _select(replace(desired_state, resources=resources), selected)
+    return replace(narrowed, resources=_with_named_services_running(narrowed, set(only) - faulted))
+
+
+def _with_faults_ended(
+    resources: Mapping[Key, Desired], faults: tuple[Fault, ...], only: tuple[Key, ...]
+) -> dict[Key, Desired]:
+    """A whole run ends every fault, and a partial one those that it names."""
+    restored = with_faults_restored(faults, resources, partial=bool(only))
     restored = with_other_faults_kept(faults, restored, only)
     # A fault that its timer ended while this command waited for the lock is no error.
     ended = {key: Desired(key, key.name, "", None) for key in only if key.kind == FAULT}
-    resources, only = with_routes(ended | restored, only, running)
-    return _select(replace(desired_state, resources=resources), only)
+    return ended | restored
 
 
 def _with_named_services_running(desired_state: DesiredState, named: set[Key]) -> dict[Key, Desired]:

@@ -33,6 +33,7 @@ from forge.plan.facts import ClusterAddresses
 from forge.plan.interfaces.clusters import ClusterAccess, Clusters, NodeAccess
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ClusterResource, Driver, RoutesResource
+from forge.plan.runtimes import traits_of
 from forge.plan.values import Key, Observed, Owner, Recorded
 
 if TYPE_CHECKING:
@@ -73,7 +74,7 @@ class ClusterDrivers:
 
     def __init__(self, runtime: str, state_dir: Path, identify: Identify, socket: str | None = None) -> None:
         self._state_dir = state_dir.absolute()
-        self._default = Driver.EMBEDDED if runtime == "embedded" else Driver.KIND
+        self._default = traits_of(runtime).driver
         self._runtime = runtime
         self._socket = socket
         self._partition_lock = threading.Lock()

@@ -53,15 +53,25 @@ def port_name(service: Object, target: ServiceTarget) -> str:
 
 def ready_endpoints(slices: Sequence[Object], name: str) -> list[Endpoint]:
     """Return the ready pods for the port of that name. Addresses that are not a pod's are left out."""
-    return [
-        Endpoint(one["metadata"]["namespace"], pod["name"], endpoint["addresses"][0], port["port"])
-        for one in slices
-        for port in one.get("ports") or ()
-        if (port.get("name") or "") == name and port.get("port")
-        for endpoint in one.get("endpoints") or ()
-        if (endpoint.get("conditions") or {}).get("ready") is not False
-        and (pod := endpoint.get("targetRef") or {}).get("kind") == "Pod"
-    ]
+    found = []
+    for endpoint_slice in slices:
+        namespace = endpoint_slice["metadata"]["namespace"]
+        for number in _port_numbers(endpoint_slice, name):
+            for endpoint in endpoint_slice.get("endpoints") or ():
+                conditions = endpoint.get("conditions") or {}
+                target = endpoint.get("targetRef") or {}
+                is_ready = conditions.get("ready") is not False  # Kubernetes reads "unknown" as ready
+                if is_ready and target.get("kind") == "Pod":
+                    found.append(Endpoint(namespace, target["name"], endpoint["addresses"][0], number))
+    return found
+
+
+def _port_numbers(endpoint_slice: Object, name: str) -> list[int]:
+    numbers = []
+    for port in endpoint_slice.get("ports") or ():
+        if (port.get("name") or "") == name and port.get("port"):
+            numbers.append(port["port"])
+    return numbers
 
 
 def _unusable(target: ServiceTarget, why: str) -> OperationFailed:

@@ -23,6 +23,7 @@ from forge.plan.interfaces.links import Links
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.tools import Tools
 from forge.plan.objects import HelmRelease, ObjectRef, StepOutput
+from forge.plan.runtimes import RuntimeTraits, traits_of
 from forge.plan.values import Allocation, Change, Desired, Key, Observed, Owner, Recorded
 
 if TYPE_CHECKING:  # importing the pydantic models is slow
@@ -44,6 +45,10 @@ class PlanContext:
     facts: RuntimeFacts = field(default_factory=RuntimeFacts)
     files: Files | None = None
     key: bytes = field(default=b"", repr=False)
+
+    @property
+    def traits(self) -> RuntimeTraits:
+        return traits_of(self.runtime)
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,7 +31,10 @@ class Dependency:
 
 @dataclass(frozen=True, slots=True)
 class LocalChart:
-    """paths: the path of each file, by its name within the chart."""
+    """A chart in a folder of the lab, which Forge reads to notice edits and to build its dependencies.
+
+    paths: the path of each file, by its name within the chart.
+    """
 
     name: str
     version: str

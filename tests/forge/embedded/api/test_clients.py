@@ -99,7 +99,7 @@ async def test_the_asynchronous_client_watches(cluster: EmbeddedCluster) -> None
                 core.list_namespaced_config_map, "default", resource_version=start, timeout_seconds=1
             )
             async for event in stream:
-                seen.append(event["type"])  # noqa: PERF401 - reads as what a client does
+                seen.append(event["type"])
     # The client does not wait for its TLS transports to close. Collect them now, not in a later test.
     del made, core, watcher, stream
     gc.collect()

@@ -1,0 +1,50 @@
+"""What a runtime can do. The planner asks this instead of comparing the runtime's name."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from forge.plan.resources import Driver
+
+
+@dataclass(frozen=True, slots=True)
+class RuntimeTraits:
+    """The differences between runtimes that a plan depends on.
+
+    runs_images: it builds, pulls and loads images. Otherwise a command replaces each image.
+    has_volumes: it has named volumes of its own. Otherwise each is a folder in the state directory.
+    uses_loopback: all addresses are this machine's. So every service has one, and pods are reached directly.
+    has_load_balancer: its clusters serve LoadBalancer Services without MetalLB.
+    shapes_in_kernel: links and network faults need the kernel's traffic control.
+    driver: what makes its clusters.
+    """
+
+    runs_images: bool
+    has_volumes: bool
+    uses_loopback: bool
+    has_load_balancer: bool
+    shapes_in_kernel: bool
+    driver: Driver
+
+
+_ENGINE = RuntimeTraits(
+    runs_images=True,
+    has_volumes=True,
+    uses_loopback=False,
+    has_load_balancer=False,
+    shapes_in_kernel=True,
+    driver=Driver.KIND,
+)
+_EMBEDDED = RuntimeTraits(
+    runs_images=False,
+    has_volumes=False,
+    uses_loopback=True,
+    has_load_balancer=True,
+    shapes_in_kernel=False,
+    driver=Driver.EMBEDDED,
+)
+
+
+def traits_of(runtime: str) -> RuntimeTraits:
+    """Docker and Podman are alike."""
+    return _EMBEDDED if runtime == "embedded" else _ENGINE
