@@ -153,7 +153,7 @@ def _requested_state(
 ) -> DesiredState:
     """Turn what forge.yaml describes into what this command must bring about."""
     faulted = {fault.key for fault in state.faults}
-    resources = with_resumed(desired_state.resources, state.resources)
+    resources: Mapping[Key, Desired] = with_resumed(desired_state.resources, state.resources)
     if rebuild:
         resources = with_rebuilds(resources)
     resources = _with_faults_ended(resources, state.faults, only)
