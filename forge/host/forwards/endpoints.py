@@ -55,13 +55,13 @@ def ready_endpoints(slices: Sequence[Object], name: str) -> list[Endpoint]:
     """Return the ready pods for the port of that name. Addresses that are not a pod's are left out."""
     found = []
     for endpoint_slice in slices:
-        namespace = endpoint_slice["metadata"]["namespace"]
         for number in _port_numbers(endpoint_slice, name):
             for endpoint in endpoint_slice.get("endpoints") or ():
                 conditions = endpoint.get("conditions") or {}
                 target = endpoint.get("targetRef") or {}
                 is_ready = conditions.get("ready") is not False  # Kubernetes reads "unknown" as ready
                 if is_ready and target.get("kind") == "Pod":
+                    namespace = endpoint_slice["metadata"]["namespace"]
                     found.append(Endpoint(namespace, target["name"], endpoint["addresses"][0], number))
     return found
 

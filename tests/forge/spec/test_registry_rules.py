@@ -1,4 +1,4 @@
-"""Validation of spec.registry and of an image's `push` and build arguments."""
+"""Validation of spec.registry and of an image's `push`, build arguments and live updates."""
 
 from __future__ import annotations
 
@@ -47,3 +47,19 @@ def test_a_build_argument_may_look_like_a_number():
     images = "  images:\n  - name: a\n    build:\n      context: .\n      args:\n        A: 1.10\n        B: ${env:B}\n"
     loaded = load_text(HEAD + "  inputs: [{name: B, default: '0'}]\n" + images)
     assert loaded.environment.spec.images[0].build.args == {"A": "1.10", "B": "0"}
+
+
+@pytest.mark.parametrize(
+    ("rule", "expected"),
+    [
+        ("source: ., target: /app, restart: [service/web, 'deployment/api-*']", []),
+        ("source: ../src, target: /app", ["FG0857"]),
+        ("source: /src, target: /app", ["FG0857"]),
+        ("source: src, target: /app/..", ["FG0857"]),
+        ("source: src, target: /app, restart: [web]", ["FG0857"]),
+        ("source: src, target: /app, restart: [pod/web]", ["FG0857"]),
+    ],
+)
+def test_live_update_rules(rule, expected):
+    added = f"  images: [{{name: a, build: {{context: ., liveUpdate: [{{{rule}}}]}}}}]\n"
+    assert [line.split()[0] for line in told(added)] == expected

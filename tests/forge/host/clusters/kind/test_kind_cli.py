@@ -52,8 +52,9 @@ def test_the_configuration(fields: dict[str, object], expected: dict[str, object
 def test_the_files_kubeadm_patches_override_forges() -> None:
     config = {"kubeadmConfigPatches": ("kind: Mine",)}
     wanted = ClusterResource("east", "forge-east", Driver.KIND, kind_config=config)
-    ours, last = json.loads(kind_cli.configuration(wanted))["kubeadmConfigPatches"]
-    assert "kube-api-qps" in ours
+    *ours, last = json.loads(kind_cli.configuration(wanted))["kubeadmConfigPatches"]
+    assert "kube-api-qps" in ours[0]
+    assert ["ECDSA" in patch for patch in ours[1:]] == [True, True]
     assert last == "kind: Mine"
 
 
