@@ -13,8 +13,8 @@ from forge.app.lab import Lab
 _PROGRAM = "praxis-forge"
 # A command in parentheses names the holder of a lock and is not a hint.
 _COMMAND = re.compile(
-    rf"(?<![^\s`]){_PROGRAM}(?= (?:(?P<lab>up|down|stop|start|plan|apply|status|doctor|graph|config"
-    r"|service|cluster|stack|fault|evidence|export|ui)|explain|ls|gc)\b)"
+    rf"(?<![^\s`]){_PROGRAM}(?= (?:(?P<lab>up|down|stop|start|suspend|resume|plan|apply|status|doctor|graph"
+    r"|config|service|cluster|stack|fault|evidence|export|ui)|explain|ls|gc)\b)"
 )
 
 

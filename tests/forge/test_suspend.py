@@ -47,8 +47,8 @@ def test_the_same_processes_serve_after_the_break(lab, command):
     assert servers(forge) == dict.fromkeys(before, True)
     status = forge.data("status")
     assert (status["suspended"], status["stopped"]) == (True, False)
-    assert [one["status"] for one in forge.data("ls")["environments"]] == ["suspended"]
-    assert "praxis-forge resume" in forge("fault", "stop", "door", check=2).stderr
+    assert [one["state"] for one in forge.data("ls")["environments"]] == ["suspended"]
+    assert "praxis-forge --runtime embedded resume" in forge("fault", "stop", "door", check=2).stderr
     with socket.create_connection(("127.0.0.1", port), 10) as waiting:
         waiting.sendall(b"GET / HTTP/1.0\r\n\r\n")
         forge(command)
@@ -77,6 +77,6 @@ def test_a_suspended_lab_can_be_stopped_and_started(lab):
     forge("stop")
     assert not any("echo.py" in line for line in processes_with(str(forge.folder)).values())
     for command in ("suspend", "resume"):
-        assert "praxis-forge start" in forge(command, check=2).stderr
+        assert "the lab is stopped" in forge(command, check=2).stderr
     forge("start")
     assert said(port) == WHOLE
