@@ -16,6 +16,8 @@ from grid.crd.site import SiteSpec
 from grid.folder.layout import KEY_PATTERN, NAME_PATTERN, FolderError
 from grid.kube.api import GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, SECRET, Document
 
+_MAX_VALUES: Final = 200_000
+
 Location = tuple[int | str, ...]
 _Name = Annotated[str, Field(pattern=NAME_PATTERN)]
 _Key = Annotated[str, Field(pattern=KEY_PATTERN)]
@@ -65,6 +67,10 @@ def parse_manifests(file: str, content: bytes, namespace: str) -> tuple[Document
     """Return the resources in a YAML file. *namespace* is the default of Secrets. Raises FolderError."""
     try:
         nodes = list(yaml.compose_all(content, yaml.SafeLoader))
+        if sum(_count_values(node, {}) for node in nodes) > _MAX_VALUES:
+            raise FolderError(
+                f"{file}: has more than {_MAX_VALUES:,} values once its aliases are expanded; split it"
+            )
         documents = list(yaml.safe_load_all(content))
         problems = []
         for node, document in zip(nodes, documents, strict=True):
@@ -80,6 +86,18 @@ def parse_manifests(file: str, content: bytes, namespace: str) -> tuple[Document
     if problems:
         raise FolderError(*problems)
     return tuple(_as_stored(document, namespace) for document in documents if document is not None)
+
+
+def _count_values(node: yaml.Node, counted: dict[int, int]) -> int:
+    """Count without expanding anything, since nested aliases can multiply a small file without bound."""
+    if id(node) not in counted:
+        total = 1
+        if isinstance(node, yaml.MappingNode):
+            total += sum(_count_values(value, counted) for _, value in node.value)
+        elif isinstance(node, yaml.SequenceNode):
+            total += sum(_count_values(item, counted) for item in node.value)
+        counted[id(node)] = total
+    return counted[id(node)]
 
 
 def _problems(node: yaml.Node, document: Any) -> Iterator[tuple[int, str]]:

@@ -99,3 +99,9 @@ def test_a_secret_gets_the_namespace_and_its_text_is_encoded():
     (secret,) = parse_manifests("f.yaml", f"{SECRET}stringData: {{token: abc}}".encode(), "ns")
     assert secret["metadata"]["namespace"] == "ns"
     assert base64.b64decode(secret["data"]["token"]) == b"abc"
+
+
+def test_aliases_that_multiply_are_refused_without_being_expanded():
+    levels = [f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}, *a{n}]" for n in range(40)]
+    with pytest.raises(FolderError, match="more than 200,000 values"):
+        parse_manifests("many.yaml", "\n".join(["a0: &a0 x", *levels]).encode(), "grid-system")
