@@ -82,12 +82,17 @@ def _with_idle_overflow(available: list[Candidate], view: LoadView, margin: int)
     Grid reopens a provider long after its load has gone, and its equals carry its share until then.
     """
     open_ = [candidate for candidate in available if candidate.admission is Admission.NEW_AND_EXISTING]
-    if not open_ or not margin:
-        return open_ and available
+    if not open_:
+        return []
+    if not margin:
+        return available
     least = min(view.pressure(candidate) for candidate in open_)
-    return [
-        each for each in available if each in open_ or view.pressure(each) + margin / each.weight <= least
-    ]
+    kept: list[Candidate] = []
+    for candidate in available:
+        is_much_less_busy = view.pressure(candidate) + margin / candidate.weight <= least
+        if candidate in open_ or is_much_less_busy:
+            kept.append(candidate)
+    return kept
 
 
 def _cheapest(candidates: Sequence[Candidate], view: LoadView, home_key: bytes | None) -> Candidate:

@@ -48,19 +48,23 @@ class FairQueue:
     def admit(self, line: Line, waiter: Waiter, limit: int, now: float) -> bool:
         """Add a new request, unless its line is far behind. At the *limit*, the longest line gives way."""
         own = self._lines.get(line, [])
-        if own and 2 * now > own[0].arrived_at + own[0].deadline:
+        if own and _has_used_half_its_time(own[0], now):
             return False
         if self.length < limit:
             self.put(line, waiter)
             return True
-        longest, waiters = max(self._lines.items(), key=lambda item: len(item[1]), default=(line, own))
-        if len(waiters) <= len(own) + 1:
+        longest = self._longest_line(line)
+        waiters = self._lines.get(longest, [])
+        if len(waiters) <= len(own) + 1:  # taking a place from it would only swap the two lines' lengths
             return False
         evicted = waiters[-1]
         self._remove(longest, evicted)
         self.put(line, waiter)
         evicted.leave(now, claimed=False)
         return True
+
+    def _longest_line(self, default: Line) -> Line:
+        return max(self._lines, key=lambda line: len(self._lines[line]), default=default)
 
     def put(self, line: Line, waiter: Waiter) -> None:
         """Add a request by its age. One that was admitted before needs no second admission."""
@@ -108,3 +112,9 @@ class FairQueue:
         if not self.models[line.model]:
             del self.models[line.model]
         self.length -= 1
+
+
+def _has_used_half_its_time(waiter: Waiter, now: float) -> bool:
+    waited_s = now - waiter.arrived_at
+    left_s = waiter.deadline - now
+    return waited_s > left_s
