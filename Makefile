@@ -21,7 +21,7 @@ unexport PYTHONDONTWRITEBYTECODE
 unexport PYTHONUNBUFFERED
 
 .DEFAULT_GOAL := help
-.PHONY: help lab lab-down image lock compiled real-tools test test-slow test-real test-compiled test-long test-real-long lint docs format bench bench-edge oracle clean
+.PHONY: help lab lab-down image lock compiled real-tools test test-slow test-real test-compiled test-long test-real-long lint docs site format bench bench-edge oracle clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
@@ -107,7 +107,7 @@ test-real-long: real-tools ## run the real-component tests that CI has no time f
 	$(ISOLATED) --modules-marked=docker,kind,apiserver,llama -m 'long and ($(REAL))' --ignore=tests/real/convergence
 	$(ISOLATED) -n $(JOBS) -m long tests/real/convergence
 
-lint: $(TOOLS) ## formatting, lint, types, import contracts
+lint: $(TOOLS) site ## formatting, lint, types, import contracts, the manual's links
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 	$(BIN)/mypy
@@ -115,6 +115,9 @@ lint: $(TOOLS) ## formatting, lint, types, import contracts
 
 docs: $(TOOLS) ## regenerate docs/reference
 	$(BIN)/python -m tests.reference
+
+site: $(TOOLS) ## build the manual into .site; a broken link fails it
+	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build
 
 format: $(TOOLS) ## format the code
 	$(BIN)/ruff format .
@@ -130,4 +133,4 @@ oracle: $(TOOLS) ## replay recorded Kubernetes API responses and print the match
 	$(BIN)/python -m tests.kit.oracle
 
 clean: ## remove the virtual environment and the caches
-	rm -rf $(VENV) .native .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache
+	rm -rf $(VENV) .native .site .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache

@@ -219,7 +219,7 @@ def gateway_config():
 
 
 def short_form():
-    yield "The short file that `praxis-edge` reads. [The guide](../guides/standalone-gateway.md) has examples."
+    yield "The short file that `praxis-edge` reads. [The guide](../guides/gateway/standalone-gateway.md) has examples."
     schema = ShortForm.model_json_schema()
     own = {"ShortForm": schema}
     for name in ("Model", "Server", "Fallback", "Spending"):
@@ -340,7 +340,7 @@ def members(owner):
 
 
 def python_api():
-    yield "`forge.api` and the pytest plugin. [Test failover with pytest](../guides/failover-tests.md) introduces them."
+    yield "`forge.api` and the pytest plugin. [Test failover with pytest](../guides/forge/failover-tests.md) introduces them."
     yield "A duration is seconds, or text such as `500ms` or `1m30s`. Failures are the exceptions of `forge.errors`."
     fixtures = [(f"`{name}`", getattr(plugin, name).__doc__) for name in ("lab", "module_lab")]
     parser = pytest.Parser(_ispytest=True)

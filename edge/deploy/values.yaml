@@ -41,7 +41,7 @@ prometheusRule: {enabled: false, labels: {}, alertLabels: {}}  # the alerts in r
 image: praxis-grid/praxis:dev
 imagePullSecrets: []
 replicas: 2                 # with autoscaling, the minimum
-# Targets are averages per pod, and 0 turns one off. A metrics adapter must serve them: see docs/guides/monitoring.md.
+# Targets are averages per pod, and 0 turns one off. A metrics adapter must serve them: see docs/guides/gateway/monitoring.md.
 autoscaling: {enabled: false, maxReplicas: 10, openStreams: 500, queueLength: 128, firstTokenMs: 0}
 nodeSelector: {}
 tolerations: []

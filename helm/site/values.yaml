@@ -1,4 +1,4 @@
-# `grid-admin` writes the required values: see docs/guides/install-grid.md.
+# `grid-admin` writes the required values: see docs/guides/grid/install-grid.md.
 global:
   praxisImage: ""        # replaces the `image` of the operator and of each gateway
   omitUser: false        # true on OpenShift: sets `omitUser` for all of them

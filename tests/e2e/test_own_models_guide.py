@@ -1,4 +1,4 @@
-"""The commands of docs/guides/own-models.md put a real llama.cpp behind the edge."""
+"""The commands of docs/guides/grid/own-models.md put a real llama.cpp behind the edge."""
 
 import os
 import re
@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.llama, pytest.mark.long]
 def test_own_server_answers_and_then_the_api(llama_cpp, tmp_path):
     """The guide starts one server. The fixture's server requires a key, so it plays the API."""
     with brought_up(copied(tmp_path), "embedded") as lab:
-        guide = (ROOT / "docs/guides/own-models.md").read_text()
+        guide = (ROOT / "docs/guides/grid/own-models.md").read_text()
         values = {
             "8080": free_port(),
             "8443": lab.public().port,

@@ -51,7 +51,9 @@ def test_on_docker_with_an_image_that_has_no_tc(folder, docker):
     check(folder, {"FORGE_RUNTIME": "docker", **docker.environ()})
 
 
-def test_the_readme_quotes_the_template(folder):
+def test_the_guide_quotes_the_template(folder):
     example = (folder / "test_sentinel.py").read_text()
-    (quoted,) = (block for block in blocks("README.md", "python") if "assert_no_lost_writes" in block)
+    (quoted,) = (
+        block for block in blocks("docs/guides/forge/histories.md", "python") if "write_across" in block
+    )
     assert all(function in example for function in quoted.split("\n\n\n"))

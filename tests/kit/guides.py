@@ -17,7 +17,7 @@ def blocks(page: str | Path, language: str) -> list[str]:
 
 def first_lab() -> tuple[str, str, str]:
     """Split the first-lab guide into its first command, the tour and the removal."""
-    *tour, remove = blocks("docs/guides/first-lab.md", "sh")
+    *tour, remove = blocks("docs/guides/grid/first-lab.md", "sh")
     init, _, rest = "".join(tour).partition("\n")
     return init, rest, remove
 

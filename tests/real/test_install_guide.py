@@ -19,7 +19,7 @@ from tests.kit.sites import ask, edge_client, no_failed_request, presented
 
 pytestmark = [pytest.mark.kind, pytest.mark.long]
 
-GUIDE = "docs/guides/install-grid.md"
+GUIDE = "docs/guides/grid/install-grid.md"
 FIRST, FURTHER, REQUEST, RENEW, UPGRADE, UNINSTALL, CLUSTERS, MODEL_SERVER = blocks(GUIDE, "sh")
 FROM_A_POD = """kubectl --context west -n grid-system exec deploy/grid-operator -- python3 -c '
 import httpx

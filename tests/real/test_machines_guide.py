@@ -14,7 +14,7 @@ from tests.real.machines import booted
 
 pytestmark = [pytest.mark.llama, pytest.mark.long, pytest.mark.needs("curl", "kubectl", "rsync", "systemctl")]
 
-INIT, REQUEST, INVITE, JOIN, ASK, _ = blocks("docs/guides/without-kubernetes.md", "sh")
+INIT, REQUEST, INVITE, JOIN, ASK, _ = blocks("docs/guides/grid/without-kubernetes.md", "sh")
 CLUSTER_BLOCK = "10.1"
 
 

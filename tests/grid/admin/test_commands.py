@@ -168,7 +168,7 @@ def test_renewal_changes_only_the_certificate_and_says_that_the_old_key_stays_va
 
 def test_the_guides_renewal_applies_only_the_certificate():
     (renewal,) = (
-        block for block in blocks("docs/guides/install-grid.md", "sh") if "grid-admin renew" in block
+        block for block in blocks("docs/guides/grid/install-grid.md", "sh") if "grid-admin renew" in block
     )
     assert [word for word in renewal.split() if "secrets" in word] == ["sites/west/secrets/site-tls.yaml"]
 

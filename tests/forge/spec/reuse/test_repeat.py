@@ -128,7 +128,9 @@ def test_lists_are_masked_in_excerpts():
 
 
 def test_the_guides_example():
-    example = next(block for block in blocks("docs/guides/configuration.md", "yaml") if "lists:" in block)
+    example = next(
+        block for block in blocks("docs/guides/forge/configuration.md", "yaml") if "lists:" in block
+    )
     *_, probe = spec(example.removeprefix("spec:\n"))["services"]
     assert probe["args"] == [f"http://{{{{ services.web-{name}.address }}}}/" for name in ("east", "west")]
 
