@@ -81,6 +81,7 @@ class Exchange(Handler):
         "decision",
         "end",
         "ended_at",
+        "failover_s",
         "fault",
         "first_byte_s",
         "first_event_at",
@@ -149,6 +150,7 @@ class Exchange(Handler):
         self.active_attempt: ActiveAttempt | None = None  # grid_route, provider_route: counts as load
         self.first_byte_s: float | None = None  # timeout: this request's first-byte timeout
         self.upstream: Cluster | None = None  # load_balancer
+        self.failover_s = 0.0  # grid_route: its `attempts_secs`
         self.max_clusters = 0  # grid_route, at the first failover
         self.next_upstream: NextUpstream | None = None  # grid_route: picks the failover candidate
         self.trusts_unsent = False  # grid_route: the chosen cluster is a provider hop over mTLS
@@ -363,6 +365,9 @@ class Exchange(Handler):
 
     def cluster_limit(self) -> int:
         return self.max_clusters
+
+    def failover_limit_s(self) -> float:
+        return self.failover_s
 
     def holds(self, reply: Reply) -> bool:
         """Hold the responses whose meaning depends on their text, and those that may be taken back."""

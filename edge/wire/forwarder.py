@@ -360,8 +360,10 @@ class Forwarder(UpstreamRequest):
                 self._cluster.tell(endpoint, ok=ok)
 
     def _is_exhausted(self) -> bool:
-        late = self._wheel.now - self._started_at > self._cluster.timeouts.attempts_s
-        clusters = self._writer.handler.cluster_limit()
+        handler = self._writer.handler
+        allowed_s = max(self._cluster.timeouts.attempts_s, handler.failover_limit_s())
+        late = self._wheel.now - self._started_at > allowed_s
+        clusters = handler.cluster_limit()
         limit = clusters * self._cluster.caps.attempts if clusters > _MAX_ATTEMPTS else _MAX_ATTEMPTS
         return late or self._attempts >= limit
 

@@ -100,6 +100,10 @@ class Handler:
         """Return how many clusters the route allows this request to try; 0 if it states no limit."""
         return 0
 
+    def failover_limit_s(self) -> float:
+        """Return for how long the route lets this request fail over; 0 if it states no limit."""
+        return 0.0
+
     def on_failed(self, fault: RemoteFault) -> Response:
         """Return the response to a final upstream failure. Mid-stream, it becomes an SSE error event."""
         raise NotImplementedError

@@ -269,6 +269,7 @@ class RequestFailover:
         exchange.listed_at = routing.overlays.listed_at.get(target.cluster, 0.0)
         exchange.credential = target.credential
         exchange.sent_at = now
+        exchange.failover_s = routing.within_s
         exchange.is_unjudged = True
         exchange.probe_path = exchange.request.path
         exchange.is_external = target.candidate.external is True

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import socket
 
 import pytest
 
@@ -188,6 +189,20 @@ async def test_a_full_server_that_loses_power_is_down(tmp_path):
         assert (await office.ask()).status == 200
         assert (len(prompts(paid)), now() - began < 10) == (1, True)
         running.cancel()
+
+
+@in_virtual_time
+async def test_the_fallback_is_reached_behind_servers_that_each_use_up_the_connect_timeout(tmp_path):
+    async with Office(tmp_path) as office:
+        for _ in range(4):  # a listener with a full backlog ignores new connections, as a dead host does
+            silent = office.enter_context(socket.create_server(("127.0.0.1", 0), backlog=0))
+            office.enter_context(socket.create_connection(silent.getsockname()))
+            office.model["servers"].append(f"http://127.0.0.1:{silent.getsockname()[1]}")
+        paid = await office.add_fallback()
+        await office.start()
+        began = now()
+        assert (await office.ask()).status == 200
+        assert (len(prompts(paid)), now() - began > 10) == (1, True)
 
 
 async def queue_up(office, count=3):
