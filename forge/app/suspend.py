@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from forge.app.faults import timer
 from forge.app.lab import Lab, now, require_running
 from forge.app.reconcile import suspension
 from forge.app.reconcile.journal import Journal
 from forge.app.up import DEFAULTS, RunOptions
+from forge.errors import OperationFailed
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import Key
 
@@ -44,6 +46,20 @@ def resume(lab: Lab, note: Callable[[str], None], cancel: Cancel, request: RunOp
         if thawed is None:
             require_running(journal.state)
             return Resumed()
-        if not thawed.ended:
+    if not thawed.ended:
+        _end_due_faults(lab, request)
+        with lab.locked(environment, "praxis-forge resume", note, cancel.is_set):
+            journal = Journal(lab.store, lab.state(), now)
             suspension.await_serving(lab, journal, factories, thawed, note, cancel, request.timeout_s)
-        return Resumed(thawed.running, thawed.ended)
+    return Resumed(thawed.running, thawed.ended)
+
+
+def _end_due_faults(lab: Lab, request: RunOptions) -> None:
+    """End the faults whose time ran out during the break. Their timer might do so only after `resume`."""
+    due = [fault for fault in lab.state().faults if fault.until is not None and fault.until <= now()]
+    try:
+        timer.end_expired(lab, [fault.name for fault in due], request)
+    except OperationFailed:
+        timer_came_first = all(fault not in due for fault in lab.state().faults)
+        if not timer_came_first:
+            raise

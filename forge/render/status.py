@@ -65,6 +65,8 @@ def status_lines(status: LabStatus, now: float, style: Style, width: int) -> tup
         return (head, "The lab is not up, and forge.yaml defines no resources.")
     if not status.is_up:
         head += "  not up"
+    if status.is_suspended:
+        head += "  suspended"
     drift = [f"{style.paint('!', 'red')} {row.key}: {text}" for row in status.rows for text in _problems(row)]
     drift += [
         f"{style.paint('~', 'yellow')} {row.key}: stopped on request; `up` starts it"

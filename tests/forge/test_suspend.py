@@ -2,12 +2,15 @@
 
 import secrets
 import socket
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from forge.state.store import StateStore
 from tests.kit.forked_forge import ForkedForge
 from tests.kit.praxis_forge import processes_left, processes_with
+from tests.kit.processes import eventually
 from tests.kit.two_clusters import copied, said
 
 pytestmark = pytest.mark.slow
@@ -69,6 +72,19 @@ def test_what_a_fault_has_paused_stays_paused(lab):
     assert servers(forge) == before
     forge("fault", "restore", "--all")
     assert said(port) == WHOLE
+
+
+def test_a_fault_that_fell_due_during_the_break_has_ended_when_resume_returns(lab):
+    forge, port = lab
+    forge("fault", "partition", "east", "--for", "1h")
+    forge("suspend")
+    store = StateStore(forge.folder / ".forge")
+    state = store.read()
+    store.write(replace(state, faults=(replace(state.faults[0], until=state.faults[0].at),)))
+    forge("resume")
+    assert store.read().faults == ()
+    assert said(port) == WHOLE
+    eventually(lambda: not any("faults.timer" in line for line in processes_with(str(forge.folder)).values()))
 
 
 def test_a_suspended_lab_can_be_stopped_and_started(lab):
