@@ -184,7 +184,7 @@ def _serve(
     log.info("starting", extra={"version": version(), "build": BUILD})
     if why := why_interpreted():
         log.warning(
-            "not compiled: a request costs twice the CPU", extra={"reason": why, "fix": HOW_TO_COMPILE}
+            "not compiled: a request costs twice the CPU", extra={"reason": why, "note": HOW_TO_COMPILE}
         )
     # Objects loaded so far live until exit, so exclude them from garbage collection and collect rarely.
     gc.collect()

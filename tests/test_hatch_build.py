@@ -38,6 +38,7 @@ def test_the_gateway_logs_a_warning_when_not_compiled(
     with started(write(tmp_path, TEXT.format(body="one"))) as process:
         line = next_line(process, "not compiled: a request costs twice the CPU")
     assert (line["level"], line["reason"]) == ("warning", "there was no C compiler (/none/cc)")
+    assert "PRAXIS_COMPILE=1" in line["note"]
 
 
 def test_the_build_fails_when_compilation_is_required(tmp_path: Path) -> None:
