@@ -55,13 +55,17 @@ def suspects(route: Route, board: HealthBoard) -> StableIds:
 def exclusions(
     route: Route, query: RouteQuery, policy: SelectionPolicy, board: HealthBoard, now: float
 ) -> list[StableIds]:
-    """Return the sets of candidates to leave out, strictest first. The first that leaves one applies."""
+    """Return the sets of candidates to leave out, strictest first. The first that leaves one applies.
+
+    Candidates that are failing or down are left out first. A paid provider is left out too if it would only
+    stand in for an own server that may still work: one that is busy, or whose failure is not yet proven.
+    """
     troubles = _find_troubles(route, query, board, now)
     unable = troubles.unable
-    not_unable = troubles.undecided
+    may_still_work = troubles.undecided
     if query.load is None and not policy.spills_outside:  # the other spreads know nothing of load
-        not_unable += troubles.shedding
-    paid = _paid_in_place_of(not_unable, route, policy, unable)
+        may_still_work += troubles.shedding
+    paid = _paid_in_place_of(may_still_work, route, policy, unable)
     if paid:
         preferred = [unable + paid + troubles.busy, unable + paid]
         # After an open circuit, the client is told of that, not of another server that is down.

@@ -32,26 +32,33 @@ _OVERFLOW_MARGIN: Final = 2
 
 
 def least_request(groups: Groups, view: LoadView, key: bytes | None, reason: Reason) -> Decision:
-    """Choose from *groups*, best first. *reason* is reported for a choice in the first of them."""
-    slow_after_s = _PREFIX_SLOW_AFTER_S if reason is Reason.PREFIX else _SLOW_AFTER_S
+    """Choose in the best group that has room. Only if none has, choose among the crowded candidates.
+
+    *reason* says what *key* stands for: a session, a prompt's prefix or nothing. It is reported for a choice
+    in the first group; a choice in a later group is a spill.
+    """
     is_session = reason is Reason.AFFINITY
+    slow_after_s = _PREFIX_SLOW_AFTER_S if reason is Reason.PREFIX else _SLOW_AFTER_S
+    reported = reason
     for group in groups:
         available = [candidate for candidate in group if view.has_room(candidate, slow_after_s)]
-        if group[-1].admission is not group[0].admission:
-            available = _with_idle_overflow(
-                available, view, 0 if reason is Reason.PREFIX else _OVERFLOW_MARGIN
-            )
-        if available and reason is Reason.SPILL and available[0].may_be_external:
+        has_closed_candidates = group[-1].admission is not group[0].admission
+        if has_closed_candidates:
+            margin = 0 if reported is Reason.PREFIX else _OVERFLOW_MARGIN
+            available = _with_idle_overflow(available, view, margin)
+        if not available:
+            reported = Reason.SPILL
+            continue
+        would_pay = reported is Reason.SPILL and available[0].may_be_external
+        if would_pay:
             own = _own_that_may_have_room(groups, view, slow_after_s)
             if own:
                 return Decision(_least_busy(own, view), Reason.CROWDED, len(own))
-        if available:
-            if is_session and key is not None:
-                return Decision(_keyed(available, view, key), reason, len(available))
-            if key is not None and len(available) < len(group):
-                available = _with_advancing_queues(group, view, slow_after_s)
-            return Decision(_cheapest(available, view, key), reason, len(available))
-        reason = Reason.SPILL
+        if is_session and key is not None:
+            return Decision(_keyed(available, view, key), reported, len(available))
+        if key is not None and len(available) < len(group):
+            available = _with_advancing_queues(group, view, slow_after_s)
+        return Decision(_cheapest(available, view, key), reported, len(available))
     crowded = [candidate for group in groups for candidate in group if not view.is_full(candidate)]
     if not crowded:
         return Decision(None, Reason.FULL, sum(len(group) for group in groups))

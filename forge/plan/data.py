@@ -39,6 +39,7 @@ def with_retention(
     """Return a named volume's observation, with whether `down` keeps it and whose it is.
 
     A lab gets a new id after `down`. So it adopts a volume that an earlier lab of the same name has kept.
+    A volume's fingerprint is its `keep` setting: KEEP or DISPOSABLE.
     """
     recorded_setting = None if record is None else record.fingerprint
     is_declared_kept = desired is not None and desired.fingerprint == KEEP

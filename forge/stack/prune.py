@@ -8,7 +8,7 @@ from dataclasses import replace
 from forge import delete
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
-from forge.plan.objects import ObjectRef, StepOutput
+from forge.plan.objects import HelmRelease, ObjectRef, StepOutput
 from forge.plan.ownership import APPLIED_BY, annotation, is_owned
 from forge.plan.resources import StepResource
 from forge.plan.values import Key, RecordPhase
@@ -46,21 +46,32 @@ def prune(
     unclaimed_outputs = [output for output in outputs if output not in declared.outputs]
     _remove_outputs(key, unclaimed_outputs, view.kube, context)
 
-    kept_releases = []
-    for recorded in dropped.releases:
-        release = view.namespaces.recorded(recorded)
-        if release in declared.releases:
-            kept_releases.append(recorded)
-        elif not other_lab(release, view.kube, context.owner):
-            # Objects that another step declares leave the release first, so that they outlive it.
-            objects += ReleaseObjects(release, view.kube).offer(view, step, str(key), context)
-            uninstall(release, step.cluster, context)
+    kept_releases, rescued = _prune_releases(key, dropped.releases, step, view, context)
 
     deleted = set(unclaimed)
-    kept_objects = tuple(ref for ref in objects if ref not in deleted)
+    kept_objects = tuple(ref for ref in (*objects, *rescued) if ref not in deleted)
     if not (kept_objects or kept_releases or kept_outputs):
         return None
     return ApplyIntent(dropped.cluster, kept_objects, tuple(kept_releases), kept_outputs)
+
+
+def _prune_releases(
+    key: Key, releases: Iterable[HelmRelease], step: StepResource, view: ClusterView, context: ApplyContext
+) -> tuple[list[HelmRelease], list[ObjectRef]]:
+    """Uninstall the releases that no step declares. Return the others, and the objects that were rescued.
+
+    An object that another step declares leaves its release first, so that it outlives it.
+    """
+    kept = []
+    rescued: list[ObjectRef] = []
+    for recorded in releases:
+        release = view.namespaces.recorded(recorded)
+        if release in view.inventory.releases:
+            kept.append(recorded)
+        elif not other_lab(release, view.kube, context.owner):
+            rescued += ReleaseObjects(release, view.kube).offer(view, step, str(key), context)
+            uninstall(release, step.cluster, context)
+    return kept, rescued
 
 
 def remove_all(key: Key, dropped: ApplyIntent, context: ApplyContext) -> None:

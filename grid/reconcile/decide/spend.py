@@ -84,7 +84,11 @@ class _LocalSpend:
 def network_spend(
     network: GridNetwork, observed: ObservedState, previous: NetworkSpend | None, now: float
 ) -> NetworkSpend:
-    """Update the ledger at monotonic *now*. Without *previous*, as in a new leader, start from the status."""
+    """Add this site's new spend and its peers' gossip to the ledger, at monotonic *now*.
+
+    Without *previous*, as in a new leader, the ledger comes from the status. If that is lost too, the site
+    asks its peers what it had spent. It asks until one answers, or for a while after it first hears one.
+    """
     previous = previous or NetworkSpend()
     ledger = previous.ledger
     if ledger is None and network.status is not None:
