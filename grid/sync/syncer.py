@@ -103,7 +103,7 @@ class OverlaySyncer:
         version = await self._list()
         async for change in self.kube.watch(CONFIG_MAP, version, source.namespace, name=source.configmap):
             if change.verb == "DELETED":
-                await self._apply(on_delete(self.state))
+                await self._handle_deletion()
             elif change.verb != "BOOKMARK":
                 await self._handle_document(change.document)
 
@@ -116,7 +116,7 @@ class OverlaySyncer:
         if listed.items:
             await self._handle_document(listed.items[0])
         else:
-            await self._apply(on_delete(self.state))
+            await self._handle_deletion()
         return listed.resource_version
 
     async def _recheck(self) -> None:
@@ -126,13 +126,14 @@ class OverlaySyncer:
             async with self._lock:
                 if self._pending is not None:
                     await self._commit(self._pending)
-            if self.state.problem == RejectReason.CLOCK_SKEW:
-                step = on_document(self.state, self._text, self.source.expected, self.now())
-                if step.outcome is SyncOutcome.ACCEPTED:
-                    await self._apply(step)
-            await self._check()
+                if self.state.problem == RejectReason.CLOCK_SKEW:
+                    step = on_document(self.state, self._text, self.source.expected, self.now())
+                    if step.outcome is SyncOutcome.ACCEPTED:
+                        await self._apply(step)
+                await self._check()
 
     async def _check(self) -> None:
+        """Revert a change to the file. Call it under the lock."""
         try:
             found = await asyncio.to_thread(file.read, self.output)
         except OSError:
@@ -141,21 +142,29 @@ class OverlaySyncer:
         if step is not None:
             await self._apply(step)
 
+    async def _handle_deletion(self) -> None:
+        async with self._lock:
+            await self._apply(on_delete(self.state))
+
     async def _handle_document(self, document: Document) -> SyncStep:
-        text = self._text = (document.get("data") or {}).get(self.source.key)
-        step = on_document(self.state, text, self.source.expected, self.now())
-        await self._apply(step)
-        await self._check()
+        async with self._lock:
+            self._text = (document.get("data") or {}).get(self.source.key)
+            step = on_document(self.state, self._text, self.source.expected, self.now())
+            await self._apply(step)
+            await self._check()
         return step
 
     async def _apply(self, step: SyncStep) -> None:
-        """Commit a step and record it in metrics and logs."""
-        async with self._lock:
-            self.metrics.events.add(step.outcome)
-            if step.outcome is SyncOutcome.REJECTED:
-                self.metrics.rejections.add(step.detail)
-            if not await self._commit(step):
-                return
+        """Commit a step and record it in metrics and logs.
+
+        Decide the step and call this under one hold of the lock. A step from an older state would undo a
+        newer overlay.
+        """
+        self.metrics.events.add(step.outcome)
+        if step.outcome is SyncOutcome.REJECTED:
+            self.metrics.rejections.add(step.detail)
+        if not await self._commit(step):
+            return
         overlay = step.state.overlay
         if step.outcome is not SyncOutcome.UNCHANGED:
             fields = {

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -13,7 +14,7 @@ import pytest
 
 from grid.contract.overlay import Scope
 from grid.kube.api import CONFIG_MAP, KubeError
-from grid.sync import metrics
+from grid.sync import file, metrics
 from grid.sync.state import SyncOutcome
 from grid.sync.syncer import OverlaySource, OverlaySyncer
 from tests.kit.eventually import eventually
@@ -208,6 +209,30 @@ async def test_a_failed_write_is_retried_without_an_event(output: Path) -> None:
         unblock(output)
         await holds(output, 43)
         await eventually(lambda: not made.write_error, "it is well again")
+
+
+def slowed(call, seconds):
+    def slow(*arguments):
+        time.sleep(seconds)
+        return call(*arguments)
+
+    return slow
+
+
+async def test_repairing_the_file_never_undoes_a_newer_overlay(output: Path, monkeypatch) -> None:
+    """On this slow disk, a check finds the file missing while the next overlay is being written."""
+    monkeypatch.setattr(file, "read", slowed(file.read, 0.01))
+    monkeypatch.setattr(file, "replace", slowed(file.replace, 0.03))
+    kube = FakeKube()
+    await put(kube, numbered(42))
+    async with running(syncer(kube, output, recheck_s=0)) as made:
+        await holds(output, 42)
+        for number in range(43, 48):
+            spoil(output, None)
+            await put(kube, numbered(number))
+            await holds(output, number)
+            await asyncio.sleep(0.1)  # time for a stale repair, which must not come
+            assert (revision(output), made.state.overlay.revision) == (number, number)
 
 
 async def test_status_and_metrics_say_what_is_in_the_file(output: Path) -> None:
