@@ -10,7 +10,9 @@ validation:
   unrecognized_links: warn
   anchors: warn
 hooks: [docs/source_links.py]
+# guides/install-grid.md is a link at the path that the released charts name.
 exclude_docs: |
+  /guides/install-grid.md
   *.py
   __pycache__/
 theme:

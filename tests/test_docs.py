@@ -10,7 +10,7 @@ import pytest
 
 ROOT = Path(__file__).parents[1]
 PATTERNS = ("README.md", "CONTRIBUTING.md", "SECURITY.md", "docs/**/*.md", "environments/*/README.md")
-PAGES = sorted(page for pattern in PATTERNS for page in ROOT.glob(pattern))
+PAGES = sorted(page for pattern in PATTERNS for page in ROOT.glob(pattern) if not page.is_symlink())
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 
 
