@@ -7,10 +7,4 @@ describes the packages.
 PYTEST_DONT_REWRITE: because of the plugin, pytest would warn a program that imported Forge before it.
 """
 
-import sys
-
-from forge.moved import MovedModules
-
 __version__ = "0.4.0.dev0"
-
-sys.meta_path.append(MovedModules())

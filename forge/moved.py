@@ -1,4 +1,7 @@
-"""Keep the released names of modules that have moved importable."""
+"""Keep the released names of modules that have moved importable.
+
+Each package that has lost a module calls `install`, so a program that uses none of them gets no hook.
+"""
 
 from __future__ import annotations
 
@@ -42,3 +45,8 @@ class MovedModules:
 
     def exec_module(self, placeholder: ModuleType) -> None:
         sys.modules[placeholder.__name__] = importlib.import_module(MOVED[placeholder.__name__])
+
+
+def install() -> None:
+    if not any(isinstance(finder, MovedModules) for finder in sys.meta_path):
+        sys.meta_path.append(MovedModules())

@@ -1,1 +1,5 @@
 """Resource kinds: independent modules that each implement `desire`, `apply` and `remove`."""
+
+from forge import moved
+
+moved.install()

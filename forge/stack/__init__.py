@@ -10,3 +10,7 @@ run, task, prune, step_drift          execution, removal and drift
 ignored_fields, field_sets            fields that are left to other writers
 local_chart, chart_build, helm_*      charts and releases
 """
+
+from forge import moved
+
+moved.install()

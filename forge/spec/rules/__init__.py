@@ -2,3 +2,7 @@
 
 A rule takes an Environment and a Source and yields problems. It reads files only through `Files`.
 """
+
+from forge import moved
+
+moved.install()
