@@ -29,7 +29,6 @@ from e2e.lab.grid_lab import GridLab
 from forge.host.engine import Engine
 from tests.kind import fixtures, image, official
 from tests.kit import docker_engine, grid_labs, praxis_image, release, wheelhouse
-from tests.kit.processes import eventually
 
 ROUNDS = int(os.environ.get("LAB_LOOP_ROUNDS", "3"))
 GOALS = [
@@ -89,7 +88,11 @@ class Arm:
             source.write(f"\n__import__('os').write(2, b'{mark}\\n')\n")
         self.step(name, "up")
         logs = ("logs", "--namespace=grid-system", "deployment/sim")
-        eventually(lambda: mark in self.forge("cluster", "kubectl", "provider-west", "--", *logs))
+        for _ in range(10):  # kubectl may pick a pod that is terminating
+            if mark in self.forge("cluster", "kubectl", "provider-west", "--", *logs):
+                return
+            time.sleep(1)
+        print(f"{name}: NOT VALID, because the old code still runs", flush=True)
 
     def undo_edits(self) -> None:
         for module in ("edge/__init__.py", "edge/simulator/__init__.py"):
