@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+import io
+import json
 import os
+import subprocess
+import tarfile
 import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
@@ -114,6 +118,14 @@ def identity(docker: DockerApi, reference: str) -> str:
     return str(docker.get(f"/images/{reference}/json")["Id"])
 
 
+def node_identity(docker: DockerApi, reference: str) -> str:
+    """Nodes know an image by the digest of its configuration, and the containerd store by its manifest's."""
+    saved = subprocess.run(docker.argv("save", reference), capture_output=True, check=True).stdout
+    with tarfile.open(fileobj=io.BytesIO(saved)) as archive:
+        (image,) = json.load(archive.extractfile("manifest.json"))
+        return f"sha256:{hashlib.sha256(archive.extractfile(image['Config']).read()).hexdigest()}"
+
+
 def node(cluster: Made, name: str) -> str:
     return f"{cluster.resource.full_name}-{name}"
 
@@ -131,11 +143,11 @@ class TestLoad:
         reference = tag("one")
         assert images.on_nodes(cluster.resource, (reference,)) == {}
         told: list[str] = []
-        assert load(images, cluster, reference, told) == identity(docker, reference)
+        assert load(images, cluster, reference, told) == node_identity(docker, reference)
         assert told[0] == "saving the image"
         assert told[1].endswith("MB into 3 nodes")
         assert images.on_nodes(cluster.resource, (reference, "other:1")) == {
-            reference: identity(docker, reference)
+            reference: node_identity(docker, reference)
         }
 
     def test_an_image_is_loaded_by_digest_or_by_its_registrys_name(self, images, cluster, docker, tag):
@@ -145,7 +157,7 @@ class TestLoad:
         for reference in (pinned, tag("named", f"docker.io/{new_name()}")):
             loaded = load(images, cluster, reference)
             assert images.on_nodes(cluster.resource, (reference,)) == {reference: loaded}
-            assert loaded == identity(docker, reference)
+            assert loaded == node_identity(docker, reference)
 
     def test_a_second_load_does_not_save_the_image(self, images: Images, cluster: Made, tag: Any) -> None:
         reference = tag("one")
@@ -172,14 +184,16 @@ class TestLoad:
         load(images, cluster, reference)
         tag("two", reference)
         assert images.on_nodes(cluster.resource, (reference,)) == {}
-        assert load(images, cluster, reference) == identity(docker, reference)
-        assert images.on_nodes(cluster.resource, (reference,)) == {reference: identity(docker, reference)}
+        assert load(images, cluster, reference) == node_identity(docker, reference)
+        assert images.on_nodes(cluster.resource, (reference,)) == {
+            reference: node_identity(docker, reference)
+        }
 
     def test_a_rebuild_sends_only_the_new_layer(self, images, cluster, docker, rebuild):
         sizes = []
         for word in ("one", "two", "one"):
             reference, told = rebuild(word), []
-            assert load(images, cluster, reference, told) == identity(docker, reference)
+            assert load(images, cluster, reference, told) == node_identity(docker, reference)
             sizes.append(told[-1])
         assert sizes == [f"loading {size} MB into 3 nodes" for size in (3, 0, 0)]
 
@@ -190,7 +204,7 @@ class TestLoad:
                 reference = rebuild(word)
                 via = RegistryRoute(f"127.0.0.1:{port}/app:1", f"{SUBNET}.1:{port}/app:1")
                 loaded = images.load(reference, (cluster.resource,), silent, threading.Event(), via)
-                assert loaded == identity(docker, reference)
+                assert loaded == node_identity(docker, reference)
                 counts.append(downloads(tmp_path / "registry"))
         assert counts[1] - counts[0] <= 3 * 2 < counts[0]  # each node: the configuration and one layer
 
@@ -369,6 +383,7 @@ def forget(docker: DockerApi, name: str, reference: str) -> None:
     """Remove an image from a node, as image garbage collection does."""
     ran = docker.exec(name, ["ctr", "-n", "k8s.io", "images", "rm", qualify(reference)])
     assert ran.code == 0, ran.text
+    eventually(lambda: qualify(reference) not in docker.exec(name, ["crictl", "images", "-o", "json"]).out)
 
 
 @contextlib.contextmanager
