@@ -395,11 +395,12 @@ def broken(docker: DockerApi, name: str, program: str, code: int = 1) -> Iterato
         assert ran.code == 0, ran.text
 
     require_built_node(f"its {program}")
-    run("cp", program, "/var/kept")
+    run("cp", "--remove-destination", program, "/var/kept")
     only_imports = 'case "$*" in *import*) ;; *) exec /var/kept "$@" ;; esac'
     script = f"#!/bin/sh\\n{only_imports}\\necho no space left on device >&2\\nexit {code}\\n"
-    run("sh", "-c", f"printf '{script}' > {program}")
+    replacement = f"{program}.new"  # the program is running, so it can only be replaced
+    run("sh", "-c", f"printf '{script}' > {replacement}; chmod +x {replacement}; mv {replacement} {program}")
     try:
         yield
     finally:
-        run("cp", "/var/kept", program)
+        run("sh", "-c", f"cp /var/kept {replacement}; mv {replacement} {program}")
