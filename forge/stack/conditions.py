@@ -19,7 +19,7 @@ from typing import Any
 
 from forge.jsonpath import InvalidJsonPath, JsonPath, parse
 from forge.plan.objects import Object
-from forge.stack import rollout
+from forge.stack import in_place, rollout
 
 FATAL_REASONS = frozenset(
     {
@@ -234,9 +234,9 @@ def _check_pod(pod: Object) -> WaitResult:
         if reason in FATAL_REASONS and not _TRANSIENT.search(message):
             return WaitResult(WaitState.FAILED, f"pod {name}: {reason}: {message}".rstrip(": "), name)
         if reason == "CrashLoopBackOff":
-            count = container.get("restartCount", 0)
+            count = in_place.crashes(pod, container)
             ended = _last_exit(container)
-            if isinstance(count, int) and count >= MAX_CRASHES:
+            if count >= MAX_CRASHES:
                 return WaitResult(
                     WaitState.FAILED, f"pod {name}: CrashLoopBackOff: restarted {count} times{ended}", name
                 )

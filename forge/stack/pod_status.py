@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.objects import Object, ObjectRef
+from forge.stack import in_place
 from forge.stack.conditions import (
     WaitCondition,
     WaitResult,
@@ -38,7 +39,8 @@ class ConditionCheck:
         self._objects, self._pods = objects, ()
         self._result = evaluate_condition(self.condition, objects)
         if self._result.state is not WaitState.MET and self.condition.is_workload:
-            self._pods = [pod for one in objects if has_pods(ObjectRef.of(one)) for pod in self._pods_of(one)]
+            workloads = [one for one in objects if has_pods(ObjectRef.of(one))]
+            self._pods = [pod for one in workloads for pod in pods_of(self.kube, one)]
             self._result = evaluate_condition(self.condition, objects, self._pods)
         return self._result.state, self._result.reason
 
@@ -61,18 +63,19 @@ class ConditionCheck:
     def _events(self, ref: ObjectRef) -> tuple[str, ...]:
         return self.kube.events(ref.namespace, ref.kind, ref.name)[-_EVENTS:]
 
-    def _pods_of(self, workload: Object) -> tuple[Object, ...]:
-        """Return the pods of the workload's current revision, if they may be read."""
-        if not (selector := pod_selector(workload)):
-            return ()
-        namespace = str(workload["metadata"].get("namespace", "default"))
-        try:
-            sets = self.kube.find("replicasets.apps", namespace, selector=selector)
-            return current_pods(workload, sets, self.kube.find("pods", namespace, selector=selector))
-        except OperationFailed as error:
-            if error.code != FORBIDDEN:
-                raise
-            return ()
+
+def pods_of(kube: Kube, workload: Object) -> tuple[Object, ...]:
+    """Return the pods of the workload's current revision, if they may be read."""
+    if not (selector := pod_selector(workload)):
+        return ()
+    namespace = str(workload["metadata"].get("namespace", "default"))
+    try:
+        sets = kube.find("replicasets.apps", namespace, selector=selector)
+        return current_pods(workload, sets, kube.find("pods", namespace, selector=selector))
+    except OperationFailed as error:
+        if error.code != FORBIDDEN:
+            raise
+        return ()
 
 
 def first_unavailable(kube: Kube, objects: Iterable[Object]) -> tuple[str, tuple[str, ...]] | None:
@@ -94,10 +97,19 @@ class Rollout:
         self._condition = ConditionCheck(kube, parse_condition("available"))
 
     def check(self) -> tuple[WaitState, str]:
-        live = self._condition.kube.get(*self._ref.address)
-        return (
-            self._condition.check([live]) if live and not live["spec"].get("paused") else (WaitState.MET, "")
-        )
+        kube = self._condition.kube
+        live = kube.get(*self._ref.address)
+        if not live or live["spec"].get("paused"):
+            return WaitState.MET, ""
+        state, reason = self._condition.check([live])
+        if state is not WaitState.MET:
+            return state, reason
+        # A workload's status says nothing of a restart in place that the kubelet has yet to begin.
+        for pod in pods_of(kube, live):
+            reason = in_place.pending(pod)
+            if reason:
+                return WaitState.WAITING, reason
+        return WaitState.MET, ""
 
     def failure(self, why: str, hint: str) -> Unhealthy:
         what = f"{self._ref} did not become available after its restart"

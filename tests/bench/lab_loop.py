@@ -1,10 +1,10 @@
-"""A day with the grid-edge lab on real KIND, beside a bare `kind create` of three clusters.
+"""A day with the grid-edge lab on real KIND, beside release 0.3.0 and a bare `kind create` of three clusters.
 
     make real-tools
     tests/real/isolated .venv/bin/python -m tests.bench lab_loop
 
 Each step ends when both edges have answered a chat request. CPU seconds are those of the whole machine, so
-nothing else may run. The image is built before the first round.
+nothing else may run. The images are built before the first round.
 
 LAB_LOOP_METALLB names a folder with MetalLB's manifest, as `metallb.yaml`, and its saved images, as `*.tar`.
 Without it the tests' stand-in runs, which is lighter.
@@ -28,10 +28,16 @@ from pathlib import Path
 from e2e.lab.grid_lab import GridLab
 from forge.host.engine import Engine
 from tests.kind import fixtures, image, official
-from tests.kit import docker_engine, grid_labs, praxis_image, wheelhouse
+from tests.kit import docker_engine, grid_labs, praxis_image, release, wheelhouse
 
 ROUNDS = int(os.environ.get("LAB_LOOP_ROUNDS", "3"))
-GOAL = 2.2
+GOALS = [
+    ("edit, 3 pods", "0.3.0: edit", 0.15),
+    ("edit, 13 containers", "0.3.0: edit", 0.3),
+    ("resume", "0.3.0: start", 0.05),
+    ("no-op up", "0.3.0: no-op up", 0.5),
+    ("up", "kind create", 2.2),
+]
 TIMES = defaultdict(list)
 """By step, its wall and CPU seconds in each round."""
 
@@ -39,7 +45,7 @@ TIMES = defaultdict(list)
 class Arm:
     """A copy of a source tree, whose own Forge runs its own lab."""
 
-    def __init__(self, tree: Path, folder: Path, engine: Engine) -> None:
+    def __init__(self, tree: Path, folder: Path, engine: Engine, node: str) -> None:
         self.tree = tree
         self.folder = folder
         ignore = shutil.ignore_patterns(".forge", "__pycache__")
@@ -50,9 +56,9 @@ class Arm:
         wheelhouse.make(folder / "wheelhouse")
         self.config = folder / "environments/grid-edge/forge.yaml"
         if metallb := os.environ.get("LAB_LOOP_METALLB"):
-            fixtures.use_test_node(self.config, Path(metallb, "metallb.yaml").read_text())
+            fixtures.use_test_node(self.config, Path(metallb, "metallb.yaml").read_text(), node)
         else:
-            fixtures.use_test_node(self.config, cold_start=True)
+            fixtures.use_test_node(self.config, node=node, cold_start=True)
         self.engine = engine
 
     def build(self) -> None:
@@ -86,7 +92,7 @@ class Arm:
             if mark in self.forge("cluster", "kubectl", "provider-west", "--", *logs):
                 return
             time.sleep(1)
-        print(f"{name}: NOT VALID, because the old code still runs", flush=True)
+        raise AssertionError(f"after `{name}` the old code still runs")
 
     def undo_edits(self) -> None:
         for module in ("edge/__init__.py", "edge/simulator/__init__.py"):
@@ -115,9 +121,9 @@ def main() -> None:
             measure(home.engine, Path(folder))
     finally:
         docker_engine.end(home)
-    for name in TIMES:
-        print(f"median of {name}: {median(name, 0):.1f} s, {median(name, 1):.1f} CPU s")
-    print(f"up takes {median('up', 0) / median('kind create', 0):.1f}x a bare kind create; goal {GOAL}x")
+    for name, against, goal in GOALS:
+        wall, cpu = (median(name, column) / median(against, column) for column in (0, 1))
+        print(f"{name}: {median(name, 0):.1f} s, {wall:.2f}x of `{against}` (CPU {cpu:.2f}x); goal {goal}x")
 
 
 def measure(engine: Engine, folder: Path) -> None:
@@ -127,15 +133,19 @@ def measure(engine: Engine, folder: Path) -> None:
     if metallb := os.environ.get("LAB_LOOP_METALLB"):
         official.load(engine, Path(metallb))
     praxis_image.base(engine, praxis_image.BASE)
-    arm = Arm(grid_labs.ROOT, folder / "lab", engine)
-    arm.build()
-    arm.forge("config", "validate")  # writes the bytecode
+    node = fixtures.node_for_releases(engine)
+    old = Arm(release.unpack(folder / "release", "0.3.0"), folder / "old", engine, node)
+    new = Arm(grid_labs.ROOT, folder / "new", engine, node)
+    for arm in (old, new):
+        arm.build()
+        arm.forge("config", "validate")  # writes the bytecode
     for _ in range(ROUNDS):
         bare_clusters(folder)
-        one_day(arm)
+        day_of_this_version(new)
+        day_of_the_release(old)
 
 
-def one_day(arm: Arm) -> None:
+def day_of_this_version(arm: Arm) -> None:
     try:
         arm.step("up", "up")
         for _ in range(3):
@@ -145,6 +155,19 @@ def one_day(arm: Arm) -> None:
         arm.forge("suspend")
         time.sleep(15)
         arm.step("resume", "resume")
+    finally:
+        arm.forge("down")
+        arm.undo_edits()
+
+
+def day_of_the_release(arm: Arm) -> None:
+    try:
+        arm.step("0.3.0: up", "up")
+        for _ in range(3):
+            arm.no_op("0.3.0: no-op up")
+        arm.edit("0.3.0: edit", "edge/simulator/__init__.py")
+        arm.forge("stop")
+        arm.step("0.3.0: start", "start")
     finally:
         arm.forge("down")
         arm.undo_edits()

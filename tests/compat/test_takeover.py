@@ -15,7 +15,7 @@ import pytest
 import yaml
 from kubernetes import client, config
 
-from tests.kind.fixtures import use_test_node
+from tests.kind.fixtures import node_for_releases, use_test_node
 from tests.kit import release, two_clusters
 from tests.kit.backends import free_port
 from tests.kit.images import python_image
@@ -82,7 +82,7 @@ def test_a_released_lab_is_taken_over_with_nothing_lost(runtime, version, reques
     if runtime == "docker":
         checkout.env |= request.getfixturevalue("kind").env
         python_image(request.getfixturevalue("docker"), BASE)
-        use_test_node(file)
+        use_test_node(file, node=node_for_releases(request.getfixturevalue("docker")))
     try:
         checkout.forge("up")
         checkout.forge("evidence", "mark")

@@ -18,6 +18,8 @@ from forge.spec.parser.nodes import plain
 from tests.kind import fetch, image, metallb, official
 from tests.kit.docker_api import DockerApi
 
+_NODE_FOR_RELEASES = "praxis.test/node:for-releases"
+
 
 @dataclass(frozen=True, slots=True)
 class Kind:
@@ -66,6 +68,15 @@ def prepare(engine: DockerApi) -> Kind:
     return Kind(env)
 
 
+def node_for_releases(engine: Engine) -> str:
+    """Add the node image whose crictl does not lag, and return its name. Releases load no image into the other."""
+    recipe = f"FROM {image.TAG}\nENV CRICTL_LAGS=no\n"
+    engine.run(
+        "build", f"--tag={_NODE_FOR_RELEASES}", "-", stdin=recipe.encode(), env={"DOCKER_BUILDKIT": "0"}
+    )
+    return _NODE_FOR_RELEASES
+
+
 def with_buildx(folder: Path) -> Path:
     """Make *folder* a Docker client's configuration that has the buildx plug-in, as users' clients do."""
     plugin = folder / "cli-plugins/docker-buildx"
@@ -80,14 +91,16 @@ def expanded(config: Path) -> dict:
     return plain(read_tree(config.read_bytes(), str(config), FolderFiles(config.parent))[0])
 
 
-def use_test_node(config: Path, manifest: str | None = None, **metallb_options: int) -> None:
+def use_test_node(
+    config: Path, manifest: str | None = None, node: str = image.TAG, **metallb_options: int
+) -> None:
     """Rewrite a forge.yaml to use the test node and its MetalLB, or the real one of a *manifest*.
 
     The options are for the stand-in.
     """
     document = expanded(config)
     for cluster in document["spec"]["clusters"]:
-        cluster["nodeImage"] = image.TAG
+        cluster["nodeImage"] = node
     document["spec"]["network"]["loadBalancer"]["manifest"] = {"path": "metallb.yaml"}
     if official.is_chosen():
         manifest = manifest or official.manifest()

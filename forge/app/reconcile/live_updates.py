@@ -38,6 +38,11 @@ class LiveUpdates:
         history = self._histories.get(short_reference(reference))
         return image_id if history is None else history.needed_by(user, image_id)
 
+    def is_live_update(self, reference: str, node_id: str) -> bool:
+        """Whether the version that nodes know by that id came from a live update."""
+        history = self._histories.get(short_reference(reference))
+        return history is not None and any(version.node_id == node_id for version in history.versions[1:])
+
     def may_restart(self, user: str, reference: str) -> bool:
         """Whether this run's change of an image, if there is one, may concern a user."""
         name = short_reference(reference)

@@ -6,7 +6,7 @@ import threading
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from functools import cache
+from functools import cache, partial
 from typing import Final
 
 from forge.app.lab import now
@@ -19,20 +19,24 @@ from forge.plan.interfaces.progress import Progress
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.restarts import RestartTrigger
 from forge.plan.values import Key, Recorded
+from forge.stack import in_place
 from forge.stack.pod_inputs import IMAGE, PodInput, pod_inputs, short_reference
+from forge.stack.pod_status import pods_of
 from forge.stack.readiness import readiness
 
 RESTARTED_AT: Final = "dev.praxis.forge/restarted-at"
 """The pod template annotation that starts a rollout."""
 _ROLLING: Final = "rolling"
 """Stored among a workload's digests from its restart until it is available."""
+_UNKNOWN: Final = "unknown"
+"""Stands for the digest of an input that a workload's pods may not agree on."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Workload:
     """current: the digest of each input now. started: by input id, those it was last started with.
 
-    cached_images: those that a node does not pull again if it has them.
+    live: the object as it was read.
     """
 
     step: Recorded
@@ -43,7 +47,7 @@ class _Workload:
     current: Mapping[PodInput, str]
     started: Mapping[str, str]
     is_available: bool
-    cached_images: frozenset[str]
+    live: Object
 
     def __str__(self) -> str:
         return f"{self.kind} {self.namespace}/{self.name}"
@@ -141,18 +145,37 @@ class WorkloadRestarts:
                 self._refuse_stale(workload)
                 if sources := dict.fromkeys(f"{one.kind} {one.name}" for one in workload.changed):
                     progress(f"restarting {workload}: {', '.join(sources)} changed")
-                    stamp = {RESTARTED_AT: datetime.fromtimestamp(now(), UTC).isoformat()}
-                    patch = {"spec": {"template": {"metadata": {"annotations": stamp}}}}
-                    kube.patch("apps/v1", workload.kind, workload.namespace, workload.name, patch)
+                    if not self._restart_in_place(kube, workload):
+                        _start_rollout(kube, workload)
                 if rolling := bool(sources) or workload.is_rolling:
                     ref = ObjectRef("apps/v1", workload.kind, workload.namespace, workload.name, workload.uid)
                     self.rolling.setdefault(workload.step.key, {})[ref] = None
                 self._save(workload.uid, workload.digests, rolling=rolling)
 
+    def _restart_in_place(self, kube: Kube, workload: _Workload) -> bool:
+        """Restart only the containers, if nothing but a live update concerns the workload."""
+        image_ids = {}
+        for one in workload.changed:
+            image_id = self._image_ids.get(one.name, "")
+            is_on_nodes = one.kind == IMAGE and one.name not in self._pushed
+            if not is_on_nodes or not self._live_updates.is_live_update(one.name, image_id):
+                return False
+            image_ids[one.name] = image_id
+        patches = in_place.pod_patches(workload.live, pods_of(kube, workload.live), image_ids)
+        if patches is None:
+            return False
+        # If the run ends among the pods, the next one must restart them whichever image it has.
+        unknown = {one.id: _UNKNOWN for one in workload.changed}
+        self._save(workload.uid, {**workload.started, **unknown}, rolling=True)
+        for name, patch in patches.items():
+            if unless_refused(partial(kube.patch, "v1", "Pod", workload.namespace, name, patch)) is None:
+                return False
+        return True
+
     def _refuse_stale(self, workload: _Workload) -> None:
         """Raises OperationFailed FG0855, because the restarted pods would run the old image."""
         for one in workload.changed:
-            if one.kind == IMAGE and one.name in self._pushed and one.name in workload.cached_images:
+            if one.kind == IMAGE and one.name in self._pushed and one.name in _cached_images(workload.live):
                 raise OperationFailed(
                     "FG0855",
                     f"{workload} would not get the new image {one.name}",
@@ -207,11 +230,18 @@ class WorkloadRestarts:
                     current,
                     started,
                     is_available,
-                    _cached_images(found),
+                    found,
                 )
 
 
+def _start_rollout(kube: Kube, workload: _Workload) -> None:
+    stamp = {RESTARTED_AT: datetime.fromtimestamp(now(), UTC).isoformat()}
+    patch = {"spec": {"template": {"metadata": {"annotations": stamp}}}}
+    kube.patch("apps/v1", workload.kind, workload.namespace, workload.name, patch)
+
+
 def _cached_images(workload: Object) -> frozenset[str]:
+    """Return the images that a node does not pull again if it has them."""
     pod = (workload["spec"].get("template") or {}).get("spec") or {}
     containers = (*(pod.get("initContainers") or ()), *(pod.get("containers") or ()))
     return frozenset(

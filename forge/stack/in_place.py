@@ -1,0 +1,115 @@
+"""Restart a workload's containers with a new image, and keep their pods.
+
+The kubelet restarts a container whose `image` changes, without a back-off. So Forge replaces the image's
+name in each pod by the id of its new version. The workload's template keeps the name, which a new pod
+resolves to the same version.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from forge.plan.objects import Object
+from forge.stack.pod_inputs import short_reference
+
+RESTARTS_BEFORE: Final = "dev.praxis.forge/restarts-before"
+"""A pod annotation: as JSON, the restart count that each container had when it last got a new image."""
+
+_ID_PREFIX: Final = "sha256:"
+
+
+def pod_patches(
+    workload: Object, pods: Sequence[Object], image_ids: Mapping[str, str]
+) -> dict[str, Object] | None:
+    """Return a merge patch for each pod by name, or None if the workload needs a rollout instead.
+
+    pods: those of its current revision. image_ids: by short reference, the ids of the images that changed.
+    """
+    template = workload["spec"]["template"]["spec"]
+    if workload["spec"].get("paused"):
+        return None
+    for container in template.get("initContainers") or ():
+        if short_reference(container["image"]) in image_ids:
+            return None  # it runs only in a new pod
+    staying = [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
+    if len(staying) != _pod_count(workload):
+        return None  # a rollout is under way, or the selector matches other pods too
+    patches = {}
+    for pod in staying:
+        patch = _pod_patch(template, pod, image_ids)
+        if patch is None:
+            return None
+        patches[pod["metadata"]["name"]] = patch
+    return patches
+
+
+def _pod_count(workload: Object) -> int:
+    status = workload.get("status") or {}
+    field = "currentNumberScheduled" if workload["kind"] == "DaemonSet" else "replicas"
+    return int(status.get(field, 0))
+
+
+def _pod_patch(template: Object, pod: Object, image_ids: Mapping[str, str]) -> Object | None:
+    declared = {container["name"]: container["image"] for container in template["containers"]}
+    statuses = _statuses(pod)
+    restarts_before = _restarts_before(pod)
+    containers = []
+    for container in pod["spec"]["containers"]:
+        name = container["name"]
+        image_id = image_ids.get(short_reference(declared.get(name, "")))
+        if image_id is None or container["image"] == image_id:
+            containers.append(container)
+            continue
+        status = statuses.get(name, {})
+        if not status.get("containerID") or not _can_run_by_id(container, declared[name]):
+            return None
+        containers.append({**container, "image": image_id})
+        restarts_before[name] = status.get("restartCount", 0)
+    annotations = {RESTARTS_BEFORE: json.dumps(restarts_before, sort_keys=True)}
+    metadata = {"uid": pod["metadata"]["uid"], "annotations": annotations}
+    return {"metadata": metadata, "spec": {"containers": containers}}
+
+
+def _can_run_by_id(container: Object, declared_image: str) -> bool:
+    """An id cannot be pulled, and a webhook that rewrote the name would rewrite the id too."""
+    if container.get("imagePullPolicy") == "Always":
+        return False
+    return bool(container["image"] == declared_image or container["image"].startswith(_ID_PREFIX))
+
+
+def pending(pod: Object) -> str:
+    """Name a container of the pod that is not yet ready with its new image; empty if there is none."""
+    if pod["metadata"].get("deletionTimestamp"):
+        return ""
+    statuses = _statuses(pod)
+    for name, before in _restarts_before(pod).items():
+        status = statuses.get(name, {})
+        where = f"container {name} of pod {pod['metadata']['name']}"
+        if status.get("restartCount", 0) <= before:
+            return f"{where} has not restarted yet"
+        if not status.get("ready"):
+            return f"{where} is not ready"
+    return ""
+
+
+def crashes(pod: Object, status: Object) -> int:
+    """Count a container's restarts with its present image. Negative until it has started with it."""
+    restarts = int(status.get("restartCount") or 0)
+    before = _restarts_before(pod).get(status.get("name", ""))
+    return restarts if before is None else restarts - before - 1
+
+
+def _statuses(pod: Object) -> dict[str, Object]:
+    listed = (pod.get("status") or {}).get("containerStatuses") or ()
+    return {status["name"]: status for status in listed}
+
+
+def _restarts_before(pod: Object) -> dict[str, int]:
+    annotations = (pod.get("metadata") or {}).get("annotations") or {}
+    try:
+        stored = dict(json.loads(annotations.get(RESTARTS_BEFORE, "{}")))
+        return {name: int(count) for name, count in stored.items()}
+    except (ValueError, TypeError):
+        return {}
