@@ -42,6 +42,7 @@ class MarkedLab:
         self.name = forge.folder.name
         self.marks = set()
         self.secrets = {model.PASSWORD}
+        self._is_frozen = False
         self._numbers = itertools.count()
         for path in (*_FOREIGN_FILES, "notes.txt"):
             (self.folder / path).parent.mkdir(parents=True, exist_ok=True)
@@ -117,6 +118,8 @@ class MarkedLab:
         if mark.place in _OBJECTS:
             if not self._kubeconfig_path.exists():
                 return False
+            if self._is_frozen:
+                return None
             with suppress(ForgeError), self._kube() as kube:
                 if self.cluster_runs():
                     live = kube.get(*_OBJECTS[mark.place], mark.where)
@@ -165,6 +168,15 @@ class MarkedLab:
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGTERM)
         eventually(lambda: processes_with(marker), lambda left: not left)
+
+    @contextmanager
+    def frozen(self):
+        """Ask the cluster nothing during the block, because a frozen one never answers."""
+        self._is_frozen = True
+        try:
+            yield
+        finally:
+            self._is_frozen = False
 
     @contextmanager
     def moved(self):

@@ -32,7 +32,16 @@ class Session:
         self.halting, self.reading = self.deck(model.HALTING), self.deck(model.READING)
         self.removing = self.deck([command for command in model.PREVIEWS if command != ("up",)])
         self.events = self.deck(
-            [self.halt, self.halt, self.restart, self.kill, self.move, self.copy, self.time]
+            [
+                self.halt,
+                self.halt,
+                self.restart,
+                self.kill,
+                self.move,
+                self.copy,
+                self.time,
+                self.take_a_break,
+            ]
         )
         lab.write(self.config)
 
@@ -123,6 +132,19 @@ class Session:
             self.lab.write(self.config | {"typo": True})
             assert self.run(("fault", "restore", "--all")).returncode == 0, "a typo blocks a restore"
             self.lab.write(self.config)
+
+    def take_a_break(self):
+        """While the lab is suspended, the user gives a command, and the engine may restart."""
+        with self.lab.frozen():
+            assert self.run(("suspend",)).returncode == 0
+            self.run(next(self.applying))
+            if self.rng.random() < 0.5:
+                self.restart()
+            self.lab.write(self.config | {"typo": True})
+            resumed = self.run(("resume",))
+        self.lab.write(self.config)
+        assert "servcies" not in resumed.stderr or resumed.returncode == 0, "a typo blocks `resume`"
+        self.check_marks()
 
     def time(self):
         """A fault's timer runs while forge.yaml is edited."""
