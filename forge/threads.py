@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
-from typing import TypeVar
+from typing import Generic, TypeVar
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -58,3 +58,20 @@ def call_until(function: Callable[[], R], should_stop: Callable[[], bool]) -> R:
         if should_stop():
             raise CallAbandoned
     return future.result()
+
+
+class SharedCalls(Generic[R]):
+    """A function that only reads. Threads that call it at the same time with equal arguments share one call."""
+
+    def __init__(self, function: Callable[..., R]) -> None:
+        self._function = function
+        self._running: dict[tuple[Hashable, ...], Future[R]] = {}
+        self._lock = threading.Lock()
+
+    def __call__(self, *arguments: Hashable) -> R:
+        with self._lock:
+            call = self._running.get(arguments)
+            if call is None or call.done():
+                call = in_background(lambda: self._function(*arguments))
+                self._running[arguments] = call
+        return call.result()

@@ -38,11 +38,23 @@ class ConditionCheck:
     def check(self, objects: Sequence[Object]) -> tuple[WaitState, str]:
         self._objects, self._pods = objects, ()
         self._result = evaluate_condition(self.condition, objects)
-        if self._result.state is not WaitState.MET and self.condition.is_workload:
-            workloads = [one for one in objects if has_pods(ObjectRef.of(one))]
-            self._pods = [pod for one in workloads for pod in pods_of(self.kube, one)]
+        if not self.condition.is_workload:
+            return self._result.state, self._result.reason
+        workloads = [one for one in objects if has_pods(ObjectRef.of(one))]
+        self._pods = [pod for one in workloads for pod in pods_of(self.kube, one)]
+        if self._result.state is WaitState.MET:
+            self._result = self._after_restarts()
+        else:
             self._result = evaluate_condition(self.condition, objects, self._pods)
         return self._result.state, self._result.reason
+
+    def _after_restarts(self) -> WaitResult:
+        """A workload's status says nothing of a restart in place that the kubelet has yet to begin."""
+        for pod in self._pods:
+            reason = in_place.pending(pod)
+            if reason:
+                return WaitResult(WaitState.WAITING, reason, pod["metadata"]["name"])
+        return WaitResult(WaitState.MET)
 
     def diagnostics(self) -> tuple[str, ...]:
         """Return the events and log tails of the failing pod, or the events of the object itself."""
@@ -97,19 +109,10 @@ class Rollout:
         self._condition = ConditionCheck(kube, parse_condition("available"))
 
     def check(self) -> tuple[WaitState, str]:
-        kube = self._condition.kube
-        live = kube.get(*self._ref.address)
+        live = self._condition.kube.get(*self._ref.address)
         if not live or live["spec"].get("paused"):
             return WaitState.MET, ""
-        state, reason = self._condition.check([live])
-        if state is not WaitState.MET:
-            return state, reason
-        # A workload's status says nothing of a restart in place that the kubelet has yet to begin.
-        for pod in pods_of(kube, live):
-            reason = in_place.pending(pod)
-            if reason:
-                return WaitState.WAITING, reason
-        return WaitState.MET, ""
+        return self._condition.check([live])
 
     def failure(self, why: str, hint: str) -> Unhealthy:
         what = f"{self._ref} did not become available after its restart"

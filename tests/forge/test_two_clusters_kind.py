@@ -63,6 +63,10 @@ def planned(lab: Two) -> list[str]:
     return [f"{c['verb']} {c['kind']}/{c['name']}" for c in lab.forge.data("plan")["changes"]]
 
 
+def pods(lab: Two) -> str:
+    return lab.forge("cluster", "kubectl", "east", "--", "get", "pods", "-n", "echo", "-o", "name").stdout
+
+
 def test_a_request_passes_through_west_to_east(lab: Two) -> None:
     assert said(lab.port) == WHOLE
 
@@ -78,13 +82,28 @@ def test_a_live_update_serves_as_soon_as_up_returns(lab: Two) -> None:
     program = lab.forge.folder / "app/echo.py"
     two_clusters.replaced(program, "{NAME} > ", "{NAME} >> ")
     assert "live update of echo.py" in lab.forge("plan").stdout
+    before = pods(lab)
     progress = lab.forge("up").stderr
     assert ("as a layer" in progress, "building in full" in progress) == (True, False)
     assert said(lab.port) == "door >> west >> east"
     assert planned(lab) == []
+    assert pods(lab) == before
     two_clusters.replaced(program, "{NAME} >> ", "{NAME} > ")
     lab.forge("up")
     assert said(lab.port) == WHOLE
+
+
+@pytest.mark.long
+def test_a_live_update_that_crashes_is_reported_and_the_next_one_mends_it(lab: Two) -> None:
+    program = lab.forge.folder / "app/echo.py"
+    working = program.read_text()
+    program.write_text("raise SystemExit('no echo today')")
+    failed = lab.forge("up", check=None)
+    assert (failed.returncode != 0, "no echo today" in failed.stderr) == (True, True)
+    program.write_text(working)
+    lab.forge("up")
+    assert said(lab.port) == WHOLE
+    assert planned(lab) == []
 
 
 def test_a_resumed_lab_serves_at_once_and_has_restarted_nothing(lab: Two) -> None:

@@ -107,6 +107,7 @@ def apply_plan(
     _clear_restored_faults(journal, prepared, outcome)
     if outcome.is_complete:
         outcome = with_rollouts(outcome, prepared.restarts.rolling(), work, epoch)
+        prepared.restarts.await_services()
     if not no_op:
         journal.activity.end(outcome)
         _record_outcome(journal, outcome)

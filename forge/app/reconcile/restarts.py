@@ -23,11 +23,13 @@ from forge.spec.steps import ForEachStep
 from forge.stack.expand import leaf_steps
 
 _FILE_WRITERS = ("authority", "certificate", "secret", "step")
+_PROXY_SYNC_S = 1.0
+"""kube-proxy rewrites its rules at most once in this time."""
 
 
 class RestartTracker:
     """`triggers` serves `plan` and `status`. A run then calls `begin`, `before` and `after` for every action,
-    and at last `await_rollouts` for the steps that are still `rolling`.
+    and at last `await_rollouts` for the steps that are still `rolling`, and `await_services`.
     """
 
     def __init__(
@@ -123,6 +125,11 @@ class RestartTracker:
         for ref in tuple(cluster.rolling.get(key, ())):
             await_rollout(kube, key, ref, deadline, progress)
             cluster.mark_rolled_out(key, ref)
+
+    def await_services(self) -> None:
+        """Let pods that restarted in place rejoin their Services. After a rollout, the old pods cover that."""
+        if any(cluster.has_restarted_in_place for cluster in self._clusters.values()):
+            self._cancel.wait(_PROXY_SYNC_S)
 
     def _await_within_step(self, key: Key, progress: Progress) -> None:
         self.await_rollouts(key, lambda reason: progress(f"waiting: {reason}"))

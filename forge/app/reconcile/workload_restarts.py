@@ -78,6 +78,7 @@ class WorkloadRestarts:
         self._readers: dict[tuple[str, str], dict[Key, None]] = {}
         """By kind and name of an input, the steps whose workloads were seen to read it."""
         self.rolling: dict[Key, dict[ObjectRef, None]] = {}
+        self.has_restarted_in_place = False
         self._lock = threading.Lock()
 
     def set_image(self, reference: str, image_id: str) -> None:
@@ -170,6 +171,7 @@ class WorkloadRestarts:
         for name, patch in patches.items():
             if unless_refused(partial(kube.patch, "v1", "Pod", workload.namespace, name, patch)) is None:
                 return False
+        self.has_restarted_in_place = True
         return True
 
     def _refuse_stale(self, workload: _Workload) -> None:

@@ -103,6 +103,8 @@ def _start_again(engine: Engine, observed: Observed, policy: str | None) -> None
         policy = policy or container.labels.get(RESTART_POLICY, container.restart_policy)
         if container.restart_policy != policy:
             _set_policy(engine, observed.id, policy)
+        if container.status == "paused":
+            return
     engine.run("container", "start", observed.id)
 
 

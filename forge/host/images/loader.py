@@ -38,6 +38,7 @@ from forge.plan.live_update import ImageHistory
 from forge.plan.resources import ClusterResource, Driver, ImageResource, RegistryRoute
 from forge.plan.values import Owner
 from forge.spec.images import qualify
+from forge.threads import SharedCalls
 
 T = TypeVar("T")
 
@@ -90,6 +91,9 @@ class EngineImages:
         weakref.finalize(self, self._open_files.close)
         self._lock = threading.Lock()
         self._node_locks: dict[str, threading.Lock] = {}
+        # A plan observes all clusters at once, and each would ask the engine the same questions.
+        self._image_ids = SharedCalls(engine.image_ids)
+        self._all_nodes = SharedCalls(partial(nodes.find, engine))
 
     def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:
         return self._builder.build(wanted, owner, progress, cancel)
@@ -101,8 +105,8 @@ class EngineImages:
         if cluster.driver is not Driver.KIND or not references:
             return {}
         with ThreadPoolExecutor(1) as pool:
-            in_engine = pool.submit(self._engine.image_ids, list(references))
-            running = [node for node in self._nodes((cluster,)) if node.running]
+            in_engine = pool.submit(self._image_ids, tuple(references))
+            running = [node for node in _with_images(self._all_nodes(), (cluster,)) if node.running]
             listings = _on_each(running, lambda node: kind_nodes.list_images(self._engine, node)).values()
         current = {}
         for reference in references:
@@ -231,9 +235,7 @@ class EngineImages:
         return image_id is None or node_id in (image_id, self._records.node_id(image_id))
 
     def _nodes(self, clusters: Sequence[ClusterResource]) -> list[Node]:
-        by_cluster = nodes.find(self._engine)
-        members = (node for cluster in clusters for node in by_cluster.get(cluster.full_name, ()))
-        return [node for node in members if node.role != "external-load-balancer"]
+        return _with_images(nodes.find(self._engine), clusters)
 
     @contextmanager
     def _exclusive(self, reference: str, cancel: Cancel) -> Iterator[None]:
@@ -279,7 +281,7 @@ class EngineImages:
         node_id = kind_nodes.common_id(listings.values(), reference)
         if node_id is None:
             raise kind_nodes.cannot_load(reference, first, "the nodes have different images under that name")
-        if node_id != image_id:
+        if node_id not in (image_id, self._records.node_id(image_id)):
             if not self._ids_may_differ():
                 why = f"the node has {node_id}, but the engine has {image_id}"
                 raise kind_nodes.cannot_load(reference, first, why)
@@ -289,6 +291,16 @@ class EngineImages:
     def _ids_may_differ(self) -> bool:
         """Docker's containerd store uses manifest digests as ids, and Podman may convert an image on save."""
         return self._engine.is_podman or "io.containerd.snapshotter" in self._engine.info("{{.DriverStatus}}")
+
+
+def _with_images(by_cluster: Mapping[str, Sequence[Node]], clusters: Sequence[ClusterResource]) -> list[Node]:
+    """Return those nodes of the clusters that run pods."""
+    found = []
+    for cluster in clusters:
+        for node in by_cluster.get(cluster.full_name, ()):
+            if node.role != "external-load-balancer":
+                found.append(node)
+    return found
 
 
 def _on_each(targets: Sequence[Node], action: Callable[[Node], T]) -> dict[Node, T]:
