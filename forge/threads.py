@@ -61,7 +61,7 @@ def call_until(function: Callable[[], R], should_stop: Callable[[], bool]) -> R:
 
 
 class SharedCalls(Generic[R]):
-    """A function that only reads. Threads that call it at the same time with equal arguments share one call."""
+    """A function that only reads. Threads that call it at once with equal arguments share one call."""
 
     def __init__(self, function: Callable[..., R]) -> None:
         self._function = function

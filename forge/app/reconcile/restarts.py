@@ -127,7 +127,7 @@ class RestartTracker:
             cluster.mark_rolled_out(key, ref)
 
     def await_services(self) -> None:
-        """Let pods that restarted in place rejoin their Services. After a rollout, the old pods cover that."""
+        """Let pods that restarted in place rejoin their Services. In a rollout, the old pods cover that."""
         if any(cluster.has_restarted_in_place for cluster in self._clusters.values()):
             self._cancel.wait(_PROXY_SYNC_S)
 
