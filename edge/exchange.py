@@ -427,7 +427,7 @@ class Exchange(Handler):
             self.tokens = usage.tokens
             if attempt is not None and not usage.has_failed:
                 prompt_tokens = 0 if usage.tokens is None else usage.tokens[0]
-                attempt.learn(prompt_tokens, usage.cache_read, self.clock())
+                attempt.learn(prompt_tokens, usage.cached_tokens(), self.clock())
         for on_end in self._chain.end:
             try:
                 on_end(self)

@@ -6,6 +6,8 @@ prefer it find each other's cached prompts without talking.
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from edge.routing.prefix import Prompt
 from edge.routing.prefix_index import PrefixIndex
 
@@ -13,7 +15,8 @@ from edge.routing.prefix_index import PrefixIndex
 class Demand:
     """A request of which only the size is known. All sizes are bytes.
 
-    held: by backend, how much of the prompt its cache probably holds.
+    held: by backend, how much of the prompt it probably holds if it has a cache.
+    cacheless: the backends that seem to have none.
     popular: the opening that so many requests share that several servers need it.
     home_key: hashes to the request's home; None if it has none.
     trust: from 0 to 1, how likely it is that other requests share the rest of the prompt.
@@ -22,12 +25,13 @@ class Demand:
     def __init__(self, size: int) -> None:
         self.size = size
         self.held: dict[str, int] = {}
+        self.cacheless: Collection[str] = ()
         self.popular = 0
         self.home_key: bytes | None = None
         self.trust = 0.0
 
     def send_to(self, backend: str) -> int:
-        """Note an attempt, and return the bytes that the backend is believed to hold."""
+        """Note an attempt, and return the bytes that the backend holds if it has a cache."""
         return self.held.get(backend, 0)
 
     def refresh(self) -> None:
@@ -37,15 +41,18 @@ class Demand:
 class PrefixDemand(Demand):
     """A request whose prompt has been matched against *index*. servers: how many serve its model."""
 
-    def __init__(self, prompt: Prompt, index: PrefixIndex, model: str, servers: int) -> None:
+    def __init__(
+        self, prompt: Prompt, index: PrefixIndex, model: str, servers: int, cacheless: Collection[str]
+    ) -> None:
         super().__init__(prompt.size)
+        self.cacheless = cacheless
         self._prompt = prompt
         self._index = index
         self._model = model
         self.held = index.held_bytes(prompt)
         popular_blocks = index.popular_blocks(prompt, model, servers)
         self.popular = prompt.bytes_in(popular_blocks)
-        if popular_blocks < len(prompt.keys):
+        if popular_blocks < len(prompt.keys) and len(cacheless) < servers:
             self.home_key = prompt.keys[popular_blocks]
             reuse = index.reuse(prompt)
             reuse.add(is_repeat=max(self.held.values(), default=0) > self.popular)

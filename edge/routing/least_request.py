@@ -113,7 +113,7 @@ def _least_busy(candidates: Sequence[Candidate], view: LoadView) -> Candidate:
 
 
 def _lowest(candidates: Sequence[Candidate], costs: list[float], view: LoadView) -> Candidate:
-    """Of equally cheap candidates, take the one whose work is oldest, and so likely to end first.
+    """Of equally cheap candidates, take the one whose work is likely to end first.
 
     Idle ones draw lots in proportion to their weights, so that several gateways do not choose alike.
     """
@@ -123,7 +123,7 @@ def _lowest(candidates: Sequence[Candidate], costs: list[float], view: LoadView)
     for at, candidate in enumerate(candidates):
         if costs[at] == least:
             lot = -math.log(1.0 - view.draw()) / candidate.weight
-            order = (view.backend(candidate).busy_since(), lot)
+            order = (view.backend(candidate).busy_until(), lot)
             if order < best_order:
                 best = candidate
                 best_order = order

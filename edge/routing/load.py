@@ -31,6 +31,7 @@ class Backend:
 
     unanswered: the streams without a first event, oldest first.
     usual_s: the mean wait for a first event of streams that had none ahead of them; 0 before the first.
+    stream_s: the mean time from a stream's first event to its end; 0 before the first.
     answered_at: when a stream last got its first event.
     prefill: the prompt tokens that wait.
     open: all attempts, oldest first.
@@ -47,6 +48,7 @@ class Backend:
         "prefill",
         "profile",
         "scout",
+        "stream_s",
         "unanswered",
         "usual_s",
     )
@@ -56,6 +58,7 @@ class Backend:
         self.in_flight = 0
         self.unanswered: dict[ActiveAttempt, None] = {}
         self.usual_s = 0.0
+        self.stream_s = 0.0
         self.answered_at = -math.inf
         self.last_sent_at = 0.0
         self.full_until = 0.0
@@ -71,9 +74,9 @@ class Backend:
         waited_s = now - next(iter(self.unanswered)).sent_at
         return waited_s > slow_after_s and waited_s > _SLOW_FACTOR * self.usual_s
 
-    def busy_since(self) -> float:
-        """Return when it got its last request, or 0 if none is open."""
-        return self.last_sent_at if self.open else 0.0
+    def busy_until(self) -> float:
+        """Return when its last request is likely to end, or 0 if none is open."""
+        return self.last_sent_at + self.stream_s if self.open else 0.0
 
     def is_streaming(self, stable_id: str) -> bool:
         """Return whether a stream of this candidate has begun and is still open."""
@@ -142,10 +145,11 @@ class ActiveAttempt:
     streams_for: the candidate's stable ID, once its stream has begun.
     """
 
-    __slots__ = ("_backend", "_is_first", "_load", "_prefill", "sent_at", "streams_for")
+    __slots__ = ("_answered_at", "_backend", "_is_first", "_load", "_prefill", "sent_at", "streams_for")
 
     def __init__(self, load: Load, backend: Backend, now: float, is_stream: bool) -> None:
         self._load, self._backend, self.sent_at = load, backend, now
+        self._answered_at: float | None = None
         self._is_first = not backend.unanswered
         self.streams_for: str | None = None
         self._prefill: Prefill | None = None
@@ -163,13 +167,15 @@ class ActiveAttempt:
         held = demand.send_to(backend.key)
         if demand.size < _MIN_COUNTED_BYTES:
             return
-        self._prefill = backend.profile.begin(demand.size, held, self in backend.unanswered, self.sent_at)
+        is_credited = backend.key not in demand.cacheless
+        is_stream = self in backend.unanswered
+        self._prefill = backend.profile.begin(demand.size, held, is_credited, is_stream, self.sent_at)
         backend.prefill.expire(self.sent_at)
         backend.prefill.add(self._prefill, self.sent_at)
         self._load.publish_tokens(backend)
 
-    def learn(self, prompt_tokens: int, cached_tokens: int, now: float) -> None:
-        """Correct the backend's estimates by the usage that it reported, which is 0 if it reported none."""
+    def learn(self, prompt_tokens: int, cached_tokens: int | None, now: float) -> None:
+        """Correct the backend's estimates by its usage. Counts that it did not report are 0 and None."""
         if self._prefill is not None:
             self._backend.profile.learn(self._prefill, prompt_tokens, cached_tokens, now)
 
@@ -181,16 +187,19 @@ class ActiveAttempt:
         """Note the first event. Streams that it overtook are slow for their own reasons, not queued."""
         backend = self._backend
         backend.answered_at = now
+        self._answered_at = now
         while self in backend.unanswered:
             del backend.unanswered[next(iter(backend.unanswered))]
         if self._prefill is not None:
             backend.prefill.finish(self._prefill, now)
+            backend.profile.learn_from_wait(self._prefill)
             self._load.publish_tokens(backend)
         if self._is_first:
-            share = _NEW_SAMPLE_SHARE if backend.usual_s else 1.0
-            backend.usual_s += share * (now - self.sent_at - backend.usual_s)
+            backend.usual_s = _moving_mean(backend.usual_s, now - self.sent_at)
 
     def end(self, now: float) -> None:
+        if self._answered_at is not None:
+            self._backend.stream_s = _moving_mean(self._backend.stream_s, now - self._answered_at)
         self._leave(now, 0.0)
         if self._load.on_room is not None:
             self._load.on_room(now - self.sent_at)
@@ -209,3 +218,8 @@ class ActiveAttempt:
         if self._backend.scout is self:
             self._backend.scout = None
         self._backend.full_until = full_until
+
+
+def _moving_mean(mean: float, sample: float) -> float:
+    """Return *mean* moved toward *sample*. A mean of 0 has had no sample yet."""
+    return mean + _NEW_SAMPLE_SHARE * (sample - mean) if mean else sample

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from typing import Final
 
+from edge.routing.cache_record import without_cache
 from edge.routing.demand import Demand
 from edge.routing.load import Backend, Load
 from grid.contract.overlay import FULL_PERCENT, Candidate
@@ -36,6 +37,11 @@ class LoadView:
 
     def backend(self, candidate: Candidate) -> Backend:
         return self.load.backend(candidate.stable_id if candidate.cluster in self.hops else candidate.cluster)
+
+    def cacheless(self, candidates: Iterable[Candidate]) -> set[str]:
+        """Return the backends of one model's *candidates* that seem to have no prefix cache."""
+        backends = [self.backend(each) for each in candidates]
+        return without_cache({each.key: each.profile.cache for each in backends})
 
     def is_full(self, candidate: Candidate) -> bool:
         if candidate.stable_id in self.suspects:

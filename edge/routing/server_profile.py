@@ -5,6 +5,8 @@ from __future__ import annotations
 import math
 from typing import Final
 
+from edge.routing.cache_record import CacheRecord
+
 _USUAL_TOKENS_PER_BYTE: Final = 0.25
 _MAX_BYTES_PER_TOKEN: Final = 10  # a larger body is mostly images or audio
 _USUAL_TOKEN_S: Final = 0.0001
@@ -13,11 +15,10 @@ _NEW_SAMPLE_SHARE: Final = 0.2
 _MIN_SAMPLE_TOKENS: Final = 1000
 # A server that was found slow gets few long prompts, which could show that it no longer is.
 _SPEED_VALID_S: Final = 60.0
-# So many misses in a row show that a server's prefix cache is off, or far too small.
-_MISSES_WITHOUT_CACHE: Final = 8
-# A prompt counts as a miss if less than this share of the expected saving came true.
-_MIN_HIT_SHARE: Final = 0.5
+# Without reports, a prefill that takes less than this share of the usual time was probably a hit.
+_DOUBTFUL_SHARE: Final = 0.5
 _DOUBTFUL_STEP: Final = 0.97
+_FIRST_DOUBTFUL_STEP: Final = 0.8  # while the usual time is only a guess
 # A hit on this share of a prompt, beyond what this worker had sent, shows that others send there too.
 _FOREIGN_HIT_SHARE: Final = 0.25
 _FOREIGN_HIT_VALID_S: Final = 3600.0
@@ -27,7 +28,7 @@ _FILL_MEMORY_S: Final = 120.0
 class Prefill:
     """One attempt's uncached tokens.
 
-    size, held: the prompt's bytes, and those that the server was believed to hold.
+    size, held: the prompt's bytes, and those that the server holds if it has a cache.
     took_s: how long the tokens took once their turn had come, or 0 if that is unknown.
     """
 
@@ -45,22 +46,18 @@ class ServerProfile:
     """What one worker has learned of a backend.
 
     token_s: the seconds that a prompt token takes.
-    reports_cache: the server has reported cached tokens, so a report of none is true.
+    reports_cache: the server has reported a hit, so its usage is all the evidence that is needed.
     """
 
     def __init__(self) -> None:
         self.tokens_per_byte = _USUAL_TOKENS_PER_BYTE
         self.token_s = _USUAL_TOKEN_S
         self.reports_cache = False
+        self.cache = CacheRecord()
         self._measured_at = -math.inf
         self._foreign_hit_at = -math.inf
-        self._misses = 0
         self._fill = 0.0
         self._filled_at = 0.0
-
-    def has_cache(self) -> bool:
-        """Return False while the server keeps missing the prompts that it should hold. One hit ends that."""
-        return self._misses < _MISSES_WITHOUT_CACHE
 
     def has_recent_speed(self, now: float) -> bool:
         return now - self._measured_at < _SPEED_VALID_S
@@ -74,34 +71,43 @@ class ServerProfile:
         age_s = max(0.0, now - self._filled_at)
         return self._fill * math.exp(-age_s / _FILL_MEMORY_S)
 
-    def begin(self, size: int, held: int, is_stream: bool, now: float) -> Prefill:
-        """Estimate the prefill of a prompt of *size* bytes, of which the server should hold *held*."""
-        uncached = size - held if self.has_cache() else size
+    def begin(self, size: int, held: int, is_credited: bool, is_stream: bool, now: float) -> Prefill:
+        """Estimate the prefill of a prompt of *size* bytes, of which *held* are cached if *is_credited*."""
+        uncached = size - held if is_credited else size
         tokens = uncached * self.tokens_per_byte
         self._fill = self.fill(now) + tokens
         self._filled_at = now
         return Prefill(tokens, size, held, is_stream)
 
-    def learn(self, prefill: Prefill, prompt_tokens: int, cached_tokens: int, now: float) -> None:
-        """Correct the estimates by a request that has ended. A count that was not reported is 0."""
+    def learn_from_wait(self, prefill: Prefill) -> None:
+        """Tell a hit from a miss by a stream's first event, unless the server will report it."""
+        if self.reports_cache or prefill.took_s <= 0 or not self._was_measured():
+            return
+        total = prefill.size * self.tokens_per_byte
+        expected = prefill.held * self.tokens_per_byte
+        if expected < _MIN_SAMPLE_TOKENS or 2 * expected < total:  # the wait would mostly show the rest
+            return
+        saved = total - prefill.took_s / self.token_s
+        self.cache.add_timing(saved / expected)
+
+    def learn(self, prefill: Prefill, prompt_tokens: int, cached_tokens: int | None, now: float) -> None:
+        """Correct the estimates by a request that has ended. Counts that were not reported are 0 and None."""
         total = float(prompt_tokens) if prompt_tokens else prefill.size * self.tokens_per_byte
         if total < _MIN_SAMPLE_TOKENS:
             return
         self._measure_size(prefill.size, prompt_tokens)
         expected = total * prefill.held / max(1, prefill.size)
-        if cached_tokens:
+        cached = cached_tokens or 0
+        if cached:
             self.reports_cache = True
-        if cached_tokens - expected > _FOREIGN_HIT_SHARE * total:
-            self._foreign_hit_at = now
+        is_reported = self.reports_cache and prompt_tokens > 0
+        if is_reported or cached_tokens is not None:
+            self._compare_hit(total, expected, cached, now)
 
-        if self.reports_cache and prompt_tokens:
-            self._count_hit(expected, float(cached_tokens))
-            self._measure_speed(total - cached_tokens, prefill.took_s, now)
+        if is_reported:
+            self._measure_speed(total - cached, prefill.took_s, now)
         elif 2 * expected < total:
             self._measure_speed(total - expected, prefill.took_s, now)
-        elif prefill.took_s > 0 and self._was_measured():
-            # Without a report, only the time shows how much was prefilled.
-            self._count_hit(expected, total - prefill.took_s / self.token_s)
 
     def _was_measured(self) -> bool:
         return self._measured_at > -math.inf
@@ -110,21 +116,19 @@ class ServerProfile:
         if 0 < tokens <= size <= tokens * _MAX_BYTES_PER_TOKEN:
             self.tokens_per_byte += _NEW_SAMPLE_SHARE * (tokens / size - self.tokens_per_byte)
 
-    def _count_hit(self, expected_tokens: float, cached_tokens: float) -> None:
-        if expected_tokens < _MIN_SAMPLE_TOKENS:
-            return
-        if cached_tokens < _MIN_HIT_SHARE * expected_tokens:
-            self._misses += 1
-        else:
-            self._misses = 0
+    def _compare_hit(self, total: float, expected: float, cached: int, now: float) -> None:
+        if cached - expected > _FOREIGN_HIT_SHARE * total:
+            self._foreign_hit_at = now
+        if expected >= _MIN_SAMPLE_TOKENS:
+            self.cache.add_report(cached / expected)
 
     def _measure_speed(self, tokens: float, took_s: float, now: float) -> None:
         if tokens < _MIN_SAMPLE_TOKENS or took_s <= 0:
             return
         sample = took_s / tokens
-        if not self.reports_cache and self._was_measured() and sample < self.token_s * _MIN_HIT_SHARE:
+        if not self.reports_cache and sample < self.token_s * _DOUBTFUL_SHARE:
             # Probably a hit on what another edge sent. If the server has become faster, more will follow.
-            self.token_s *= _DOUBTFUL_STEP
+            self.token_s *= _DOUBTFUL_STEP if self._was_measured() else _FIRST_DOUBTFUL_STEP
             return
         share = _NEW_SAMPLE_SHARE if self.has_recent_speed(now) else 1.0
         self.token_s += share * (sample - self.token_s)

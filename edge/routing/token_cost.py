@@ -79,7 +79,7 @@ def _savings(
     home = candidates.index(weighted_rendezvous(home_key, candidates, frames))
     if is_alone:
         home = _with_cache_room(home, candidates, backends, view.now)
-    if not backends[home].profile.has_cache():
+    if backends[home].key in demand.cacheless:
         return savings
     unseen = demand.size - demand.popular - seen
     expected = demand.trust * (_HOME_SHARE_UNSEEN * unseen + _HOME_SHARE_SEEN * seen)
@@ -110,7 +110,7 @@ def _with_cache_room(home: int, candidates: Sequence[Candidate], backends: list[
 
 
 def _held(backend: Backend, demand: Demand) -> int:
-    return demand.held.get(backend.key, 0) if backend.profile.has_cache() else 0
+    return 0 if backend.key in demand.cacheless else demand.held.get(backend.key, 0)
 
 
 def _slowness(backends: list[Backend], now: float) -> list[float]:

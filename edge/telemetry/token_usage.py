@@ -74,6 +74,15 @@ class UsageReader(BodyObserver):
     def finish(self) -> None:
         self._read(is_last=True)
 
+    def cached_tokens(self) -> int | None:
+        """Return `cache_read`, or None if the server did not say, which is no sign of a miss."""
+        usage = self._reported
+        if usage is None:
+            return None
+        details = usage.prompt_tokens_details or usage.input_tokens_details
+        has_details = details is not None and details.cached_tokens is not None
+        return self.cache_read if has_details or usage.cache_read_input_tokens is not None else None
+
     def _read(self, is_last: bool) -> None:
         data = b"".join(self._pieces)
         self._pieces.clear()

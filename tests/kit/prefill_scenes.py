@@ -30,6 +30,7 @@ class Scene:
     """traffic: names of the generators below. load: a factor on their rates, which suit four servers.
 
     slowness: the time factor of the first server. reports: usage includes the cached tokens.
+    caches_from_s: until then the servers' caches are off.
     """
 
     traffic: tuple[str, ...]
@@ -39,6 +40,7 @@ class Scene:
     documents: int = 70
     document_tokens: int = 6000
     cache_tokens: int = 160_000
+    caches_from_s: float = 0.0
     slowness: float = 1.0
     reports: bool = True
     streams: bool = True
@@ -123,15 +125,17 @@ class Timeline(Clock):
 
 
 class Server:
-    def __init__(self, timeline, cache_tokens, slowness):
+    def __init__(self, timeline, cache_tokens, slowness, caches_from_s):
         self.timeline, self.slowness = timeline, slowness
+        self.caches_from_s = caches_from_s
         self.batch = BatchModel(BUDGET)
         self.cache = LoadModel(0, None, cache_tokens // BLOCK_TOKENS, BLOCK_TOKENS)
         self.asks, self.ending, self.steps = {}, {}, 0
 
     def serve(self, ask):
         was_idle = not self.asks
-        ask.cached = self.cache.look_up(ask.blocks)
+        if self.timeline.at >= self.caches_from_s:
+            ask.cached = self.cache.look_up(ask.blocks)
         self.asks[id(ask)] = ask
         self.batch.add(id(ask), ask.tokens - ask.cached)
         if was_idle:
@@ -255,7 +259,7 @@ def play(scene, router, seed):
     timeline, chance, asks = Timeline(), random.Random(seed), []
     sessions = [each for name in scene.traffic for each in TRAFFIC[name](scene, chance)]
     factors = [scene.slowness] + [1.0] * (scene.servers - 1)
-    servers = [Server(timeline, scene.cache_tokens, factor) for factor in factors]
+    servers = [Server(timeline, scene.cache_tokens, factor, scene.caches_from_s) for factor in factors]
     edges = [router(scene, timeline, random.Random(seed + n)) for n in range(scene.edges)]
 
     def take_turn(history, turns):

@@ -161,7 +161,8 @@ class BalancedFailover(RequestFailover):
         scope = f"tenant {tenant}" if shared is None else f"scope {shared}"
         prompt = read_prompt(self._routing.rules.secrets[0], scope, self._model, self._exchange.request.body)
         if prompt is not None:
-            self._demand = PrefixDemand(prompt, index, self._model, len(route.candidates))
+            cacheless = self._view().cacheless(route.candidates)
+            self._demand = PrefixDemand(prompt, index, self._model, len(route.candidates), cacheless)
 
     def _would_overtake(self) -> bool:
         """Return whether requests wait for this model, or for another one at the same servers."""

@@ -43,6 +43,7 @@ def best_peer_s(scene, seed):
         pytest.param(replace(DOCUMENTS, edges=3), 0.5, id="documents at three edges"),
         pytest.param(replace(INLINE, edges=3, reports=False), 0.5, id="inline at three edges, no reports"),
         pytest.param(replace(AGENTS, edges=3), 0.5, id="agents at three edges"),
+        pytest.param(replace(AGENTS, edges=3, reports=False), 0.5, id="agents at three edges, no reports"),
         pytest.param(replace(MIXED, streams=False), 0.7, id="not streamed"),
         pytest.param(replace(MIXED, slowness=3, load=0.7), 0.7, id="one slow server"),
     ],
@@ -62,12 +63,31 @@ def test_first_tokens_against_the_best_peer(scene, bound, seed):
         pytest.param(replace(DOCUMENTS, documents=300, document_tokens=1000, load=2), id="short documents"),
         pytest.param(replace(DOCUMENTS, documents=20, document_tokens=20_000, load=0.5), id="long documents"),
         pytest.param(replace(DOCUMENTS, cache_tokens=80_000, load=0.8), id="small caches"),
-        pytest.param(replace(DOCUMENTS, cache_tokens=0, load=0.7), id="no cache"),
         pytest.param(Scene(("documents", "mixed"), documents=30, load=0.5), id="two kinds of traffic"),
     ],
 )
 def test_affinity_is_never_clearly_worse_than_none(scene):
     assert mean_s(scene, Gateway) <= 1.1 * mean_s(scene, GatewayWithoutAffinity)
+
+
+@pytest.mark.parametrize(
+    "scene",
+    [
+        pytest.param(replace(DOCUMENTS, load=0.7), id="documents"),
+        pytest.param(replace(DOCUMENTS, load=0.7, edges=3), id="documents at three edges"),
+        pytest.param(replace(DOCUMENTS, load=0.5, streams=False), id="not streamed"),
+        pytest.param(replace(AGENTS, load=0.25, edges=3, reports=False), id="agents, no reports"),
+    ],
+)
+def test_affinity_costs_nothing_on_servers_without_a_cache(scene):
+    cacheless = replace(scene, cache_tokens=0)
+    assert mean_s(cacheless, Gateway) <= 1.05 * mean_s(cacheless, GatewayWithoutAffinity)
+
+
+@pytest.mark.parametrize("reports", [True, False])
+def test_affinity_returns_when_the_servers_begin_to_cache(reports):
+    scene = replace(DOCUMENTS, documents=40, load=0.7, reports=reports, caches_from_s=25)
+    assert play(scene, Gateway, 1).cached > 1.2 * play(scene, GatewayWithoutAffinity, 1).cached
 
 
 def test_three_edges_find_each_others_prompts_among_64_servers():

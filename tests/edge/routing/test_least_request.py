@@ -162,3 +162,17 @@ def test_a_request_is_placed_exactly_when_a_permitted_candidate_is_not_full(desc
     failed = [each.stable_id for each in world.listed if each.rank == tried]
     chosen, _ = world.choose(replace(POLICY, sites=sites), failed)
     assert chosen in (able or [None])
+
+
+@pytest.mark.parametrize(("first_stream_s", "expected"), [(2.0, 0), (6.0, 1)])
+def test_a_tie_goes_to_the_server_whose_work_ends_first(first_stream_s, expected):
+    world = World({}, {})
+    for rank, stream_s in enumerate([first_stream_s, 2.0]):
+        attempt = world.send(rank)
+        attempt.answered(world.now)
+        world.now += stream_s
+        attempt.end(world.now)
+    for rank in (0, 1):
+        world.send(rank).answered(world.now)
+        world.now += 1
+    assert world.choose() == (expected, Reason.SPREAD)

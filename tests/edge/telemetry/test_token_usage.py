@@ -185,3 +185,17 @@ async def test_through_the_gateway(tmp_path: Path, answer: backends.Answer, is_s
     assert 'praxis_upstream_connect_seconds_count{cluster="east"} 1.0' in text
     assert (f'praxis_first_token_seconds_count{{cluster="east"}} {2.0 * is_stream}') in text
     assert 'praxis_stream_duration_seconds_count{cluster="east"} 2.0' in text
+
+
+@pytest.mark.parametrize(
+    ("usage", "expected"),
+    [
+        ({"prompt_tokens": 9}, None),
+        ({"prompt_tokens": 9, "prompt_tokens_details": {"audio_tokens": 0}}, None),
+        ({"prompt_tokens": 9, "prompt_tokens_details": {"cached_tokens": 0}}, 0),
+        ({"input_tokens": 9, "input_tokens_details": {"cached_tokens": 4}}, 4),
+        ({"input_tokens": 9, "cache_read_input_tokens": 0}, 0),
+    ],
+)
+def test_no_cached_tokens_differs_from_no_report(usage, expected) -> None:
+    assert read(json.dumps({"usage": usage}).encode(), [], 0).cached_tokens() == expected
