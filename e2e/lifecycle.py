@@ -24,6 +24,7 @@ from e2e.report.next_steps import forge_command
 from forge.errors import ForgeError
 
 FAILED, USAGE, NO_LAB = 1, 2, 3
+_STDERR = 2
 
 
 class _BestEffortStderr(io.TextIOBase):
@@ -83,6 +84,8 @@ def _cancel_on_signals(lab: GridLab) -> threading.Event:
 
     def interrupt(*_: object) -> None:
         cancel.set()
+        with suppress(OSError):  # unbuffered, since the signal may have interrupted a print
+            os.write(_STDERR, b"\nstopping, and removing what this run started\n")
         with suppress(LabUnavailable, ForgeError):
             lab.api.interrupt()
 

@@ -78,6 +78,7 @@ class Batch:
 
     def measure(self) -> None:
         """Raises Interrupted, LabUnavailable, ForgeError or KubeRequestFailed."""
+        self._stop_if_cancelled()
         edges = sorted({edge for run in self.runs for edge in run.workload.edges})
         with ExitStack() as stack:
             servers.remove_all(self.lab)  # left by a command that was killed
@@ -86,20 +87,28 @@ class Batch:
             stack.callback(self.lab.api.stop, *edges, grace=1)
             if self.runs[0].workload.loses:
                 stack.callback(self.lab.api.fault.restore)
+            self._stop_if_cancelled()
             self.lab.api.start(*edges)
+            self._stop_if_cancelled()
             self._find_edges(edges)
             for edge in edges:
                 self._start_haproxy(edge, stack)
             self._start_routers(stack)
             self._wait("providers to open", self._closed_providers)
             self.cancel.wait(_SETTLE_S)
+            self._stop_if_cancelled()
             uvloop.run(self._drive())
+
+    def _stop_if_cancelled(self) -> None:
+        if self.cancel.is_set():
+            raise Interrupted
 
     def _names(self, arm: Arm | None = None) -> set[str]:
         runs = [run for run in self.runs if arm in (None, run.arm)]
         return {servers.name_of(run, server) for run in runs for server in run.schedule.servers}
 
     def _wait(self, what: str, missing: Callable[[], Collection[str]]) -> None:
+        self._stop_if_cancelled()
         deadline = time.monotonic() + _READY_S
         while left := missing():
             if self.cancel.wait(1):
@@ -109,16 +118,19 @@ class Batch:
 
     def _start_servers(self) -> None:
         for run in self.runs:
+            self._stop_if_cancelled()
             servers.start(self.lab, run)
         self._wait("simulators to start", lambda: self._names() - set(servers.ready_addresses(self.lab)))
         self._addresses = servers.ready_addresses(self.lab)
         self._wait("simulators to answer this machine, which needs a route to the lab", self._silent_servers)
         for run in self.runs:
+            self._stop_if_cancelled()
             if run.arm == "grid":
                 servers.offer(self.lab, run, self._addresses)
 
     def _silent_servers(self) -> list[str]:
         for address in self._addresses.values():
+            self._stop_if_cancelled()
             host, _, port = address.partition(":")
             if send(Endpoint(host, int(port), host, None), "GET", "/health", "", 2.0).status != 200:
                 return [address]
@@ -185,8 +197,7 @@ class Batch:
                 pass
             for task in tasks:
                 task.cancel()
-        if self.cancel.is_set():
-            raise Interrupted
+        self._stop_if_cancelled()
         if failure := tasks[0].result():
             raise failure
 

@@ -83,7 +83,8 @@ class Client:
                     error = ""
                 elif outcome.first_token is None and b'"content"' in line:
                     outcome.first_token = self._now() - outcome.at
-                    outcome.server = json.loads(line[5:])["system_fingerprint"].removeprefix("praxis-sim-")
+                    fingerprint = json.loads(line[5:]).get("system_fingerprint") or ""  # a router may drop it
+                    outcome.server = fingerprint.removeprefix("praxis-sim-")
                 elif b'"cached_tokens"' in line:
                     usage = json.loads(line[5:])["usage"]
                     outcome.prompt_tokens = usage["prompt_tokens"]

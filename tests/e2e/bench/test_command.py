@@ -10,7 +10,7 @@ from dataclasses import replace
 import pytest
 from typer.testing import CliRunner
 
-from e2e.bench.batches import Batch, plan
+from e2e.bench.batches import Batch, Interrupted, plan
 from e2e.bench.workloads import WORKLOADS
 from e2e.main import NO_LAB, USAGE, main
 from tests.kit.grid_labs import ROOT, brought_up, copied, substitute
@@ -38,6 +38,22 @@ def test_bad_options_start_nothing(words, code, why, tmp_path, monkeypatch):
     (tmp_path / "forge.yaml").write_text(HEAD)
     result = CliRunner().invoke(main, ["bench", *words])
     assert (result.exit_code, why in result.output) == (code, True), result.output
+
+
+def test_an_interrupt_starts_no_further_server_and_removes_the_others(monkeypatch):
+    cancel = threading.Event()
+    calls = []
+
+    def start(_lab, _run):
+        calls.append("start")
+        cancel.set()
+
+    monkeypatch.setattr("e2e.bench.servers.start", start)
+    monkeypatch.setattr("e2e.bench.servers.remove_all", lambda _lab: calls.append("remove"))
+    (runs,) = plan(WORKLOADS[:1], [1, 2, 3], ["grid"])
+    with pytest.raises(Interrupted):
+        Batch(None, runs, cancel).measure()
+    assert calls == ["remove", "start", "remove"]
 
 
 @pytest.mark.long
