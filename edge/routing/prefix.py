@@ -57,17 +57,20 @@ def _block_ends(parts: list[bytes]) -> list[int]:
     """Place each end by the text before it alone, so that a longer prompt repeats them."""
     ends: list[int] = []
     start = 0
+    block_end = _MIN_BLOCK_BYTES
     part_end = 0
     for part in parts:
         part_end += len(part)
-        while start + _block_size(start) <= part_end:
-            start += _block_size(start)
+        while block_end <= part_end:
+            start = block_end
+            block_end = _block_end(start)
             ends.append(start)
         if part_end - start > start // _SMALL_BLOCK_DIVISOR:
             start = part_end
+            block_end = _block_end(start)
             ends.append(start)
     return ends
 
 
-def _block_size(offset: int) -> int:
-    return max(_MIN_BLOCK_BYTES, offset // _BLOCK_DIVISOR)
+def _block_end(start: int) -> int:
+    return start + max(_MIN_BLOCK_BYTES, start // _BLOCK_DIVISOR)
