@@ -1,0 +1,88 @@
+"""Replace what a running grid has: its trust, a site's certificate, the gossip key and the CA."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from datetime import datetime
+
+from cryptography import x509
+
+from grid.admin import host, host_documents, site_secrets
+from grid.admin.folder import AdminError, GridFolder
+from grid.admin.grid_ca import check_expiry, ensure_ca, how_to_trust, read_trust, signing_ca, trusts_older_ca
+from grid.admin.joining import identity_secrets, warn_of_other_place
+from grid.admin.membership import accept_invitation
+from grid.admin.shared_keys import current_keys
+
+GOSSIP_STEPS = ("add", "switch", "finish")
+
+
+def update_trust(folder: GridFolder, site: str) -> None:
+    """Give a site without Kubernetes the grid's current CAs and revocations."""
+    if not host.is_host(folder, site):
+        raise AdminError(
+            f"{folder.root / site} has no {host_documents.NETWORK}; run this on that machine, or "
+            "`helm upgrade` for a site on Kubernetes"
+        )
+    trust = read_trust(folder)
+    accept_invitation(folder, site, trust)
+    host.replace_trust(folder, site, trust)
+
+
+def renew(folder: GridFolder, site: str, now: datetime) -> None:
+    """Replace the Secret with the site's certificate, using a new key and the latest invitation."""
+    trust = read_trust(folder)
+    invitation, issuer = accept_invitation(folder, site, trust)
+    check_expiry(folder, issuer[0], now)
+    identities = identity_secrets(site, trust, issuer, now)
+    in_use = [name for name in identities if folder.has(f"{site}/secrets/{name}.yaml")]
+    if not in_use:
+        raise AdminError(f"{site} has no certificate yet; run `grid-admin join {site}`")
+    held = {name: site_secrets.read_secret(folder, site, name) for name in in_use}
+    site_secrets.replace_data(folder, site, {name: held[name] | identities[name] for name in in_use})
+    for name in in_use:
+        folder.report(site_secrets.how_to_apply(folder, site, name))
+    if "site-tls" in held:
+        _warn_of_replaced_key(folder, held["site-tls"].get("tls.crt", b""), issuer[0])
+    warn_of_other_place(folder, site, invitation.grant())
+
+
+def _warn_of_replaced_key(folder: GridFolder, chain: bytes, site_ca: x509.Certificate) -> None:
+    """Say that a renewal ends nothing, unless it is part of the CA's rotation, which does."""
+    with suppress(ValueError):
+        replaced = x509.load_pem_x509_certificates(chain)
+        if replaced[-1].issuer == site_ca.issuer:
+            folder.warn(
+                f"the replaced key stays valid until {replaced[0].not_valid_after_utc:%Y-%m-%d}; if it has "
+                "leaked, rotate the grid's CA or revoke the site"
+            )
+
+
+def rotate_gossip(folder: GridFolder, site: str, step: str) -> None:
+    """Move a site's gossip Secret one step towards the key of its latest invitation."""
+    invitation, issuer = accept_invitation(folder, site, read_trust(folder))
+    new = current_keys(folder, invitation, issuer[1]).gossip
+    held = site_secrets.read_secret(folder, site, "grid-swim-key")
+    old = next((key for key in held.values() if key != new), None)
+    if old is None and step != "finish":
+        raise AdminError(
+            f"{site} already has the key of its invitation; replace gossip.key and invite it again"
+        )
+    states = [{"key": old or new, "previous": new}, {"key": new, "previous": old or new}, {"key": new}]
+    done = states.index(held) if held in states else -1
+    wanted = GOSSIP_STEPS.index(step)
+    if wanted > done + 1:
+        raise AdminError(f"run --step {GOSSIP_STEPS[done + 1]} at every site first")
+    site_secrets.replace_data(folder, site, {"grid-swim-key": states[wanted]})
+    then = "" if step == "finish" else f"; 30 s after every site has, run --step {GOSSIP_STEPS[wanted + 1]}"
+    folder.report(site_secrets.how_to_apply(folder, site, "grid-swim-key") + then)
+
+
+def new_ca(folder: GridFolder, now: datetime) -> None:
+    """Create the CA that follows the one in use. It signs invitations once the bundle has it."""
+    trust = read_trust(folder)
+    number = signing_ca(folder, trust)[0]
+    if trusts_older_ca(folder, trust, number):
+        raise AdminError(f"the rotation to CA {number} is not finished: trust.caBundle still has an older CA")
+    ensure_ca(folder, number + 1, now)
+    folder.report(f"next: {how_to_trust(folder, number + 1)}")
