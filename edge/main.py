@@ -33,17 +33,10 @@ from edge.admin.secret_check import find_missing_secrets
 from edge.arguments import build_parser
 from edge.config.load import load, load_partial
 from edge.config.problems import ConfigRejected
-from edge.key_store import (
-    KeysUnchanged,
-    configured_key_file,
-    configured_models,
-    create_key,
-    expiry_time,
-    list_keys,
-    revoke_keys,
-)
+from edge.key_commands import edit_keys, show_usage
+from edge.key_store import KeysUnchanged
+from edge.output import print_text
 from edge.overlay_reload import count_reload, watch_overlays
-from edge.reports import configured_usage_file, key_report, usage_report
 from edge.server.build import build
 from edge.server.config_dump import dump, dump_expansion
 from edge.server.config_reload import ConfigReloader
@@ -56,7 +49,7 @@ from edge.shared_memory import SharedMemory
 from edge.telemetry.log_writer import LogWriter
 from edge.telemetry.metrics import EdgeMetrics
 from edge.telemetry.request_ids import RequestIdGenerator
-from edge.telemetry.usage_file import UsageFileError, read_totals
+from edge.telemetry.usage_file import UsageFileError
 from edge.tls import ListenerTls
 from edge.version import BUILD, EXTENSION, HOW_TO_COMPILE, version, why_interpreted
 from edge.wire.engine import Engine
@@ -87,59 +80,22 @@ def main(argv: Sequence[str] | None = None) -> int:
         if BUILD == "interpreted":
             sys.stderr.write(f"To halve its CPU per request, {HOW_TO_COMPILE}.\n")
         why = why_interpreted()
-        return _print(f"praxis-edge {version()} ({BUILD}{f': {why}' if why else ''}){EXTENSION}\n")
+        return print_text(f"praxis-edge {version()} ({BUILD}{f': {why}' if why else ''}){EXTENSION}\n")
     given = args.key_config or args.config
     file = given or Path(os.environ.get("PRAXIS_CONFIG") or "praxis.yaml")
     if given is None and args.keys_file is None and args.usage_file is None and not file.exists():
         parser.error(f"{file} not found: specify the configuration with -c FILE")
     try:
         if args.command == "usage":
-            return _show_usage(args, file)
+            return show_usage(args, file)
         if args.command:
-            return _edit_keys(args, file)
-        return _print(dump_expansion(load(file, os.environ))) if args.expand else _start(args, file)
+            return edit_keys(args, file)
+        return print_text(dump_expansion(load(file, os.environ))) if args.expand else _start(args, file)
     except ConfigRejected as rejected:
         sys.stderr.write("".join(f"praxis-edge: {problem}\n" for problem in rejected.problems))
     except (KeysUnchanged, UsageFileError) as error:
         sys.stderr.write(f"praxis-edge: {error}\n")
     return 1
-
-
-def _edit_keys(args: argparse.Namespace, config: Path) -> int:
-    """Print a new key alone on stdout, so that a shell can capture it."""
-    file = args.keys_file or configured_key_file(config, os.environ)
-    if args.action == "list":
-        return _print(key_report(list_keys(file), time.time(), as_json=args.json))
-    if args.action == "revoke":
-        count = revoke_keys(file, args.tenant, args.id)
-        sys.stderr.write(f"Removed {count} {'key' if count == 1 else 'keys'} from {file}.\n")
-        return 0
-    expires = None if args.expires is None else expiry_time(args.expires, time.time())
-    key = create_key(file, args.tenant, expires, args.models)
-    sys.stderr.write(f"Added the key's hash to {file}. The key itself cannot be shown again.\n")
-    if args.models:
-        _warn_of_unknown_models(args.models, config)
-    return _print(f"{key}\n")
-
-
-def _warn_of_unknown_models(models: list[str], config: Path) -> None:
-    """It is no error, since the model may be added later."""
-    known = configured_models(config, os.environ)
-    if known is None:
-        return
-    for model in models:
-        if model not in known:
-            listed = ", ".join(sorted(known))
-            sys.stderr.write(f"praxis-edge: warning: {config} has no model {model!r}; it has {listed}\n")
-
-
-def _show_usage(args: argparse.Namespace, config: Path) -> int:
-    file = args.usage_file or configured_usage_file(config, os.environ)
-    if not file.exists():
-        if args.usage_file:
-            raise UsageFileError(f"{file} does not exist")
-        sys.stderr.write(f"No usage has been saved in {file} yet.\n")
-    return _print(usage_report(read_totals(file, args.since), as_json=args.json))
 
 
 def _start(args: argparse.Namespace, file: Path) -> int:
@@ -159,22 +115,8 @@ def _start(args: argparse.Namespace, file: Path) -> int:
         process.state.shared = SharedMemory(loaded.gateway.runtime.workers)
     config = build(loaded, process)
     if args.dump:
-        return _print(dump(config))
+        return print_text(dump(config))
     return 0 if args.validate else _serve(file, config, process, log_writer, ids)
-
-
-def _print(text: str) -> int:
-    """Write to stdout and return the exit code. A closed pipe is not an error."""
-    output, left = raw_stdout(), memoryview(text.encode())
-    try:
-        while left:
-            left = left[output.write(left) or 0 :]
-    except BrokenPipeError:
-        return 0
-    except OSError as error:
-        sys.stderr.write(f"praxis-edge: cannot write to standard output: {error.strerror}\n")
-        return 1
-    return 0
 
 
 def _serve(

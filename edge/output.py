@@ -1,0 +1,22 @@
+"""What the commands of `praxis-edge` print."""
+
+from __future__ import annotations
+
+import sys
+
+from grid.telemetry.log_writer import raw_stdout
+
+
+def print_text(text: str) -> int:
+    """Write to stdout and return the exit code. A closed pipe is not an error."""
+    output = raw_stdout()
+    left = memoryview(text.encode())
+    try:
+        while left:
+            left = left[output.write(left) or 0 :]
+    except BrokenPipeError:
+        return 0
+    except OSError as error:
+        sys.stderr.write(f"praxis-edge: cannot write to standard output: {error.strerror}\n")
+        return 1
+    return 0
