@@ -27,10 +27,10 @@ from forge.stack.other_labs import other_lab, taken
 from forge.stack.recreate import delete_for_recreation
 from forge.stack.step import StepSources
 from forge.stack.string_data import data_claim, with_data_only, without_quoted_secrets
-from forge.stack.task import StepResult, StepTask
+from forge.stack.task import RunnableStep, StepResult, StepTask
 
 
-class ApplyStep(DriftCheckedStep):
+class ApplyStep(DriftCheckedStep, RunnableStep):
     """A step that applies its `documents`."""
 
     @abstractmethod

@@ -8,13 +8,13 @@ from forge.errors import OperationFailed
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import ObjectRef, StepOutput
 from forge.stack.conditions import WaitState
-from forge.stack.step import StepSources, StepType
-from forge.stack.task import StepTask
+from forge.stack.step import StepSources
+from forge.stack.task import RunnableStep, StepTask
 
 _FIRST_INTERVAL_S = 0.05
 
 
-class WaitingStep(StepType):
+class WaitingStep(RunnableStep):
     """A step that only waits, and so makes nothing."""
 
     RERUNS = True

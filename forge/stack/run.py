@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
+from typing import cast
 
 from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
@@ -16,7 +17,7 @@ from forge.stack.cluster_view import ClusterView
 from forge.stack.embedded_limits import embedded_limit
 from forge.stack.expand import RenderedStep, expand_step
 from forge.stack.recreate import is_immutable_error
-from forge.stack.task import StepResult, StepTask
+from forge.stack.task import RunnableStep, StepResult, StepTask
 from forge.stack.template import Scope
 
 _TIMED_OUT = "FG0758"
@@ -78,7 +79,8 @@ def _run_with_retries(
 
     Attempts share one timeout. It restarts only when an attempt fails after using it up, as a wait does.
     """
-    step, is_retry = rendered.step, False
+    step = cast("RunnableStep", rendered.step)  # as is every type in STEP_TYPES
+    is_retry = False
     current = task(Deadline(outer, _timeout_s(step)))
 
     def attempt() -> StepResult:

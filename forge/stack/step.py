@@ -8,14 +8,14 @@ from __future__ import annotations
 from abc import abstractmethod
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, ClassVar
+from typing import TYPE_CHECKING, Annotated, ClassVar, Protocol
 
 from pydantic import Field
 
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import LabAdapters
-from forge.plan.objects import Chart, HelmRelease, ObjectRef, StepOutput
+from forge.plan.objects import Chart, HelmRelease, Object, ObjectRef, StepOutput
 from forge.plan.resources import StepResource
 from forge.spec.fields import Duration, Integer, NonBlank, SpecModel
 from forge.spec.parser.nodes import Path
@@ -23,12 +23,11 @@ from forge.spec.problems import Problem
 from forge.spec.source import Source
 from forge.stack.inputs import StepInput
 from forge.stack.manifests import ManifestDocument
+from forge.stack.namespaces import DefaultNamespaces
 from forge.stack.template import Scope
 
-if TYPE_CHECKING:  # these hold steps themselves
+if TYPE_CHECKING:  # the model holds the step types
     from forge.spec.model import Environment
-    from forge.stack.cluster_view import ClusterView
-    from forge.stack.task import StepResult, StepTask
 
 
 class BaseStep(SpecModel):
@@ -59,11 +58,24 @@ class StepSources:
     name: str
 
 
-class StepType(BaseStep):
-    """Any step but for-each. Mark a type `@final`, so that mypy reports an abstract method that it lacks.
+class ObjectLookup(Protocol):
+    """The part of `ClusterView` with which a step finds the objects that it names."""
 
-    Methods that get a task, sources, a view or a scope are called on the rendered step. The others may also
-    see its templates.
+    files: Files
+
+    @property
+    def namespaces(self) -> DefaultNamespaces: ...
+
+    def find(self, resource: str, namespace: str | None, selector: str = "") -> tuple[Object, ...]: ...
+
+    def resolve(self, resource: str, namespace: str | None) -> list[ObjectRef]: ...
+
+
+class StepType(BaseStep):
+    """What any step but for-each states without running. `RunnableStep` adds how it runs.
+
+    Methods that get sources, a view or a scope are called on the rendered step. The others may also see its
+    templates.
     """
 
     RERUNS: ClassVar[bool] = False
@@ -90,10 +102,6 @@ class StepType(BaseStep):
     @abstractmethod
     def programs(self) -> Iterable[str]:
         """The commands that must be on PATH."""
-
-    @abstractmethod
-    def run(self, task: StepTask) -> StepResult:
-        """Make one attempt. Announce objects and outputs with `task.context.intend` before creating them."""
 
     def output_files(self) -> dict[str, str]:
         return {key: output.name for key, output in self.outputs().items() if output.kind == "file"}
@@ -176,11 +184,11 @@ class StepType(BaseStep):
         """Whether later steps can count on its workloads being available."""
         return False
 
-    def deleted_objects(self, view: ClusterView) -> list[ObjectRef]:
+    def deleted_objects(self, view: ObjectLookup) -> list[ObjectRef]:
         """The objects that it deletes. A ref without a name stands for all of its kind."""
         return []
 
-    def captured_objects(self, view: ClusterView) -> list[ObjectRef]:
+    def captured_objects(self, view: ObjectLookup) -> list[ObjectRef]:
         """The objects from which it reads a value. A ref without a name stands for all of its kind."""
         return []
 
@@ -196,6 +204,6 @@ class StepType(BaseStep):
         """Whether its output file already has what it would write."""
         return False
 
-    def cannot_repeat(self, view: ClusterView) -> bool:
+    def cannot_repeat(self, view: ObjectLookup) -> bool:
         """Whether its earlier success must stand, because what it acted on is gone."""
         return False

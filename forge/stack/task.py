@@ -1,7 +1,8 @@
-"""The input and result of `StepType.run`."""
+"""The base of the steps that run, and the input and result of a run."""
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -17,6 +18,14 @@ from forge.stack.cluster_view import ClusterView
 from forge.stack.expand import RenderedStep
 from forge.stack.file_ownership import has_content, is_foreign, is_users
 from forge.stack.step import StepSources, StepType
+
+
+class RunnableStep(StepType):
+    """The base of every step type. Mark a type `@final`, so that mypy reports a method that it lacks."""
+
+    @abstractmethod
+    def run(self, task: StepTask) -> StepResult:
+        """Make one attempt. Announce objects and outputs with `task.context.intend` before creating them."""
 
 
 @dataclass(frozen=True, slots=True)

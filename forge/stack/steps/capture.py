@@ -18,10 +18,10 @@ from forge.spec.problems import Problem
 from forge.spec.redaction.excerpts import MASK
 from forge.spec.source import Source
 from forge.spec.step_checks import dotted_key
-from forge.stack.cluster_view import ClusterView
 from forge.stack.conditions import WaitState
 from forge.stack.inputs import StepInput
 from forge.stack.polling import WaitingStep, poll
+from forge.stack.step import ObjectLookup
 from forge.stack.task import StepResult, StepTask
 
 if TYPE_CHECKING:
@@ -95,7 +95,7 @@ class CaptureStep(WaitingStep):
         kind = self.resource.partition("/")[0].lower()
         return self.secret or "{{" in kind or kind.partition(".")[0] in ("secret", "secrets")
 
-    def captured_objects(self, view: ClusterView) -> list[ObjectRef]:
+    def captured_objects(self, view: ObjectLookup) -> list[ObjectRef]:
         return view.resolve(self.resource, self.namespace)
 
     def needs_load_balancer(self, files: Files | None) -> bool:

@@ -17,15 +17,15 @@ from forge.spec.source import Source
 from forge.stack.coredns import await_coredns, read_corefile, write_corefile
 from forge.stack.corefile import with_forward_zone, without_zone
 from forge.stack.inputs import StepInput
-from forge.stack.step import StepSources, StepType
-from forge.stack.task import StepResult, StepTask
+from forge.stack.step import StepSources
+from forge.stack.task import RunnableStep, StepResult, StepTask
 
 if TYPE_CHECKING:
     from forge.spec.model import Environment
 
 
 @final
-class CoreDnsForwardStep(StepType):
+class CoreDnsForwardStep(RunnableStep):
     """Makes the cluster's DNS forward a zone."""
 
     type: Literal["core-dns-forward"] = Field(description="Forward a DNS zone.")

@@ -11,17 +11,16 @@ from pydantic import Field, model_validator
 from forge import delete
 from forge.plan.objects import ObjectRef, StepOutput
 from forge.spec.fields import Label, NonBlank, RelativePath, field_error
-from forge.stack.cluster_view import ClusterView
 from forge.stack.directories import list_manifests
 from forge.stack.inputs import Manifests, StepInput
 from forge.stack.manifests import read
 from forge.stack.other_labs import other_lab, taken
-from forge.stack.step import StepSources, StepType
-from forge.stack.task import StepResult, StepTask
+from forge.stack.step import ObjectLookup, StepSources
+from forge.stack.task import RunnableStep, StepResult, StepTask
 
 
 @final
-class DeleteStep(StepType):
+class DeleteStep(RunnableStep):
     """Deletes a resource, or those in a manifest. Missing resources are ignored."""
 
     TEMPLATED = ("resource", "path")
@@ -66,7 +65,7 @@ class DeleteStep(StepType):
         task.context.progress(f"deleted {len(gone)} of {len(refs)} objects" if refs else "nothing to delete")
         return StepResult()
 
-    def deleted_objects(self, view: ClusterView) -> list[ObjectRef]:
+    def deleted_objects(self, view: ObjectLookup) -> list[ObjectRef]:
         if self.path is None:
             return view.resolve(self.resource or "", self.namespace)
         documents = read((name, view.files.read(name)) for name in list_manifests(self.path, view.files))

@@ -37,8 +37,8 @@ from forge.spec.step_checks import dotted_key, undeclared_secrets
 from forge.stack.commands import command_failed, first_captures, secret_captures, secrets_to_mask
 from forge.stack.inputs import File, GeneratedSecret, StepInput, digest, is_local
 from forge.stack.invocation import Invocation, NodeChoice
-from forge.stack.step import StepSources, StepType
-from forge.stack.task import StepResult, StepTask
+from forge.stack.step import StepSources
+from forge.stack.task import RunnableStep, StepResult, StepTask
 from forge.stack.template import Scope
 from forge.stack.undo import Undo, effect_of, run_undos
 
@@ -53,7 +53,7 @@ _GUARD_S = 30.0
 
 
 @final
-class ExecStep(StepType):
+class ExecStep(RunnableStep):
     """Runs a command on this machine or on the cluster's nodes, without a shell."""
 
     TEMPLATED = ("command", "env", "stdin", "unless", "undo", "capture", "reads", "writes")

@@ -40,7 +40,7 @@ from forge.stack.pod_status import first_unavailable
 from forge.stack.recreate import delete_for_recreation
 from forge.stack.step import StepSources
 from forge.stack.string_data import with_data_only, without_quoted_secrets
-from forge.stack.task import StepResult, StepTask
+from forge.stack.task import RunnableStep, StepResult, StepTask
 from forge.stack.template import Scope
 
 _CONFLICT = "Apply failed with"
@@ -57,7 +57,7 @@ Unlike `helm uninstall` or `rollback`, a change of status deletes no object that
 
 
 @final
-class HelmStep(DriftCheckedStep):
+class HelmStep(DriftCheckedStep, RunnableStep):
     """Installs or upgrades a Helm release."""
 
     TEMPLATED = ("chart", "version", "values", "repo", "values_files")

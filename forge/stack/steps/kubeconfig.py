@@ -14,12 +14,12 @@ from forge.plan.interfaces.files import Files
 from forge.plan.objects import ObjectRef, StepOutput
 from forge.spec.fields import Duration, Label, NonBlank, RelativePath, seconds
 from forge.stack.inputs import StepInput
-from forge.stack.step import StepSources, StepType
-from forge.stack.task import StepResult, StepTask
+from forge.stack.step import StepSources
+from forge.stack.task import RunnableStep, StepResult, StepTask
 
 
 @final
-class KubeconfigStep(StepType):
+class KubeconfigStep(RunnableStep):
     """Writes a kubeconfig that authenticates as a ServiceAccount."""
 
     TEMPLATED = ("target",)

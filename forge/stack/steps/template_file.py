@@ -11,13 +11,13 @@ from forge.plan.interfaces.files import Files
 from forge.plan.objects import ObjectRef, StepOutput
 from forge.spec.fields import RelativePath
 from forge.stack.inputs import StepInput, Template
-from forge.stack.step import StepSources, StepType
-from forge.stack.task import StepResult, StepTask
+from forge.stack.step import StepSources
+from forge.stack.task import RunnableStep, StepResult, StepTask
 from forge.stack.template import render_file
 
 
 @final
-class TemplateFileStep(StepType):
+class TemplateFileStep(RunnableStep):
     """Renders a template to a file."""
 
     TEMPLATED = ("source", "target")

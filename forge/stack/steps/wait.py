@@ -12,15 +12,11 @@ from pydantic import Field, model_validator
 
 from forge.errors import OperationFailed, Unhealthy
 from forge.spec.fields import Duration, Label, NonBlank, field_error
-from forge.stack.cluster_view import ClusterView
-from forge.stack.conditions import (
-    InvalidCondition,
-    WaitState,
-    parse_condition,
-)
+from forge.stack.conditions import InvalidCondition, WaitState, parse_condition
 from forge.stack.inputs import StepInput
 from forge.stack.pod_status import ConditionCheck
 from forge.stack.polling import WaitingStep, poll
+from forge.stack.step import ObjectLookup
 from forge.stack.task import StepResult, StepTask
 
 _MAX_INTERVAL_S = 0.5
@@ -97,7 +93,7 @@ class WaitStep(WaitingStep):
     def _target(self) -> str:
         return f"{self.resource} -l {shlex.quote(self.selector)}" if self.selector else self.resource
 
-    def cannot_repeat(self, view: ClusterView) -> bool:
+    def cannot_repeat(self, view: ObjectLookup) -> bool:
         """Whether it waits for a Job that is gone, as a finished one with a TTL is."""
         kind, _, name = self.resource.partition("/")
         is_job = (name or self.selector) and re.fullmatch(r"jobs?(\.batch)?", kind, re.IGNORECASE)

@@ -12,6 +12,7 @@ import pytest
 
 import forge
 from forge.spec.steps import STEP_TYPES, ForEachStep
+from forge.stack.task import RunnableStep
 from tests.kit.guides import ROOT, blocks
 
 TRIAL = """
@@ -37,6 +38,7 @@ print(lab.kube("east").get(*made.objects[0].address))
 def test_types_are_final_so_that_mypy_finds_missing_methods(shape) -> None:
     assert vars(shape).get("__final__")
     assert not inspect.isabstract(shape)
+    assert issubclass(shape, RunnableStep)
 
 
 def test_the_documented_type_works_in_a_copy_of_forge(tmp_path: Path) -> None:
