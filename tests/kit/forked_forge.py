@@ -2,6 +2,7 @@
 
 import ctypes
 import gc
+import importlib
 import itertools
 import multiprocessing
 import os
@@ -21,18 +22,9 @@ from forge.state.store import StateStore
 from tests.kit.docker_engine import USER
 from tests.kit.praxis_forge import Forge
 
+_WARM_UP = "tests.kit.forge_warm_up"
 _PROCESSES = multiprocessing.get_context("forkserver")
-_PROCESSES.set_forkserver_preload(
-    [
-        __name__,
-        "pytest",
-        "forge.app.down",
-        "forge.cli.runner",
-        "forge.host.clusters.drivers",
-        "forge.host.embedded.host",
-        "forge.host.key_material",
-    ]
-)
+_PROCESSES.set_forkserver_preload([__name__, "pytest", _WARM_UP])
 
 
 class ForkedForge(Forge):
@@ -101,6 +93,7 @@ def _become_user(prepare):
 
 
 def _main(arguments, folder, environ, streams, prepare):
+    importlib.import_module(_WARM_UP)  # the server hides an ImportError
     gc.freeze()  # a collection would copy every inherited page
     os.chdir(folder)
     os.environ.clear()

@@ -206,7 +206,7 @@ def test_an_invalid_since_lists_the_valid_formats(running: Forge) -> None:
 
 
 def test_init_writes_a_file_that_comes_up(tmp_path: Path) -> None:
-    forge = Forge(tmp_path, {"XDG_STATE_HOME": str(tmp_path / "xdg"), "FORGE_RUNTIME": "embedded"})
+    forge = ForkedForge(tmp_path, {"XDG_STATE_HOME": str(tmp_path / "xdg"), "FORGE_RUNTIME": "embedded"})
     forge("config", "init")
     assert "already exists" in forge("config", "init", check=2).stderr
     forge("config", "validate")
@@ -216,7 +216,7 @@ def test_init_writes_a_file_that_comes_up(tmp_path: Path) -> None:
 
 
 def test_explain_prints_the_page_of_a_code(tmp_path: Path) -> None:
-    forge = Forge(tmp_path)
+    forge = ForkedForge(tmp_path)
     assert forge("explain", "fg0204").stdout.startswith("# FG0204: The lab is locked")
     assert "FG0204" in forge("explain").stdout
     assert forge("explain", "FG9999", check=2).stderr.startswith("error[FG0413]")
