@@ -19,6 +19,7 @@ import pytest
 
 from forge.errors import Interrupted, OperationFailed
 from forge.host.clusters.drivers import open_clusters
+from forge.host.images import image_list
 from forge.host.images.loader import open_images
 from forge.host.images.pull import ensure_image
 from forge.host.kube.client import open_kube
@@ -250,9 +251,13 @@ class TestLoad:
         assert (failed.value.code, failed.value.why) == ("FG0713", "no space left on device")
 
     def test_an_import_fails_if_the_node_does_not_list_the_image(
-        self, images: Images, cluster: Made, docker: DockerApi, tag: Any
+        self, images: Images, cluster: Made, docker: DockerApi, tag: Any, monkeypatch: pytest.MonkeyPatch
     ) -> None:
+        """The other nodes get the image first, so that the short wait cannot fail one of them."""
         reference, worker = tag("one"), node(cluster, "worker")
+        load(images, cluster, reference)
+        forget(docker, worker, reference)
+        monkeypatch.setattr(image_list, "_CATCH_UP_S", 1.0)
         not_shown = pytest.raises(OperationFailed, match=f"{worker}: the node does not list it")
         with broken(docker, worker, "/bin/ctr", code=0), not_shown:
             load(images, cluster, reference)
