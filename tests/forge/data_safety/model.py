@@ -7,9 +7,10 @@ IMAGE = "praxis.test/nested-volume:dev"
 """On an engine it declares /data/inner as a volume, below the mount of the named one."""
 REGISTRY = b"""#!/bin/sh
 exec python3 -c "import os; os.makedirs('/tmp/v2', exist_ok=True); os.chdir('/tmp')
+import signal; signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
 import http.server as s; s.HTTPServer(('', 5000), s.SimpleHTTPRequestHandler).serve_forever()"
 """
-"""The image's `registry` program, which only passes the health check."""
+"""The image's `registry` program, which only passes the health check. As PID 1 it must handle SIGTERM."""
 PASSWORD = "Maple4Lantern"
 START = {
     "prefix": "one",
