@@ -77,10 +77,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     if args.command and (args.validate or args.dump or args.expand):
         parser.error(f"{args.command} cannot be combined with -t, -T or --expand")
     if args.version:
-        if BUILD == "interpreted":
-            sys.stderr.write(f"To halve its CPU per request, {HOW_TO_COMPILE}.\n")
-        why = why_interpreted()
-        return print_text(f"praxis-edge {version()} ({BUILD}{f': {why}' if why else ''}){EXTENSION}\n")
+        return _show_version()
     given = args.key_config or args.config
     file = given or Path(os.environ.get("PRAXIS_CONFIG") or "praxis.yaml")
     if given is None and args.keys_file is None and args.usage_file is None and not file.exists():
@@ -96,6 +93,15 @@ def main(argv: Sequence[str] | None = None) -> int:
     except (KeysUnchanged, UsageFileError) as error:
         sys.stderr.write(f"praxis-edge: {error}\n")
     return 1
+
+
+def _show_version() -> int:
+    why = why_interpreted()
+    described = f"{BUILD}: {why}" if why else BUILD
+    code = print_text(f"praxis-edge {version()} ({described}){EXTENSION}\n")
+    if code == 0 and BUILD == "interpreted":
+        sys.stderr.write(f"To halve its CPU per request, {HOW_TO_COMPILE}.\n")
+    return code
 
 
 def _start(args: argparse.Namespace, file: Path) -> int:
