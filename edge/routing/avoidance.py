@@ -16,6 +16,7 @@ from edge.routing.snapshot import Route
 from grid.contract.overlay import Candidate
 
 StableIds = tuple[str, ...]
+"""Some of a route's candidates. `+` joins two such sets."""
 
 
 @dataclass(slots=True)
@@ -71,9 +72,8 @@ def exclusions(
         # After an open circuit, the client is told of that, not of another server that is down.
         last_resorts = [] if query.circuit_open else [paid]
     elif _only_load_would_pay(route, query, policy, troubles):
-        # While an own candidate is left, selection keeps load away from third parties by itself.
-        external = [each.stable_id for each in route.candidates if each.may_be_external]
-        preferred = [unable + tuple([each for each in external if query.declined or each in troubles.busy])]
+        # The busy own candidates stay in: while one is left, selection keeps load away from third parties.
+        preferred = [unable + _third_parties_to_skip(route, query, troubles)]
         last_resorts = []
     else:
         preferred = [unable + troubles.busy, unable]
@@ -132,6 +132,14 @@ def _paid_in_place_of(
             is_behind_own = True
             avoids_own |= candidate.stable_id in avoided
     return paid if avoids_own else ()
+
+
+def _third_parties_to_skip(route: Route, query: RouteQuery, troubles: _Troubles) -> StableIds:
+    """Return all third parties once a server has declined the request, and otherwise the busy ones."""
+    third_parties = [each.stable_id for each in route.candidates if each.may_be_external]
+    if query.declined:
+        return tuple(third_parties)
+    return tuple([each for each in third_parties if each in troubles.busy])
 
 
 def _only_load_would_pay(

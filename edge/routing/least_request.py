@@ -42,10 +42,9 @@ def least_request(groups: Groups, view: LoadView, key: bytes | None, reason: Rea
     reported = reason
     for group in groups:
         available = [candidate for candidate in group if view.has_room(candidate, slow_after_s)]
-        has_closed_candidates = group[-1].admission is not group[0].admission
+        has_closed_candidates = group[-1].admission is not group[0].admission  # closed ones are listed last
         if has_closed_candidates:
-            margin = 0 if reported is Reason.PREFIX else _OVERFLOW_MARGIN
-            available = _with_idle_overflow(available, view, margin)
+            available = _with_idle_overflow(available, view, keep_all=reported is Reason.PREFIX)
         if not available:
             reported = Reason.SPILL
             continue
@@ -56,6 +55,7 @@ def least_request(groups: Groups, view: LoadView, key: bytes | None, reason: Rea
                 return Decision(_least_busy(own, view), Reason.CROWDED, len(own))
         if is_session and key is not None:
             return Decision(_keyed(available, view, key), reported, len(available))
+        # The server that holds the prefix may be among those that were left out for their queue.
         if key is not None and len(available) < len(group):
             available = _with_advancing_queues(group, view, slow_after_s)
         return Decision(_cheapest(available, view, key), reported, len(available))
@@ -83,20 +83,21 @@ def _with_advancing_queues(
     return [each for each in group if view.has_room(each, slow_after_s) or view.advances(each, slow_after_s)]
 
 
-def _with_idle_overflow(available: list[Candidate], view: LoadView, margin: int) -> list[Candidate]:
-    """Keep the open candidates, and beside them the closed ones that are *margin* requests less busy.
+def _with_idle_overflow(available: list[Candidate], view: LoadView, *, keep_all: bool) -> list[Candidate]:
+    """Keep the open candidates, and beside them the closed ones that are clearly less busy.
 
-    Grid reopens a provider long after its load has gone, and its equals carry its share until then.
+    Grid reopens a provider long after its load has gone, and its equals carry its share until then. With
+    *keep_all*, the closed ones stay however busy they are. Without an open candidate, none stays.
     """
     open_ = [candidate for candidate in available if candidate.admission is Admission.NEW_AND_EXISTING]
     if not open_:
         return []
-    if not margin:
+    if keep_all:
         return available
     least = min(view.pressure(candidate) for candidate in open_)
     kept: list[Candidate] = []
     for candidate in available:
-        is_much_less_busy = view.pressure(candidate) + margin / candidate.weight <= least
+        is_much_less_busy = view.pressure(candidate) + _OVERFLOW_MARGIN / candidate.weight <= least
         if candidate in open_ or is_much_less_busy:
             kept.append(candidate)
     return kept
