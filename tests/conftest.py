@@ -72,3 +72,6 @@ settings.load_profile("seeded")
 # A shell's background job ignores SIGINT, and so would every program that the tests interrupt.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
+
+# `ls`, `gc` and the `auto` runtime ask an engine. Only a test's own may answer, never the machine's.
+os.environ["DOCKER_HOST"] = "unix:///nonexistent/docker.sock"
