@@ -30,7 +30,7 @@ $(READY): pyproject.toml requirements/runtime.txt
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
 	  || { echo "Python 3.11 or newer is needed; say which one with: make PYTHON=python3.12 ..." >&2; exit 1; }
 	@echo "preparing $(VENV) (once)"
-	@$(PYTHON) -m venv $(VENV)
+	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	@$(PIP) 'uv>=0.8' || true
 	@$(call install,-c requirements/runtime.txt --editable .)
 	@touch $@
