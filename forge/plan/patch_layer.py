@@ -29,12 +29,16 @@ class ImageFile:
 
 @dataclass(frozen=True, slots=True)
 class FileChange:
-    """A changed file at its place in the image. before: its earlier digest. content: None if deleted."""
+    """A changed file at its place in the image.
+
+    before: its earlier digest. content: None if deleted. lost_folders: how many of its parents went with it.
+    """
 
     path: str
     before: str | None
     content: bytes | None
     is_executable: bool = False
+    lost_folders: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +73,8 @@ def layer_entries(
         elif change.path in image:
             deleted.add(change.path)
     inside = {path for path in image if any(parent in targets for parent in parents(path))}
-    whiteouts = [_whiteout(path) for path in _with_emptied_directories(deleted, written, children, inside)]
+    removable = inside & _unwanted_directories(changes)
+    whiteouts = [_whiteout(path) for path in _with_emptied_directories(deleted, written, children, removable)]
     entries = {entry.path: entry for entry in (*written.values(), *whiteouts)}
     # A layer without its parent directories would reset their owner and mode.
     for path in tuple(entries):
@@ -130,15 +135,25 @@ def _nearest_directory(path: str, image: Mapping[str, ImageFile]) -> ImageFile:
     return _ROOT
 
 
+def _unwanted_directories(changes: Sequence[FileChange]) -> set[str]:
+    """Return those that the source has lost, and a deleted module's packages: Python imports empty ones."""
+    found: set[str] = set()
+    for change in changes:
+        if change.content is None:
+            above = list(parents(change.path))
+            found.update(above if change.path.endswith(".py") else above[: change.lost_folders])
+    return found
+
+
 def _with_emptied_directories(
-    deleted: set[str], written: Collection[str], children: Mapping[str, list[str]], inside: Collection[str]
+    deleted: set[str], written: Collection[str], children: Mapping[str, list[str]], removable: Collection[str]
 ) -> list[str]:
-    """Delete a Python package whole once its last file goes: an empty directory could still be imported."""
+    """Delete a *removable* directory whole once its last file goes."""
     in_use = {parent for path in written for parent in parents(path)}
     gone = set(deleted)
-    for module in (path for path in deleted if path.endswith(".py")):
-        for parent in parents(module):
-            if parent in in_use or parent not in inside:
+    for path in deleted:
+        for parent in parents(path):
+            if parent in in_use or parent not in removable:
                 break
             if any(one not in gone and posixpath.basename(one) != _CACHE for one in children[parent]):
                 break

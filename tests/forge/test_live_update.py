@@ -1,6 +1,7 @@
 """Live updates of services, through the real command, on both of Docker's image stores."""
 
 import json
+import shutil
 
 import pytest
 
@@ -79,6 +80,8 @@ def lab(request, tmp_path):
     lab.put("src/word.py", "WORD = 'one'")
     lab.put("src/web/old/page.py", "")
     lab.put("src/web/kept.py", "")
+    lab.put("src/static/old/deep/logo.txt", "")
+    lab.put("src/static/uploads/sample.txt", "")
     lab.write(RULES)
     lab("up")
     yield lab
@@ -99,9 +102,12 @@ def test_an_edit_is_a_layer_and_restarts_only_whom_it_concerns(lab):
     assert lab.python("web", "*sorted(os.listdir('/app/web'))") == "__pycache__ kept.py new.py"
     assert lab.planned() == {}
 
+    shutil.rmtree(lab.folder / "app/src/static/old")
+    (lab.folder / "app/src/static/uploads/sample.txt").unlink()
     lab.put("src/word.py", "WORD = 'two'")  # the image has its bytecode, which Python would not check
     lab("up")
     assert (lab.said(), lab.layers()) == (["two", "two"], built + 2)
+    assert lab.python("web", "*os.listdir('/app/static')") == "uploads"
 
     lab.put("settings", "two")
     lab("up")

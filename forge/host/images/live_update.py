@@ -35,10 +35,16 @@ def read_changes(
     for path, before in changed.items():
         content, is_executable = _read(context, path, room)
         room -= len(content or b"")
+        lost_folders = _lost_folders(context, path) if content is None else 0
         for rule in rules_for(path, rules):
-            change = FileChange(target_of(path, rule), before, content, is_executable)
+            change = FileChange(target_of(path, rule), before, content, is_executable, lost_folders)
             found.setdefault(rule, []).append(change)
     return found
+
+
+def _lost_folders(context: Path, path: str) -> int:
+    """Count the folders above a deleted file that no longer exist either."""
+    return sum(not (context / folder).is_dir() for folder in Path(path).parents)
 
 
 def _read(context: Path, path: str, room: int) -> tuple[bytes | None, bool]:
