@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import posixpath
+import stat
 from collections.abc import Callable, Iterator
 from pathlib import Path, PurePosixPath
 from typing import TypeVar
@@ -16,6 +17,7 @@ from forge import atomic
 from forge.errors import OperationFailed
 from forge.host.digest_cache import DigestCache
 from forge.plan.ignore import DockerIgnore
+from forge.plan.interfaces.files import EXECUTABLE
 from forge.spec.files import resolve
 
 MAX_BYTES = 64 * 1024 * 1024
@@ -122,8 +124,10 @@ class LabFiles:
                 elif entry.is_symlink():
                     yield name, f"link {Path(entry).readlink()}"
                 else:
-                    self._on_read(file := Path(entry))
-                    yield name, self._digest(posixpath.join(path, name), file)
+                    file = Path(entry)
+                    self._on_read(file)
+                    digest = self._digest(posixpath.join(path, name), file)
+                    yield name, digest + EXECUTABLE if _is_executable(entry) else digest
 
         return walk("")
 
@@ -193,3 +197,10 @@ class LabFiles:
                 hint="check that its parent is a writable directory",
                 changed=False,
             ) from None
+
+
+def _is_executable(entry: os.DirEntry[str]) -> bool:
+    try:
+        return bool(entry.stat().st_mode & stat.S_IXUSR)
+    except OSError:  # deleted since it was read, which the next run sees
+        return False

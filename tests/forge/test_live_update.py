@@ -123,6 +123,12 @@ def test_a_failed_restart_is_reported_and_the_next_edit_mends_it(lab):
     lab.put("src/word.py", "WORD = 'mended'")
     lab("up")
     assert (lab.said(), lab.layers()) == (["mended", "mended"], built + 2)
+    (lab.folder / "app/src/word.py").chmod(0o755)
+    assert "building in full, because the mode of src/word.py has changed" in lab("up").stderr
+    assert lab.python("web", "os.access('/app/word.py', os.X_OK)") == "True"
+    lab.put("src/word.py", "WORD = 'mended'  # and still executable")
+    lab("up")
+    assert lab.layers() == built + 1
     lab("up", "--rebuild")
     assert (lab.said(), lab.layers(), lab.planned()) == (["mended", "mended"], built, {})
 
@@ -135,6 +141,7 @@ def test_a_wrong_rule_or_a_lost_record_never_leaves_old_code_running(lab):
     assert "building in full, because the image has no /elsewhere" in said
     assert "restarts service/typo, but the image runs in: service/web, service/worker" in said
     assert lab.said() == ["two", "two"]
+    assert "restarts service/typo" in lab("plan").stderr
 
     (lab.folder / ".forge/cache/image-histories.json").write_text("{damaged")
     lab.put("src/word.py", "WORD = 'three'")

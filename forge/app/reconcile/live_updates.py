@@ -21,6 +21,7 @@ class LiveUpdates:
         self._lab = lab
         self._histories: dict[str, ImageHistory | None] = {}
         self._pending: dict[str, LiveUpdate] = {}
+        self._patterns: dict[str, list[str]] = {}
         self._users: dict[str, set[str]] = {}
         for key, one in desired.items():
             sources = _live_sources(one)
@@ -28,6 +29,7 @@ class LiveUpdates:
                 continue
             name = short_reference(key.name)
             self._histories[name] = lab.images.history(key.name)
+            self._patterns[name] = _restart_patterns(sources)
             image_id = observed[key].id if key in observed else ""
             update = pending_update(self._histories[name], sources, image_id)
             if update is not None and update.changed:
@@ -63,10 +65,15 @@ class LiveUpdates:
                 yield change
 
     def unmatched(self) -> Iterator[str]:
-        """Describe the patterns that match none of the users that `may_restart` was asked about."""
-        for name, update in self._pending.items():
+        """Describe the patterns that match none of the users that `may_restart` was asked about.
+
+        Every plan says so, not only the one of an edit: what the pattern misses goes on running old code.
+        """
+        for name, patterns in self._patterns.items():
             users = sorted(self._users.get(name, ()))
-            for pattern in update.restart:
+            if not users and name not in self._pending:
+                continue  # the lab is new
+            for pattern in patterns:
                 if pattern not in EVERYTHING and not any(concerns([pattern], user) for user in users):
                     running = ", ".join(users) or "nothing"
                     yield f"liveUpdate of {name} restarts {pattern}, but the image runs in: {running}"
@@ -84,6 +91,13 @@ def with_rebuilds(desired: Mapping[Key, Desired]) -> dict[Key, Desired]:
             image = replace(image, build=replace(image.build, live=live))
         result[key] = replace(one, resource=image, always_runs=True)
     return result
+
+
+def _restart_patterns(sources: LiveSources) -> list[str]:
+    patterns: set[str] = set()
+    for rule in sources.rules:
+        patterns.update(rule.restart)
+    return sorted(patterns)
 
 
 def _live_sources(desired: Desired) -> LiveSources | None:

@@ -14,6 +14,7 @@ from forge.host.engine import Engine, EngineError
 from forge.host.images import image_files
 from forge.host.images.append import AppendedImage, append_layer
 from forge.host.images.archive import Descriptor
+from forge.plan.interfaces.files import EXECUTABLE
 from forge.plan.live_update import rules_for, target_of
 from forge.plan.patch_layer import FileChange, LayerEntry, NeedsBuild, layer_entries
 from forge.plan.resources import LiveRule
@@ -32,8 +33,12 @@ def read_changes(
     """Read the changed files of a build context, given with their earlier digests. Raises NeedsBuild."""
     found: dict[LiveRule, list[FileChange]] = {}
     room = MOST_BYTES
-    for path, before in changed.items():
+    for path, recorded in changed.items():
         content, is_executable = _read(context, path, room)
+        before = None if recorded is None else recorded.removesuffix(EXECUTABLE)
+        was_executable = before != recorded
+        if before is not None and content is not None and is_executable != was_executable:
+            raise NeedsBuild(f"the mode of {path} has changed")  # the build file may set one of its own
         room -= len(content or b"")
         lost_folders = _lost_folders(context, path) if content is None else 0
         for rule in rules_for(path, rules):

@@ -180,7 +180,7 @@ class EngineImages:
             # The rewritten archive names an image by its tags.
             files = {n: saved.without(() if "@" in reference else s.blobs) for n, s in stale.items()}
         size = max(os.fstat(file.fileno()).st_size for file in files.values())
-        progress(f"loading {size / 1e6:.0f} MB into {_count(stale)}")
+        progress(f"loading {max(size / 1e6, 1):.0f} MB into {_count(stale)}")
 
         def import_into(node: Node) -> dict[str, str]:
             send = partial(kind_nodes.import_archive, self._engine, node, stale[node].snapshotter, reference)

@@ -11,6 +11,9 @@ from forge.plan.ignore import DockerIgnore
 ANY_ROOT = "../" * 8
 """A root for `Files.within`, for paths that spec.root does not confine."""
 
+EXECUTABLE = " executable"
+"""Follows the digest of an executable file in a `tree`, because a build copies that bit."""
+
 
 class Files(Protocol):
     """File access by forge.yaml paths: `.forge/...` is the state directory, others are relative to the
@@ -55,7 +58,8 @@ class Files(Protocol):
     def tree(self, path: str, ignored: DockerIgnore) -> Iterator[tuple[str, str]]:
         """Yield the relative path and hex SHA-256 of each file below a directory, in sorted order.
 
-        A symlink is not followed, as in a build: it yields `link TARGET`.
+        A symlink is not followed, as in a build: it yields `link TARGET`. An executable file's digest ends
+        with `EXECUTABLE`.
         """
         ...
 
