@@ -29,6 +29,8 @@ _CONGESTED_TOKENS: Final = 4000.0
 # What a home is taken to hold: of the text that this worker has not seen, and of what it sent elsewhere.
 _HOME_SHARE_UNSEEN: Final = 0.8
 _HOME_SHARE_SEEN: Final = 0.5
+# A prompt's home changes when its opening becomes popular. It leaves a known copy only for this much more.
+_MIN_GUESSED_GAIN_BYTES: Final = 512
 _MAX_FILL: Final = 1.1
 _TIE_BREAK_BYTES: Final = 0.001  # even without trust, the home wins a tie
 # Smaller differences between measured speeds are noise.
@@ -83,6 +85,9 @@ def _savings(
         return savings
     unseen = demand.size - demand.popular - seen
     expected = demand.trust * (_HOME_SHARE_UNSEEN * unseen + _HOME_SHARE_SEEN * seen)
+    is_small_gain = 0 < seen <= expected < seen + _MIN_GUESSED_GAIN_BYTES
+    if is_small_gain:
+        expected = _HOME_SHARE_SEEN * seen
     savings[home] = max(savings[home], expected, _TIE_BREAK_BYTES)
     return savings
 

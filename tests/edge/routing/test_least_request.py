@@ -1,3 +1,4 @@
+import json
 import random
 from collections import Counter
 from dataclasses import replace
@@ -6,9 +7,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from edge.routing.affinity import AffinitySecret
 from edge.routing.decision import Reason
+from edge.routing.demand import PrefixDemand
 from edge.routing.load import ActiveAttempt, Load
 from edge.routing.load_view import LoadView
+from edge.routing.prefix import read_prompt
+from edge.routing.prefix_index import PrefixIndex
 from edge.routing.select import RouteQuery, SelectionPolicy, Spread, select
 from grid.contract.overlay import Admission, Tier
 from tests.kit.routing import KIND, MODEL, SITES, candidate, snapshot
@@ -102,6 +107,26 @@ def test_a_prefix_stays_on_a_provider_that_load_closed_and_a_new_session_does_no
     keys = [bytes([n]) * 32 for n in range(40)]
     assert [closed.choose(prefix=key) for key in keys] == [calm.choose(prefix=key) for key in keys]
     assert {closed.choose(key=key)[0] for key in keys} == {0}
+
+
+@pytest.mark.parametrize("scope", "abcdef")
+def test_a_short_conversation_stays_while_its_system_prompt_becomes_popular(scope):
+    world, index = World({}, {}, {}, {}), PrefixIndex()
+
+    def server_of(topic, turn):
+        messages = [{"role": "user", "content": f"part {at} of topic {topic}"} for at in range(2 * turn + 1)]
+        body = json.dumps({"system": "You write code.", "messages": messages}).encode()
+        prompt = read_prompt(AffinitySecret(b"secret"), scope, MODEL, body)
+        demand = PrefixDemand(prompt, index, MODEL, 4, ())
+        view = LoadView(world.load, frozenset(), 0.0, (), world.chance.random, (), demand)
+        query = RouteQuery(KIND, MODEL, load=view, prefix=demand.home_key)
+        cluster = select(snapshot(*world.listed), query, POLICY).candidate.cluster
+        demand.send_to(cluster)
+        return cluster
+
+    servers = [{server_of(topic, turn) for turn in range(3)} for topic in range(20)]
+    assert [len(used) for used in servers] == [1] * 20
+    assert len(set.union(*servers)) > 1
 
 
 def test_a_stream_without_a_first_token_diverts_others_until_one_overtakes_it():
