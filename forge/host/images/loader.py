@@ -180,7 +180,7 @@ class EngineImages:
             # The rewritten archive names an image by its tags.
             files = {n: saved.without(() if "@" in reference else s.blobs) for n, s in stale.items()}
         size = max(os.fstat(file.fileno()).st_size for file in files.values())
-        progress(f"loading {max(size / 1e6, 1):.0f} MB into {_count(stale)}")
+        progress(f"loading {_megabytes(size)} into {_count(stale)}")
 
         def import_into(node: Node) -> dict[str, str]:
             send = partial(kind_nodes.import_archive, self._engine, node, stale[node].snapshotter, reference)
@@ -306,6 +306,10 @@ def _with_images(by_cluster: Mapping[str, Sequence[Node]], clusters: Sequence[Cl
 def _on_each(targets: Sequence[Node], action: Callable[[Node], T]) -> dict[Node, T]:
     with ThreadPoolExecutor(max(1, len(targets))) as pool:
         return dict(zip(targets, pool.map(action, targets), strict=True))
+
+
+def _megabytes(size: int) -> str:
+    return "under 1 MB" if size < 1e6 else f"{size / 1e6:.0f} MB"
 
 
 def _count(targets: Collection[Node]) -> str:

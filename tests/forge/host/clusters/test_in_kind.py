@@ -196,7 +196,7 @@ class TestLoad:
             reference, told = rebuild(word), []
             assert load(images, cluster, reference, told) == node_identity(docker, reference)
             sizes.append(told[-1])
-        assert sizes == [f"loading {size} MB into 3 nodes" for size in (3, 0, 0)]
+        assert sizes == [f"loading {size} MB into 3 nodes" for size in (3, "under 1", "under 1")]
 
     def test_nodes_pull_only_the_new_layer_from_a_registry(self, images, cluster, docker, rebuild, tmp_path):
         counts = []
