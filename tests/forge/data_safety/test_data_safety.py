@@ -138,12 +138,14 @@ class Session:
         with self.lab.frozen():
             assert self.run(("suspend",)).returncode == 0
             self.run(next(self.applying))
-            if self.rng.random() < 0.5:
+            has_restarted = self.rng.random() < 0.5
+            if has_restarted:
                 self.restart()
             self.lab.write(self.config | {"typo": True})
             resumed = self.run(("resume",))
         self.lab.write(self.config)
-        assert "servcies" not in resumed.stderr or resumed.returncode == 0, "a typo blocks `resume`"
+        # What has ended must be started, and that needs a valid forge.yaml.
+        assert has_restarted or resumed.returncode == 0, "a typo blocks `resume`"
         self.check_marks()
 
     def time(self):
