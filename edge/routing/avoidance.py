@@ -24,8 +24,10 @@ class _Troubles:
     """A route's candidates by what one request knows against them.
 
     unable: failing or down.
+    failing_own: of those, the own servers that fail although they are up.
+    busy: has lately refused requests for its load.
     doubted: this tenant met a failure there that nothing has confirmed.
-    undecided: doubted, awaiting a probe, or behind a circuit that requests opened.
+    unproven: may have failed. It is doubted, awaiting a probe, or behind a circuit that requests opened.
     shedding: busy, or has declined this request.
     """
 
@@ -33,7 +35,7 @@ class _Troubles:
     busy: StableIds = ()
     failing_own: StableIds = ()
     doubted: StableIds = ()
-    undecided: StableIds = ()
+    unproven: StableIds = ()
     shedding: StableIds = ()
 
 
@@ -56,32 +58,46 @@ def suspects(route: Route, board: HealthBoard) -> StableIds:
 def exclusions(
     route: Route, query: RouteQuery, policy: SelectionPolicy, board: HealthBoard, now: float
 ) -> list[StableIds]:
-    """Return the sets of candidates to leave out, strictest first. The first that leaves one applies.
+    """Return the sets of candidates that a request avoids, strictest first.
 
-    Candidates that are failing or down are left out first. A paid provider is left out too if it would only
-    stand in for an own server that may still work: one that is busy, or whose failure is not yet proven.
+    The caller tries each set, until selection finds a candidate outside it or reports that all are full.
     """
     troubles = _find_troubles(route, query, board, now)
     unable = troubles.unable
-    may_still_work = troubles.undecided
-    if query.load is None and not policy.spills_outside:  # the other spreads know nothing of load
-        may_still_work += troubles.shedding
-    paid = _paid_in_place_of(may_still_work, route, policy, unable)
+
+    # An own server that may still work must not be replaced by a paid provider: every set has those.
+    paid = _paid_in_place_of(_may_still_work(troubles, query, policy), route, policy, unable)
     if paid:
         preferred = [unable + paid + troubles.busy, unable + paid]
-        # After an open circuit, the client is told of that, not of another server that is down.
+        # The last resort is an unable server, unless its error would hide that a circuit is open.
         last_resorts = [] if query.circuit_open else [paid]
     elif _only_load_would_pay(route, query, policy, troubles):
-        # The busy own candidates stay in: while one is left, selection keeps load away from third parties.
+        # The busy own servers are not avoided. While selection sees one, it queues and does not pay.
         preferred = [unable + _third_parties_to_skip(route, query, troubles)]
         last_resorts = []
     else:
         preferred = [unable + troubles.busy, unable]
-        # A third party is never probed, so clients may have made it look unable.
+        # Then admit the servers that are down and the third parties, which no probe has tested; then all.
         last_resorts = [troubles.failing_own, ()]
-    if troubles.doubted:
+
+    if troubles.doubted:  # first try each preferred set without the servers that failed this tenant
         preferred = [each + troubles.doubted for each in preferred] + preferred
     return preferred + last_resorts
+
+
+def _may_still_work(troubles: _Troubles, query: RouteQuery, policy: SelectionPolicy) -> StableIds:
+    """Return the candidates whose trouble is no reason to pay.
+
+    Load is no reason either, unless the operator lets it spill. Least-request sees to that by itself.
+    """
+    if _is_least_request(query) or policy.spills_outside:
+        return troubles.unproven
+    return troubles.unproven + troubles.shedding
+
+
+def _is_least_request(query: RouteQuery) -> bool:
+    """Return whether selection goes by load. No other spread is given a view of it."""
+    return query.load is not None
 
 
 def _find_troubles(route: Route, query: RouteQuery, board: HealthBoard, now: float) -> _Troubles:
@@ -104,13 +120,13 @@ def _find_troubles(route: Route, query: RouteQuery, board: HealthBoard, now: flo
         if key in query.declined or (state is State.BUSY and key not in query.tried):
             troubles.shedding += (key,)
         if key in query.circuit_open:
-            troubles.undecided += (key,)
+            troubles.unproven += (key,)
         elif key in query.tried:
             continue
-        elif query.load is not None and board.holds_requests(key):  # least-request waits for the probe
-            troubles.undecided += (key,)
+        elif _is_least_request(query) and board.holds_requests(key):  # it waits for the probe
+            troubles.unproven += (key,)
         elif doubt is not None:
-            troubles.undecided += (key,)
+            troubles.unproven += (key,)
             troubles.doubted += (key,)
     return troubles
 
@@ -118,7 +134,11 @@ def _find_troubles(route: Route, query: RouteQuery, board: HealthBoard, now: flo
 def _paid_in_place_of(
     avoided: StableIds, route: Route, policy: SelectionPolicy, unable: StableIds
 ) -> StableIds:
-    """Return the third parties that would get the request only because an own candidate is *avoided*."""
+    """Return the third parties that would get the request only because an own candidate is *avoided*.
+
+    They are those that rank below an own candidate that is not *unable*. One that ranks above all of them is
+    the operator's first choice anyway.
+    """
     if not avoided:
         return ()
     paid: StableIds = ()
@@ -146,9 +166,10 @@ def _only_load_would_pay(
     route: Route, query: RouteQuery, policy: SelectionPolicy, troubles: _Troubles
 ) -> bool:
     """Return whether the own candidates that work are all busy, and the operator lets no load spill."""
-    if query.load is None or policy.spills_outside:
+    if not _is_least_request(query) or policy.spills_outside:
         return False
-    if has_own(route, (*query.tried, *troubles.unable, *troubles.busy), policy):
+    has_free_own = has_own(route, without=(*query.tried, *troubles.unable, *troubles.busy), policy=policy)
+    if has_free_own:
         return False
-    failed = [each for each in query.tried if each not in query.declined]
-    return has_own(route, (*failed, *troubles.unable), policy)
+    failed = [each for each in query.tried if each not in query.declined]  # one that declined still works
+    return has_own(route, without=(*failed, *troubles.unable), policy=policy)

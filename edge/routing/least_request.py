@@ -5,6 +5,9 @@
     room       otherwise
 
 A provider gateway's refusal counts as reaching the ceiling, since it sees the requests of every edge.
+
+Apart from that, Grid marks a provider *closed* while its load is high. A group may list closed candidates
+after its open ones, as overflow.
 """
 
 from __future__ import annotations
@@ -26,44 +29,46 @@ _KEYED_MARGIN: Final = 6
 # The wait for a first event that never counts as a queue. A cached prompt is worth a longer one.
 _SLOW_AFTER_S: Final = 0.5
 _PREFIX_SLOW_AFTER_S: Final = 2.0
-# A provider that load closed is used beside its open equals if it has this many fewer requests. A prefix
-# stays there regardless, as a bound session does.
+# A provider that load closed is used beside its open equals if it has this many fewer requests.
 _OVERFLOW_MARGIN: Final = 2
 
 
 def least_request(groups: Groups, view: LoadView, key: bytes | None, reason: Reason) -> Decision:
     """Choose in the best group that has room. Only if none has, choose among the crowded candidates.
 
-    *reason* says what *key* stands for: a session, a prompt's prefix or nothing. It is reported for a choice
-    in the first group; a choice in a later group is a spill.
+    *groups* are in order of preference, and hold a paid provider only if the caller allows that. *reason*
+    says what *key* stands for: a session, a prompt's prefix or nothing. A choice in a later group is a spill.
     """
-    is_session = reason is Reason.AFFINITY
-    slow_after_s = _PREFIX_SLOW_AFTER_S if reason is Reason.PREFIX else _SLOW_AFTER_S
-    reported = reason
-    for group in groups:
-        available = [candidate for candidate in group if view.has_room(candidate, slow_after_s)]
-        has_closed_candidates = group[-1].admission is not group[0].admission  # closed ones are listed last
-        if has_closed_candidates:
-            available = _with_idle_overflow(available, view, keep_all=reported is Reason.PREFIX)
+    session = key if reason is Reason.AFFINITY else None
+    prefix = key if reason is Reason.PREFIX else None
+    slow_after_s = _SLOW_AFTER_S if prefix is None else _PREFIX_SLOW_AFTER_S
+    for position, group in enumerate(groups):
+        available = _with_room(group, view, slow_after_s)
         if not available:
-            reported = Reason.SPILL
             continue
-        would_pay = reported is Reason.SPILL and available[0].may_be_external
-        if would_pay:
+        is_spill = position > 0
+        if is_spill and available[0].may_be_external:
+            # One late stream denies a server room, but is too little evidence to pay for the request.
             own = _own_that_may_have_room(groups, view, slow_after_s)
             if own:
                 return Decision(_least_busy(own, view), Reason.CROWDED, len(own))
-        if is_session and key is not None:
-            return Decision(_keyed(available, view, key), reported, len(available))
-        # The server that holds the prefix may be among those that were left out for their queue.
-        if key is not None and len(available) < len(group):
+        reported = Reason.SPILL if is_spill else reason
+        if session is not None:
+            return Decision(_keyed(available, view, session), reported, len(available))
+        if prefix is not None and len(available) < len(group):
+            # The server that has cached the prefix may be one that was left out, and may be worth its queue.
             available = _with_advancing_queues(group, view, slow_after_s)
-        return Decision(_cheapest(available, view, key), reported, len(available))
+        return Decision(_cheapest(available, view, prefix), reported, len(available))
     crowded = [candidate for group in groups for candidate in group if not view.is_full(candidate)]
     if not crowded:
         return Decision(None, Reason.FULL, sum(len(group) for group in groups))
-    home_key = None if is_session else key
-    return Decision(_cheapest(crowded, view, home_key), Reason.CROWDED, len(crowded))
+    return Decision(_cheapest(crowded, view, prefix), Reason.CROWDED, len(crowded))
+
+
+def _with_room(group: Sequence[Candidate], view: LoadView, slow_after_s: float) -> list[Candidate]:
+    with_room = [candidate for candidate in group if view.has_room(candidate, slow_after_s)]
+    mixes_open_and_closed = group[0].admission is not group[-1].admission
+    return _with_idle_overflow(with_room, view) if mixes_open_and_closed else with_room
 
 
 def _own_that_may_have_room(groups: Groups, view: LoadView, slow_after_s: float) -> list[Candidate]:
@@ -83,17 +88,15 @@ def _with_advancing_queues(
     return [each for each in group if view.has_room(each, slow_after_s) or view.advances(each, slow_after_s)]
 
 
-def _with_idle_overflow(available: list[Candidate], view: LoadView, *, keep_all: bool) -> list[Candidate]:
+def _with_idle_overflow(available: list[Candidate], view: LoadView) -> list[Candidate]:
     """Keep the open candidates, and beside them the closed ones that are clearly less busy.
 
-    Grid reopens a provider long after its load has gone, and its equals carry its share until then. With
-    *keep_all*, the closed ones stay however busy they are. Without an open candidate, none stays.
+    Grid reopens a provider long after its load has gone, and its equals carry its share until then.
+    Without an open candidate none stays: the closed ones have a group of their own, after all open groups.
     """
     open_ = [candidate for candidate in available if candidate.admission is Admission.NEW_AND_EXISTING]
     if not open_:
         return []
-    if keep_all:
-        return available
     least = min(view.pressure(candidate) for candidate in open_)
     kept: list[Candidate] = []
     for candidate in available:
