@@ -46,7 +46,7 @@ class FakeAdapters:
 
     @property
     def balancers(self) -> Balancers:
-        return MetalLB()
+        return MetalLB(proxy_sync_s=0.0)
 
     @property
     def files(self) -> Files:

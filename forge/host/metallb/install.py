@@ -38,6 +38,12 @@ _PULL_S = 30.0
 """How long pulls may keep failing. The kubelet tries twice in that time."""
 _PULL_FAILURES = ("ImagePullBackOff", "ErrImagePull", "ErrImageNeverPull", "InvalidImageName")
 
+_PROXY_SYNC_S = 1.0
+"""kube-proxy's time to route to a new webhook. Until then the node refuses calls, but only six at once.
+
+A further call gets no answer, and the API server waits 10 s for it.
+"""
+
 _PODS_S = 5.0
 _POLL_S = 0.25
 _FIRST_DELAY_S = 0.5
@@ -53,7 +59,9 @@ class MetalLB:
         accept_s: float = _ACCEPT_S,
         kube_proxy_s: float = _KUBE_PROXY_S,
         pull_s: float = _PULL_S,
+        proxy_sync_s: float = _PROXY_SYNC_S,
     ) -> None:
+        self._proxy_sync_s = proxy_sync_s
         self._pull_s = pull_s
         self._available_s = available_s
         self._accept_s = accept_s
@@ -98,6 +106,9 @@ class MetalLB:
         speaker = startup.workload(objects, "speaker")
         for workload in (*(o for o in objects if o["kind"] == "Deployment"), *([speaker] if speaker else ())):
             self._wait(cluster, ObjectRef.of(workload, kube.namespace), kube, progress, cancel)
+        is_webhook_new = controller is not None and (live is None or not is_available(live))
+        if is_webhook_new and cancel.wait(self._proxy_sync_s):
+            raise _interrupted(cluster)
         return NAMESPACE if ref is None else ref.namespace
 
     def _wait_for_kube_proxy(self, cluster: str, kube: Kube, progress: Progress, cancel: Cancel) -> None:

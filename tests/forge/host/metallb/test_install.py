@@ -44,7 +44,9 @@ def told() -> list[str]:
 def install(cluster: FakeCluster, told: list[str]) -> Callable[..., Any]:
     def install(wanted: BalancerResource, metallb: MetalLB | None = None, **more: Any) -> Any:
         cancel = more.get("cancel", threading.Event())
-        return (metallb or MetalLB()).install(wanted, OWNER, FakeKube(cluster), told.append, cancel)
+        return (metallb or MetalLB(proxy_sync_s=0.0)).install(
+            wanted, OWNER, FakeKube(cluster), told.append, cancel
+        )
 
     return install
 
@@ -274,3 +276,17 @@ class TestDownload:
         with pytest.raises(OperationFailed) as failed:
             install(replace(wanted, manifest=PinnedFile(url="http://127.0.0.1:9/", sha256="0" * 64)))
         assert (failed.value.code, failed.value.may_pass) == ("FG0714", True)
+
+
+def test_only_a_new_webhook_is_given_time_before_its_first_call(install, wanted, cluster):
+    events = []
+
+    class Clock(threading.Event):
+        def wait(self, timeout=None):
+            events.append(timeout)
+            return False
+
+    cluster.before = lambda what: events.append("pool") if what.startswith("apply IPAddressPool") else None
+    for _ in range(2):
+        install(wanted, MetalLB(proxy_sync_s=7), cancel=Clock())
+    assert events == [7, "pool", "pool"]

@@ -36,7 +36,7 @@ def install(cluster, tmp_path):
     def install(text=COLD, progress=lambda _: None, cancel=None, **timeouts):
         (tmp_path / "m.yaml").write_text(text)
         wanted = BalancerResource("east", "10.0.0.1-10.0.0.9", PinnedFile(path=str(tmp_path / "m.yaml")))
-        return MetalLB(**timeouts).install(
+        return MetalLB(proxy_sync_s=0.0, **timeouts).install(
             wanted, OWNER, FakeKube(cluster), progress, cancel or threading.Event()
         )
 
