@@ -17,7 +17,7 @@ from forge.host.kube.delete import DeleteOperation
 from forge.host.kube.discovery import ResourceDiscovery
 from forge.host.kube.namespace_contents import list_user_objects
 from forge.host.kube.retry import WRITE_BUDGET_S, RetryBudget
-from forge.host.kube.session import MAX_SINGLE_GETS, METADATA, METADATA_LIST, ApiSession
+from forge.host.kube.session import METADATA, METADATA_LIST, ApiSession
 from forge.host.kube.watch import ObjectWatch
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.kube import ExistingCallback, IntentCallback
@@ -153,11 +153,15 @@ class KubernetesClient:
         if resource is None:
             return {}
         live: dict[tuple[str, str], ObjectRef] = {}
-        if len(refs) > MAX_SINGLE_GETS:
-            action, selector = f"list {kind}", f"{MANAGED}=true"
-            for item in self._session.list(
-                resource.path(namespace), action, accept=METADATA_LIST, label_selector=selector
-            ):
+        if len(refs) > 1:  # what the list lacks, or may not show, is read singly
+            listed = self._session.list(
+                resource.path(namespace),
+                f"list {kind}",
+                accept=METADATA_LIST,
+                ignore=(403, 404),
+                label_selector=f"{MANAGED}=true",
+            )
+            for item in listed:
                 live_ref = object_ref(item, resource)
                 live[live_ref.namespace, live_ref.name] = live_ref
         for ref in refs:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import threading
 from collections.abc import Callable
 
@@ -15,6 +16,7 @@ from forge.threads import parallel_map
 
 _ACTION = "discover API resources"
 _WORKERS = 8
+_API_VERSION = re.compile(r"v1|[a-z0-9][a-z0-9.-]*/[a-z0-9-]+")
 
 
 class ResourceDiscovery:
@@ -34,11 +36,13 @@ class ResourceDiscovery:
         """Return the resource that serves a kind, or None."""
         if builtin := BUILTIN.kind(api_version, kind):
             return builtin
+        if not _API_VERSION.fullmatch(api_version):  # it becomes part of a path
+            return None
         key = self._session.client(), api_version
         with self._version_locks.setdefault(api_version, threading.Lock()):  # one lookup serves all who wait
             index = self._by_version.get(key)
             if index is None or index.kind(api_version, kind) is None:
-                index = self.fetch(lambda served: served == api_version)
+                index = ResourceIndex(self._fetch_version(api_version))
                 self._by_version[key] = index
         return index.kind(api_version, kind)
 

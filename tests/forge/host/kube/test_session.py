@@ -419,3 +419,25 @@ def test_the_owner_marker_is_written_although_etcd_times_out():
             owner_marker.write(ClusterApi(KubeContext("east", {"server": api.url}, {})), OWNER, "f") == "u1"
         )
     assert [line.split()[0] for line in sent(api)] == ["POST", "POST", "PUT"]
+
+
+@pytest.mark.parametrize(("may_list", "requests"), [(True, 2), (False, 4)])
+def test_objects_of_one_kind_are_observed_in_one_list_if_that_is_allowed(may_list, requests):
+    """`c` has lost its label, so no list shows it."""
+    stored = {name: {"metadata": {"name": name, "namespace": "n", "uid": name}} for name in "abc"}
+
+    def script(method, path, body):
+        name = path.partition("?")[0].rpartition("/")[2]
+        if name in stored:
+            return 200, stored[name]
+        return (200, {"items": [stored["a"], stored["b"]]}) if may_list else failure(403, "no", "Forbidden")
+
+    with speaking(script) as (kube, api):
+        found = kube.observe([ObjectRef("v1", "Secret", "n", name) for name in stored])
+        assert ({ref.uid for ref in found.values()}, len(api.asked)) == (set(stored), requests)
+
+
+@pytest.mark.parametrize("api_version", ["v2", "a/b/c", "../v1", "lab.test/v1?watch=1", "lab.test/", ""])
+def test_a_malformed_api_version_is_in_no_request(api_version):
+    with speaking(lambda *_: NOTHING_THERE) as (kube, api):
+        assert (kube.get(api_version, "Widget", "n", "w"), api.asked) == (None, [])
