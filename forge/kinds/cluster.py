@@ -1,7 +1,7 @@
 """Kubernetes clusters: KIND, embedded or existing.
 
-The fingerprint excludes the load-balancer pool and the image-to-command mapping, because both can change
-without recreating the cluster.
+The fingerprint excludes the load-balancer pool, the loaded images and the image-to-command mapping, because
+they can change without recreating the cluster.
 """
 
 from __future__ import annotations
@@ -57,6 +57,7 @@ def _resource(cluster: Cluster, spec: Environment, context: PlanContext) -> Clus
                 kind_config=with_ranges(kind_config(cluster), cluster.name, context.allocation.ranges),
                 network=f"{spec.metadata.name}-net" if context.allocation.subnet is not None else None,
                 pool=pool,
+                loads=tuple(image.name for image in spec.spec.images if image.is_loaded_into(cluster.name)),
             )
         case Driver.EMBEDDED:
             images = {image.name: image.process for image in spec.spec.images if image.process is not None}
@@ -92,7 +93,7 @@ def _desired(resource: ClusterResource, spec: Environment, context: PlanContext)
     return Desired(
         key=Key(KIND, resource.name),
         name=resource.full_name,
-        fingerprint=fingerprint(replace(resource, pool=None, images={})),
+        fingerprint=fingerprint(replace(resource, pool=None, images={}, loads=())),
         resource=replace(resource, kind_config=config),
         needs=tuple(sorted(needs)),
         replaces_with=(_LAB,) if on_network and resource.driver is Driver.KIND else (),

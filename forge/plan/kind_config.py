@@ -5,6 +5,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Mapping
 from copy import deepcopy
+from pathlib import PurePosixPath
 from typing import Any
 
 from forge.spec.flat_network import RANGE_FIELDS, networking
@@ -45,6 +46,20 @@ def with_absolute_mounts(config: Mapping[str, Any], root: str, state_dir: str) -
                 parts = (state_dir, rest) if first == ".forge" else (root, path)
                 mount["hostPath"] = posixpath.normpath(posixpath.join(*parts))
     return resolved
+
+
+def mount_targets(config: Mapping[str, Any]) -> list[PurePosixPath]:
+    """Return the paths in its nodes that `extraMounts` cover."""
+    targets = []
+    for node in _entries(config, "nodes"):
+        for mount in _entries(node, "extraMounts"):
+            path = str(mount.get("containerPath")).lstrip("/")
+            targets.append(PurePosixPath(posixpath.normpath(f"/{path}")))
+    return targets
+
+
+def names_node_images(config: Mapping[str, Any]) -> bool:
+    return any(node.get("image") for node in _entries(config, "nodes"))
 
 
 def has_custom_cni(cluster: Cluster) -> bool:

@@ -248,7 +248,8 @@ class ClusterResource:
     kubeconfig context (EXISTING). network: the engine network of its nodes, None for the default. block:
     its loopback CIDR (EMBEDDED). pool: load-balancer range as `first-last`. images: image reference -> argv
     (EMBEDDED), reloaded without recreating the cluster. kubeconfig: absolute path of the file that has its
-    context, if not the user's (EXISTING). is_late: a step writes that file.
+    context, if not the user's (EXISTING). is_late: a step writes that file. loads: the images that go onto
+    its nodes (KIND).
     """
 
     name: str
@@ -265,6 +266,7 @@ class ClusterResource:
     images: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     kubeconfig: str | None = field(default=None, metadata=HASHED_IF_SET)
     is_late: bool = field(default=False, metadata=HASHED_IF_SET)
+    loads: tuple[str, ...] = field(default=(), metadata=HASHED_IF_SET)
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,6 +37,7 @@ GOALS = [
     ("resume", "0.3.0: start", 0.05),
     ("no-op up", "0.3.0: no-op up", 0.5),
     ("up", "kind create", 2.2),
+    ("up, cached nodes", "kind create", 2.2),
 ]
 TIMES = defaultdict(list)
 """By step, its wall and CPU seconds in each round."""
@@ -148,6 +149,10 @@ def measure(engine: Engine, folder: Path) -> None:
 def day_of_this_version(arm: Arm) -> None:
     try:
         arm.step("up", "up")
+        with timed("cache nodes"):
+            arm.forge("cache", "nodes")
+        arm.forge("down")
+        arm.step("up, cached nodes", "up")
         for _ in range(3):
             arm.no_op("no-op up")
         arm.edit("edit, 3 pods", "edge/simulator/__init__.py")
@@ -157,6 +162,7 @@ def day_of_this_version(arm: Arm) -> None:
         arm.step("resume", "resume")
     finally:
         arm.forge("down")
+        arm.forge("cache", "clear")
         arm.undo_edits()
 
 

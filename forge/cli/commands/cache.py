@@ -1,4 +1,4 @@
-"""Commands for the pull-through caches that labs share: cache list and cache clear."""
+"""Commands for the image caches that labs share: cache nodes, cache list and cache clear."""
 
 from __future__ import annotations
 
@@ -7,27 +7,48 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from forge.cli.options import GlobalFlags, global_flags
+from forge.cli.options import LAB, GlobalFlags, global_flags
 from forge.cli.session import session
 from forge.errors import UsageError
 
 if TYPE_CHECKING:
     from forge.host.engine import Engine
-    from forge.host.images.caches import StoredCache
+    from forge.host.images.caches import StoredCache, StoredNodeImage
 
 app = typer.Typer(help="Manage the image caches that outlive labs.")
+
+
+@app.command("nodes")
+@global_flags(*LAB, "output", "lock_timeout")
+def cache_nodes(flags: GlobalFlags) -> None:
+    """Store node images that already hold this lab's images.
+
+    New clusters start from them, and need not load those images. Run it while the lab is up, and again when
+    an image's large layers have changed.
+    """
+    from forge.app import node_images
+    from forge.cli.signals import cancel_on_signal
+
+    with session(flags) as (lab, console), cancel_on_signal(console.note_from_signal) as cancel:
+        results = node_images.cache_nodes(lab, console.note, cancel)
+        lines = [f"{r.cluster}: {r.image or f'not cached, because {r.reason}'}" for r in results]
+        clusters = [{"name": r.cluster, "image": r.image, "reason": r.reason or None} for r in results]
+        console.result(lines or ["This lab has no clusters."], {"clusters": clusters})
 
 
 @app.command("list")
 @global_flags("runtime", "output", read_only=True)
 def list_caches(flags: GlobalFlags) -> None:
-    """List the pull-through caches on the container engine."""
-    from forge.host.images.caches import stored_caches
+    """List the pull-through caches and the cached node images."""
+    from forge.host.images.caches import stored_caches, stored_node_images
 
     with session(flags) as (_, console):
-        found = stored_caches(_engine(flags))
-        lines = [f"{c.host}: volume {c.volume}, used by {', '.join(c.containers) or 'no lab'}" for c in found]
-        console.result(lines or ["No caches."], {"caches": _json(found)})
+        engine = _engine(flags)
+        caches = stored_caches(engine)
+        images = stored_node_images(engine)
+        lines = [f"{c.host}: volume {c.volume}, {_used_by(c.containers)}" for c in caches]
+        lines += [f"node image {i.name}: {i.size / 1e6:.0f} MB, {_used_by(i.containers)}" for i in images]
+        console.result(lines or ["No caches."], _json(caches, images))
 
 
 @app.command("clear")
@@ -38,14 +59,15 @@ def clear_caches(
         list[str] | None, typer.Argument(metavar="[HOST]...", help="Upstream registries. Default: all.")
     ] = None,
 ) -> None:
-    """Delete the images in pull-through caches."""
+    """Delete cached images, or only those of some registries."""
     from forge.host.images.caches import clear
 
     with session(flags) as (_, console):
-        gone = clear(_engine(flags), hosts or (), dry_run=flags.dry_run)
+        caches, images = clear(_engine(flags), hosts or (), dry_run=flags.dry_run)
         word = "would remove" if flags.dry_run else "removed"
-        lines = [f"{word} the cache of {cache.host}" for cache in gone]
-        console.result(lines or ["No caches."], {"caches": _json(gone), "dryRun": flags.dry_run})
+        lines = [f"{word} the cache of {cache.host}" for cache in caches]
+        lines += [f"{word} the node image {image.name}" for image in images]
+        console.result(lines or ["No caches."], {**_json(caches, images), "dryRun": flags.dry_run})
 
 
 def _engine(flags: GlobalFlags) -> Engine:
@@ -57,5 +79,12 @@ def _engine(flags: GlobalFlags) -> Engine:
     return Engine(flags.runtime or "docker")
 
 
-def _json(caches: Iterable[StoredCache]) -> list[dict[str, object]]:
-    return [{"host": c.host, "volume": c.volume, "containers": list(c.containers)} for c in caches]
+def _used_by(containers: Iterable[str]) -> str:
+    return f"used by {', '.join(containers) or 'no lab'}"
+
+
+def _json(caches: Iterable[StoredCache], images: Iterable[StoredNodeImage]) -> dict[str, object]:
+    return {
+        "caches": [{"host": c.host, "volume": c.volume, "containers": list(c.containers)} for c in caches],
+        "nodeImages": [{"name": i.name, "size": i.size, "containers": list(i.containers)} for i in images],
+    }

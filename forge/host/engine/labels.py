@@ -15,6 +15,7 @@ SPEC_HASH = PREFIX + "spec-hash"
 DATA_IN = PREFIX + "data-in"
 PART_OF = PREFIX + "part-of"
 RESTART_POLICY = PREFIX + "restart"
+CACHED_IMAGES = PREFIX + "cached-images"
 
 Labels = Mapping[str, str]
 

@@ -1,4 +1,4 @@
-"""List and remove the volumes of pull-through caches, which all labs on an engine share."""
+"""List and remove what all labs on an engine share: pull-through caches and cached node images."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from functools import partial
 
 from forge import delete
 from forge.errors import OperationFailed, UsageError
-from forge.host.engine import Engine, volumes
+from forge.host.engine import Engine, labels, volumes
 from forge.plan.data import CACHE_VOLUMES
 from forge.plan.gate import CACHE_CLEAR, DeletionGate
+from forge.plan.node_images import REPOSITORY
 from forge.plan.registries import cached_host
 
 
@@ -21,6 +22,30 @@ class StoredCache:
     host: str
     volume: str
     containers: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class StoredNodeImage:
+    """name: its tag, or its id once a newer one has the tag. containers: the nodes that run from it."""
+
+    name: str
+    size: int
+    containers: tuple[str, ...]
+
+
+def stored_node_images(engine: Engine) -> list[StoredNodeImage]:
+    """Return the cached node images, except those that a user has tagged or built upon."""
+    flags = ("--quiet", "--no-trunc", f"--filter=label={labels.CACHED_IMAGES}")
+    listed = engine.query("list images", "image", "ls", *flags).split()
+    found = []
+    for image_id in dict.fromkeys(listed):
+        image = engine.image(image_id) or {}
+        tags = image.get("RepoTags") or []
+        is_only_ours = all(tag.startswith(f"{REPOSITORY}:") for tag in tags)
+        if image and is_only_ours:
+            users = tuple(container.name for container in engine.containers(("ancestor", image_id)))
+            found.append(StoredNodeImage(tags[0] if tags else image_id, image["Size"], users))
+    return found
 
 
 def stored_caches(engine: Engine, hosts: Collection[str] = ()) -> list[StoredCache]:
@@ -38,18 +63,28 @@ def stored_caches(engine: Engine, hosts: Collection[str] = ()) -> list[StoredCac
     return [cache for cache in found if not hosts or cache.host in hosts]
 
 
-def clear(engine: Engine, hosts: Collection[str], *, dry_run: bool) -> list[StoredCache]:
-    """Remove the caches of *hosts*, or all. Raises OperationFailed FG0854 first if one is in use."""
-    found = stored_caches(engine, hosts)
-    if used := [f"{c.host} is used by {', '.join(c.containers)}" for c in found if c.containers]:
+def clear(
+    engine: Engine, hosts: Collection[str], *, dry_run: bool
+) -> tuple[list[StoredCache], list[StoredNodeImage]]:
+    """Remove the caches of *hosts*, or all and the node images. Raises FG0854 first if one is in use."""
+    caches = stored_caches(engine, hosts)
+    images = [] if hosts else stored_node_images(engine)
+    users = {cache.host: cache.containers for cache in caches if cache.containers}
+    users |= {image.name: image.containers for image in images if image.containers}
+    if users:
         raise OperationFailed(
             "FG0854",
             "cannot remove a cache that a lab uses",
-            why="; ".join(used),
+            why="; ".join(f"{name} is used by {', '.join(containers)}" for name, containers in users.items()),
             hint="run `praxis-forge down` in that lab first, or name other registries",
             changed=False,
         )
-    for cache in () if dry_run else found:
-        remove = partial(volumes.remove, engine, cache.volume)
-        delete.outside_a_plan([cache.volume], DeletionGate(CACHE_CLEAR), remove)
-    return found
+    if dry_run:
+        return caches, images
+    gate = DeletionGate(CACHE_CLEAR)
+    for cache in caches:
+        delete.outside_a_plan([cache.volume], gate, partial(volumes.remove, engine, cache.volume))
+    for image in images:
+        remove = partial(engine.query, f"remove {image.name}", "image", "rm", image.name, skip_missing=True)
+        delete.outside_a_plan([image.name], gate, remove)
+    return caches, images

@@ -25,7 +25,7 @@ _DEFAULT_SNAPSHOTTER = "overlayfs"
 _SNAPSHOTTER_TABLES = (("io.containerd.grpc.v1.cri", "containerd"), ("io.containerd.cri.v1.images", None))
 """The tables that name the snapshotter in versions 2 and 3 of containerd's configuration."""
 
-_IMPORT = 'ctr --namespace=k8s.io images import "--snapshotter=$1" "$2" - >&2 && crictl images -o json'
+_THEN_LIST = '"$@" >&2 && crictl images -o json'
 _PULL = """
 ctr --namespace=k8s.io images pull --plain-http "--snapshotter=$1" "$2" >/dev/null &&
 ctr --namespace=k8s.io images tag --force "$2" "$3" >&2 && crictl images -o json
@@ -67,10 +67,15 @@ def import_archive(
     engine: Engine, node: Node, snapshotter: str, reference: str, archive: IO[bytes], cancel: Cancel
 ) -> dict[str, str]:
     """Import a saved image and return the node's images; empty if cancelled."""
+    argv = ("sh", "-c", _THEN_LIST, "sh", *import_command(reference, snapshotter))
+    return _images_after(engine.exec(node.id, argv, math.inf, stdin=archive, cancel=cancel), reference, node)
+
+
+def import_command(reference: str, snapshotter: str = _DEFAULT_SNAPSHOTTER) -> tuple[str, ...]:
+    """Return the command that reads a saved image from its input, and unpacks it."""
     # An archive has no name for an image that was saved by digest, and often not even that digest.
     naming = f"--index-name={qualify(reference)}" if "@" in reference else "--digests"
-    argv = ("sh", "-c", _IMPORT, "sh", snapshotter, naming)
-    return _images_after(engine.exec(node.id, argv, math.inf, stdin=archive, cancel=cancel), reference, node)
+    return ("ctr", "--namespace=k8s.io", "images", "import", f"--snapshotter={snapshotter}", naming, "-")
 
 
 def _images_after(output: CommandOutput, reference: str, node: Node) -> dict[str, str]:

@@ -4,7 +4,8 @@ An image is saved once per command, to an unnamed file that all clusters share a
 Each node then imports the layers that it lacks, all in parallel, and the result is verified. With a local
 registry, the image is pushed once instead and the nodes pull it.
 
-After a live update nothing is saved: the nodes get the same small archive as the engine.
+After a live update nothing is saved: the nodes get the same small archive as the engine. Nor is it
+for nodes that started from a cached node image with the engine's version of the image.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from forge.host import command
 from forge.host.clusters.kind import nodes
 from forge.host.clusters.kind.nodes import Node
 from forge.host.engine import Engine, EngineError
-from forge.host.images import image_list, kind_nodes, mirrors
+from forge.host.images import image_list, kind_nodes, mirrors, node_image
 from forge.host.images.append import AppendedImage
 from forge.host.images.archive import SavedImage
 from forge.host.images.builder import ImageBuilder
@@ -35,6 +36,7 @@ from forge.host.images.records import ImageRecords
 from forge.plan.interfaces.clusters import Images
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.live_update import ImageHistory
+from forge.plan.node_images import tag_for
 from forge.plan.resources import ClusterResource, Driver, ImageResource, RegistryRoute
 from forge.plan.values import Owner
 from forge.spec.images import qualify
@@ -78,6 +80,9 @@ class EmbeddedImages:
     def set_mirrors(self, cluster: ClusterResource, hosts: Mapping[str, str], progress: Progress) -> None:
         """Do nothing: its nodes pull no images."""
 
+    def cache_node_image(self, cluster: ClusterResource, progress: Progress, cancel: Cancel) -> str:  # noqa: ARG002
+        raise node_image.cannot_cache("the embedded runtime has no node images")
+
 
 class EngineImages:
     def __init__(self, state_dir: Path, engine: Engine) -> None:
@@ -86,6 +91,7 @@ class EngineImages:
         self._records = ImageRecords(self._cache)
         self._builder = ImageBuilder(engine, self._records, self._saved)
         self._archives: dict[tuple[str, str], SavedImage] = {}
+        self._cached_nodes: set[str] = set()
         self._pushed: set[tuple[str, str]] = set()
         self._open_files = ExitStack()
         weakref.finalize(self, self._open_files.close)
@@ -129,6 +135,8 @@ class EngineImages:
         )
         stores = _on_each(self._nodes(clusters), lambda node: kind_nodes.inspect(engine, node))
         listings = {node: store.images for node, store in stores.items()}
+        for label in {node.cached_images for node in stores}:
+            self._records.add_label(label)
         current = {image_id, self._records.node_id(image_id)}
         if stale := {n: s for n, s in stores.items() if s.images.get(qualify(reference)) not in current}:
             if via is None:
@@ -157,6 +165,30 @@ class EngineImages:
 
     def set_mirrors(self, cluster: ClusterResource, hosts: Mapping[str, str], progress: Progress) -> None:
         _on_each(self._nodes((cluster,)), lambda node: mirrors.configure(self._engine, node, hosts, progress))
+
+    def cache_node_image(self, cluster: ClusterResource, progress: Progress, cancel: Cancel) -> str:
+        if self._engine.is_podman:
+            raise node_image.cannot_cache("Forge makes them with Docker only")
+        base_id = node_image.base_of(self._engine, cluster)
+        if base_id is None:
+            raise node_image.cannot_cache(f"the node image of cluster {cluster.name!r} is not in the engine")
+        tag = tag_for(base_id, cluster.loads)
+        if tag in self._cached_nodes:  # for another cluster with the same images
+            return tag
+        image_ids = []
+        archives = {}
+        layers = {}
+        for reference in cluster.loads:
+            image_id = self._require_id(reference)
+            progress(f"saving {reference}")
+            saved = self._saved(reference, image_id, lambda _: None, cancel)
+            image_ids.append(image_id)
+            archives[reference] = saved.whole
+            layers.update(saved.layers())
+        label = self._records.as_label(image_ids, layers)
+        node_image.build(self._engine, base_id, archives, label, progress, cancel)
+        self._cached_nodes.add(tag)
+        return tag
 
     def _require_id(self, reference: str) -> str:
         if image_id := self._engine.image_id(reference):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import threading
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -42,6 +42,24 @@ class ImageRecords:
 
     def add_layers(self, layers: Mapping[str, Descriptor]) -> None:
         self._update(_LAYERS, layers)
+
+    def as_label(self, image_ids: Collection[str], layers: Mapping[str, Descriptor]) -> str:
+        """Write down what a later lab must know about some images to use them without saving them again."""
+        known = self._read(_NODE_IDS)
+        node_ids = {image_id: known[image_id] for image_id in image_ids if image_id in known}
+        return json.dumps({"nodeIds": node_ids, "layers": layers}, separators=(",", ":"))
+
+    def add_label(self, label: str) -> None:
+        """Learn what `as_label` wrote. It holds for any lab, since the ids are digests of content."""
+        try:
+            stored = json.loads(label)
+            node_ids = dict(stored["nodeIds"])
+            layers = dict(stored["layers"])
+        except (KeyError, TypeError, ValueError):
+            return
+        for name, entries in ((_LAYERS, layers), (_NODE_IDS, node_ids)):
+            if entries.keys() - self._read(name).keys():
+                self._update(name, entries)
 
     def history(self, reference: str) -> ImageHistory | None:
         node_ids = self._read(_NODE_IDS)

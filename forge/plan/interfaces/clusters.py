@@ -184,6 +184,10 @@ class Images(Protocol):
         """Give every node a hosts.toml for each registry in *hosts*, and remove Forge's other ones."""
         ...
 
+    def cache_node_image(self, cluster: ClusterResource, progress: Progress, cancel: Cancel) -> str:
+        """Store the cluster's node image with its loads unpacked, and return the new image's tag."""
+        ...
+
 
 class Balancers(Protocol):
     """Install load balancers in clusters."""

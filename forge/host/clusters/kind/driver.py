@@ -26,6 +26,7 @@ from forge.host.clusters.kind.observe import KindObserver
 from forge.host.clusters.state_files import ClusterDirectory, ClusterMetadata
 from forge.host.clusters.targets import ClusterTarget
 from forge.host.engine import Engine, EngineError
+from forge.host.images import node_image
 from forge.host.images.pull import ensure_image
 from forge.host.kube import kubeconfig
 from forge.plan.interfaces.progress import Cancel, Progress
@@ -99,7 +100,7 @@ class KindClusters:
             with self._creation_slot(wanted.name, progress, cancel):
                 self._pull_node_image(wanted, progress, cancel)
                 kind_started = True
-                config = self._run_kind(program, wanted, progress, cancel)
+                config = self._create_nodes(program, wanted, progress, cancel)
                 return self._finish(wanted, folder, metadata, config, progress, cancel)
         except (ForgeError, EngineError):
             if not kind_started or self._clear(wanted.full_name):
@@ -153,6 +154,20 @@ class KindClusters:
         """Pull an explicit node image first, because kind shows no progress while it pulls."""
         if wanted.node_image is not None:
             ensure_image(self._engine, ImageResource(wanted.node_image), progress, cancel)
+
+    def _create_nodes(
+        self, program: str, wanted: ClusterResource, progress: Progress, cancel: Cancel
+    ) -> kubeconfig.KubeContext:
+        """Start from the cached node image if there is one, and from the cluster's own if that fails."""
+        cached = node_image.find(self._engine, wanted)
+        if cached is not None:
+            progress(f"using the cached node image {cached}")
+            try:
+                return self._run_kind(program, replace(wanted, node_image=cached), progress, cancel)
+            except OperationFailed as error:
+                progress(f"warning: trying again without the cached node image: {error.why or error.what}")
+                nodes.remove_all(self._engine, wanted.full_name)
+        return self._run_kind(program, wanted, progress, cancel)
 
     def _run_kind(
         self, program: str, wanted: ClusterResource, progress: Progress, cancel: Cancel

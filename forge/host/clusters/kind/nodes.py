@@ -28,7 +28,8 @@ class Node:
     """A node container.
 
     role: `control-plane`, `worker` or `external-load-balancer`. networks: IDs, or names before its first
-    start. port: the host port of its API server, if published.
+    start. port: the host port of its API server, if published. cached_images: the label of a cached node
+    image, if it runs from one.
     """
 
     id: str
@@ -40,6 +41,7 @@ class Node:
     port: int | None = None
     bind: str = "127.0.0.1"
     started_at: float = field(default=0.0, compare=False)
+    cached_images: str = field(default="", compare=False, repr=False)
 
     @property
     def running(self) -> bool:
@@ -74,6 +76,7 @@ def _node(container: ContainerInfo) -> Node:
         port=api.host if api else None,
         bind=api.bind if api else "127.0.0.1",
         started_at=container.started_at or 0.0,
+        cached_images=container.labels.get(labels.CACHED_IMAGES, ""),
     )
 
 

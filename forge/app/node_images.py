@@ -1,0 +1,40 @@
+"""`cache nodes`: keep node images that already hold a lab's images, for its next `up`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from forge.app.lab import Lab
+from forge.app.reconcile.desired import load_desired_state
+from forge.app.up import DEFAULTS, RunOptions
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.node_images import why_not_cached
+
+
+@dataclass(frozen=True, slots=True)
+class CachedCluster:
+    """image: the cached node image, or None. reason: why there is none."""
+
+    cluster: str
+    image: str | None
+    reason: str = ""
+
+
+def cache_nodes(
+    lab: Lab, note: Callable[[str], None], cancel: Cancel, request: RunOptions = DEFAULTS
+) -> list[CachedCluster]:
+    """Cache a node image for each cluster that can use one. Raises UsageError FG0401 if the lab is not up."""
+    environment = lab.state().owner.environment
+    with lab.locked(environment, "praxis-forge cache nodes", note, cancel.is_set):
+        state = lab.state()
+        factories = request.factories(lab, state.owner)
+        desired_state, _ = load_desired_state(lab, state, factories, note)
+        images = factories.adapters(state.runtime).images
+        results = []
+        for cluster in desired_state.clusters.values():
+            if reason := why_not_cached(cluster):
+                results.append(CachedCluster(cluster.name, None, reason))
+            else:
+                results.append(CachedCluster(cluster.name, images.cache_node_image(cluster, note, cancel)))
+        return results

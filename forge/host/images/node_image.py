@@ -1,0 +1,156 @@
+"""Make and find cached node images: a node image with a lab's images already unpacked.
+
+The node image's own containerd imports them once. Its stopped store goes into the new image as one archive,
+which a node extracts before its first boot. An archive keeps the deleted files, owners and capabilities of
+unpacked layers, which an image layer would lose, and Forge needs to know nothing about the store's layout.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from typing import IO, Final
+
+from forge.errors import Interrupted, OperationFailed
+from forge.host.clusters.kind import kind_cli, preflight
+from forge.host.engine import Engine, EngineError, containers, labels
+from forge.host.images import kind_nodes
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.node_images import STORE, tag_for, why_not_cached
+from forge.plan.resources import ClusterResource
+
+_FOLDER: Final = "/praxis-forge"
+_LIFETIME_S: Final = 3600
+"""The builder then removes itself, even if Forge was killed."""
+
+_START_CONTAINERD: Final = f"""
+set -e
+if [ -d {STORE} ]; then cp -a {STORE}/. /store; rm -rf {STORE}; fi
+containerd --root /store >/run/builder.log 2>&1 &
+echo $! >/run/builder.pid
+until [ -S /run/containerd/containerd.sock ]; do
+  kill -0 $! 2>/dev/null || {{ cat /run/builder.log >&2; exit 1; }}
+  sleep 0.1
+done
+"""
+_TAR: Final = "tar --numeric-owner --xattrs '--xattrs-include=*'"
+_BOOT: Final = f"""
+set -e
+if [ ! -e {STORE} ]; then
+  mkdir -p {STORE}.new
+  {_TAR} --extract --file {_FOLDER}/store.tar --directory {STORE}.new
+  mv {STORE}.new {STORE}
+fi
+exec "$@"
+"""
+_PACK: Final = f"""
+set -e
+pid=$(cat /run/builder.pid)
+kill "$pid"
+while kill -0 "$pid" 2>/dev/null; do sleep 0.1; done
+mkdir -p {_FOLDER}
+printf %s "$1" >{_FOLDER}/boot
+{_TAR} --create --file {_FOLDER}/store.tar --directory /store .
+"""
+
+
+def find(engine: Engine, cluster: ClusterResource) -> str | None:
+    """Return the cached node image that the cluster may start from, if the engine has one."""
+    if engine.is_podman or why_not_cached(cluster):
+        return None
+    base_id = base_of(engine, cluster)
+    if base_id is None:
+        return None
+    tag = tag_for(base_id, cluster.loads)
+    return tag if engine.image_id(tag) else None
+
+
+def base_of(engine: Engine, cluster: ClusterResource) -> str | None:
+    """Return the id of the cluster's own node image, or None if it is unknown or not in the engine."""
+    reference = cluster.node_image or preflight.default_node_image(kind_cli.program(os.environ))
+    return engine.image_id(reference) if reference else None
+
+
+def build(
+    engine: Engine,
+    base_id: str,
+    archives: Mapping[str, IO[bytes]],
+    records: str,
+    progress: Progress,
+    cancel: Cancel,
+) -> str:
+    """Make the cached node image with some saved images, by reference, and return its tag.
+
+    *records* becomes the label that tells a lab what the nodes have. Raises OperationFailed FG0858.
+    """
+    tag = tag_for(base_id, archives)
+    previous_id = engine.image_id(tag)
+    try:
+        with _builder(engine, base_id) as container:
+            _run(engine, container, ("sh", "-c", _START_CONTAINERD), cancel)
+            for reference, archive in archives.items():
+                progress(f"unpacking {reference}")
+                _run(engine, container, kind_nodes.import_command(reference), cancel, archive)
+            progress("storing the node image")
+            _run(engine, container, ("sh", "-c", _PACK, "sh", _BOOT), cancel)
+            _commit(engine, container, base_id, tag, records)
+    except EngineError as error:
+        raise cannot_cache(error.reason) from None
+    if previous_id is not None:
+        _remove_if_unnamed(engine, previous_id)
+    return tag
+
+
+def _remove_if_unnamed(engine: Engine, image_id: str) -> None:
+    image = engine.image(image_id)
+    if image is not None and not image.get("RepoTags"):
+        with suppress(EngineError):  # nodes still run from it; `cache clear` finds it later
+            engine.run("image", "rm", image_id)
+
+
+@contextmanager
+def _builder(engine: Engine, base_id: str) -> Iterator[str]:
+    """Run a container like a node, without a network. It has no labels, since the image would keep them."""
+    flags = ["--detach", "--rm", "--privileged", "--network=none", "--tmpfs=/run", "--tmpfs=/tmp"]
+    flags.append("--mount=type=volume,destination=/store")  # layers cannot be unpacked onto an overlay
+    idle = f"sleep {_LIFETIME_S} & wait"  # the shell collects containerd when it has ended
+    container = engine.run("container", "run", *flags, "--entrypoint=sh", base_id, "-c", idle)
+    try:
+        yield container
+    finally:
+        containers.force_remove(engine, container)
+
+
+def _run(
+    engine: Engine, container: str, argv: Sequence[str], cancel: Cancel, stdin: IO[bytes] | None = None
+) -> None:
+    output = engine.exec(container, argv, math.inf, stdin=stdin, cancel=cancel)
+    if output.code is None:
+        raise Interrupted("FG0720", "caching a node image was interrupted", signal_number=2)
+    if output.code != 0:
+        last_line = output.text.rpartition("\n")[2]
+        raise cannot_cache(last_line or f"{argv[0]} exited with code {output.code}")
+
+
+def _commit(engine: Engine, container: str, base_id: str, tag: str, records: str) -> None:
+    config = (engine.image(base_id) or {}).get("Config") or {}
+    own_command = [*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())]
+    entrypoint = json.dumps(["/bin/sh", f"{_FOLDER}/boot", *own_command])
+    changes = [
+        f"--change=ENTRYPOINT {entrypoint}",
+        f"--change=LABEL {labels.CACHED_IMAGES}={json.dumps(records)}",
+    ]
+    engine.run("container", "commit", *changes, container, tag, timeout_s=_LIFETIME_S)
+
+
+def cannot_cache(why: str) -> OperationFailed:
+    return OperationFailed(
+        "FG0858",
+        "cannot cache a node image",
+        why=why,
+        hint="the lab is unchanged, and `up` loads images without it",
+        changed=False,
+    )

@@ -1,0 +1,43 @@
+"""Decide which cached node image a KIND cluster may start from.
+
+A cached node image is the cluster's own node image, with the images that it loads already unpacked. It only
+saves time: every load is still compared with the engine's image, and sent again if it differs.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Collection
+from pathlib import PurePosixPath
+from typing import Final
+
+from forge.plan.kind_config import mount_targets, names_node_images
+from forge.plan.resources import ClusterResource, Driver
+from forge.spec.images import qualify
+
+REPOSITORY: Final = "localhost/praxis-forge-node"
+STORE: Final = PurePosixPath("/var/lib/containerd")
+
+
+def tag_for(base_id: str, references: Collection[str]) -> str:
+    """Name the cached image of one node image and one set of loads.
+
+    The set is part of the name, so that no node has an image that forge.yaml does not load into it.
+    """
+    names = sorted(map(qualify, references))
+    digest = hashlib.sha256("\n".join([base_id, *names]).encode())
+    return f"{REPOSITORY}:{digest.hexdigest()[:24]}"
+
+
+def why_not_cached(cluster: ClusterResource) -> str:
+    """Say why the cluster cannot start from a cached node image; empty if it can."""
+    if cluster.driver is not Driver.KIND:
+        return "it is not a KIND cluster"
+    if not cluster.loads:
+        return "it loads no image"
+    if names_node_images(cluster.kind_config):
+        return "its kindConfig gives a node an image of its own"
+    for target in mount_targets(cluster.kind_config):
+        if STORE.is_relative_to(target) or target.is_relative_to(STORE):
+            return f"its kindConfig mounts {target}, where containerd keeps its images"
+    return ""
