@@ -64,25 +64,26 @@ def exclusions(
     """
     troubles = _find_troubles(route, query, board, now)
     unable = troubles.unable
-
-    # An own server that may still work must not be replaced by a paid provider: every set has those.
+    busy = troubles.busy
     paid = _paid_in_place_of(_may_still_work(troubles, query, policy), route, policy, unable)
+
     if paid:
-        preferred = [unable + paid + troubles.busy, unable + paid]
-        # The last resort is an unable server, unless its error would hide that a circuit is open.
+        # An own server may still work, so every set avoids the paid providers behind it.
+        preferred = [paid + unable + busy, paid + unable]
+        # Last, avoid only those. Not after an open circuit: an unable server's error would hide it.
         last_resorts = [] if query.circuit_open else [paid]
     elif _only_load_would_pay(route, query, policy, troubles):
-        # The busy own servers are not avoided. While selection sees one, it queues and does not pay.
+        # No set avoids the busy own servers: while selection sees one, it queues and does not pay.
         preferred = [unable + _third_parties_to_skip(route, query, troubles)]
         last_resorts = []
     else:
-        preferred = [unable + troubles.busy, unable]
-        # Then admit the servers that are down and the third parties, which no probe has tested; then all.
+        preferred = [unable + busy, unable]
+        # Last, avoid only the own servers that are up and still fail, and then nothing. A third party is
+        # never probed, so it may only look unable.
         last_resorts = [troubles.failing_own, ()]
 
-    if troubles.doubted:  # first try each preferred set without the servers that failed this tenant
-        preferred = [each + troubles.doubted for each in preferred] + preferred
-    return preferred + last_resorts
+    avoiding_doubted_too = [each + troubles.doubted for each in preferred] if troubles.doubted else []
+    return avoiding_doubted_too + preferred + last_resorts
 
 
 def _may_still_work(troubles: _Troubles, query: RouteQuery, policy: SelectionPolicy) -> StableIds:

@@ -56,7 +56,7 @@ def least_request(groups: Groups, view: LoadView, key: bytes | None, reason: Rea
         if session is not None:
             return Decision(_keyed(available, view, session), reported, len(available))
         if prefix is not None and len(available) < len(group):
-            # The server that has cached the prefix may be one that was left out, and may be worth its queue.
+            # The prefix may be cached on a server that was left out, for its queue or because load closed it.
             available = _with_advancing_queues(group, view, slow_after_s)
         return Decision(_cheapest(available, view, prefix), reported, len(available))
     crowded = [candidate for group in groups for candidate in group if not view.is_full(candidate)]

@@ -7,9 +7,8 @@ its objects has drifted.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
-from functools import cache
 
 from forge import catalog
 from forge.errors import ForgeError
@@ -96,24 +95,16 @@ def _observe_clusters(
     partial: bool,
 ) -> Mapping[Key, Observed]:
     own = {k: r for k, r in recorded.items() if k.traits.is_cluster}
-    with ThreadPoolExecutor(max(1, len(wanted))) as pool:
-
-        @cache
-        def list_images(key: Key) -> Future[Mapping[Key, Observed]]:
-            return pool.submit(_observe_node_images, live_state, wanted.get(key), _loads(key, desired))
-
-        for key in own:  # the nodes answer while Forge connects to the API servers
-            list_images(key)
-        found = dict(live_state.lab.clusters.observe(live_state.owner, wanted, own))
-        inside = [
-            lambda c=cluster: _observe_contents(
-                live_state, c, list_images, recorded, desired, partial=partial
-            )
-            for cluster in tuple(found.values())
-            if cluster.owner == live_state.owner
-        ]
-        for part in _run_concurrently(inside):
-            found |= part
+    found = dict(live_state.lab.clusters.observe(live_state.owner, wanted, own))
+    inside = [
+        lambda c=cluster: _observe_contents(
+            live_state, c, wanted.get(c.key), recorded, desired, partial=partial
+        )
+        for cluster in tuple(found.values())
+        if cluster.owner == live_state.owner
+    ]
+    for part in _run_concurrently(inside):
+        found |= part
     for key, record in recorded.items():
         if record.has_undo and key not in found and key not in desired:  # it outlives its cluster
             found[key] = _from_record(live_state, key, record)
@@ -123,7 +114,7 @@ def _observe_clusters(
 def _observe_contents(
     live_state: ObservedState,
     cluster: Observed,
-    list_images: Callable[[Key], Future[Mapping[Key, Observed]]],
+    resource: ClusterResource | None,
     recorded: Mapping[Key, Recorded],
     desired: Mapping[Key, Desired],
     *,
@@ -136,25 +127,23 @@ def _observe_contents(
         for k, r in recorded.items()
         if k.cluster == name and k.kind != "load"
     }
+    wanted = {k.name.partition("/")[2]: k for k in desired if k.kind == "load" and k.cluster == name}
     seen: dict[Key, Observed] = {}
     if cluster.phase is Phase.RUNNING:
         records = {k: r for k, r in records.items() if r.id == cluster.id}
-        images = list_images(cluster.key)
-        records = dict(check_drift(name, records, desired, live_state.lab, live_state.held, partial=partial))
+        with ThreadPoolExecutor(1) as pool:
+            images = pool.submit(_observe_node_images, live_state, resource, wanted)
+            lab, held = live_state.lab, live_state.held
+            records = dict(check_drift(name, records, desired, lab, held, partial=partial))
         seen |= images.result()
     else:
-        loaded = (recorded[key] for key in _loads(cluster.key, desired).values() if key in recorded)
+        loaded = (recorded[key] for key in wanted.values() if key in recorded)
         seen |= {r.key: Observed(r.key, None, None, Phase.PRESENT, id=r.id) for r in loaded if r.id}
     for key, record in records.items():
         seen[key] = _from_record(live_state, key, record)
         if cluster.phase is Phase.RUNNING and key in desired:
             seen[key] = _with_drift(seen[key], desired[key], live_state.lab)
     return seen
-
-
-def _loads(cluster: Key, desired: Mapping[Key, Desired]) -> dict[str, Key]:
-    """Return the keys of a cluster's image loads, by reference."""
-    return {k.name.partition("/")[2]: k for k in desired if k.kind == "load" and k.cluster == cluster.name}
 
 
 def _with_drift(live: Observed, desired: Desired, lab: resource_kind.LabAdapters) -> Observed:
