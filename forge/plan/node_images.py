@@ -7,12 +7,14 @@ saves time: every load is still compared with the engine's image, and sent again
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
+from dataclasses import replace
 from pathlib import PurePosixPath
 from typing import Final
 
 from forge.plan.kind_config import mount_targets, names_node_images
 from forge.plan.resources import ClusterResource, Driver
+from forge.plan.values import Desired, Key
 from forge.spec.images import qualify
 
 REPOSITORY: Final = "localhost/praxis-forge-node"
@@ -27,6 +29,21 @@ def tag_for(base_id: str, references: Collection[str]) -> str:
     names = sorted(map(qualify, references))
     digest = hashlib.sha256("\n".join([base_id, *names]).encode())
     return f"{REPOSITORY}:{digest.hexdigest()[:24]}"
+
+
+def only_with_loads(desired: Mapping[Key, Desired]) -> dict[Key, Desired]:
+    """Keep a cluster off its cached node image unless the run includes all its loads, which check that image.
+
+    After `cluster create`, a pod would otherwise run whichever version the cache holds.
+    """
+    result = dict(desired)
+    for key, one in desired.items():
+        cluster = one.resource
+        if isinstance(cluster, ClusterResource):
+            loads = [Key("load", f"{cluster.name}/{reference}") for reference in cluster.loads]
+            if not all(load in desired for load in loads):
+                result[key] = replace(one, resource=replace(cluster, loads=()))
+    return result
 
 
 def why_not_cached(cluster: ClusterResource) -> str:

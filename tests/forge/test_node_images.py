@@ -1,7 +1,6 @@
 """A cached node image saves the loads of a new cluster, and changes nothing else about it."""
 
 import json
-import subprocess
 import threading
 from contextlib import contextmanager
 
@@ -37,9 +36,22 @@ time.sleep(9999)
 """
 
 
-def test_a_node_boots_with_the_cached_images_and_takes_a_newer_one(docker, kind, tmp_path):
+def build_upon(docker, base, instruction, tag):
+    recipe = f"FROM {base}\n{instruction}\n".encode()
+    docker.run("build", f"--tag={tag}", "-", stdin=recipe, env={"DOCKER_BUILDKIT": "0"})
+
+
+def test_a_node_boots_with_the_cached_images_and_takes_a_newer_one(docker, kind, tmp_path, monkeypatch):
     reference, name = f"praxis.test/{new_name()}:1", new_name()
-    cluster = ClusterResource(name, name, Driver.KIND, node_image=node.TAG, loads=(reference,))
+    base = "praxis.test/node:with-a-store"  # as the official image has one
+    build_upon(
+        docker, node.TAG, "RUN mkdir -p /var/lib/containerd && touch /var/lib/containerd/preloaded", base
+    )
+    cluster = ClusterResource(name, name, Driver.KIND, node_image=base, loads=(reference,))
+    (tmp_path / "config.json").write_text(
+        '{"proxies": {"default": {"httpProxy": "http://me:hunter2@proxy.test"}}}'
+    )
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
 
     def images(lab):
         return open_images("docker", tmp_path / lab, docker.socket_path)
@@ -65,19 +77,23 @@ def test_a_node_boots_with_the_cached_images_and_takes_a_newer_one(docker, kind,
     assert node_image.find(docker, cluster) is None
     tag = cache()
     assert node_image.find(docker, cluster) == tag
+    assert "hunter2" not in json.dumps(docker.image(tag))
 
     import_tree(docker, reference, tar({"/word": b"two"}))
     with booted(tag) as container:
         assert labels.owner_of(container.labels) is None
+        assert docker.exec(container.id, ["ls", "/var/lib/containerd/preloaded"]).code == 0
         newer_id, told = load("first")
         assert "saving the image" in told
         with pytest.raises(OperationFailed) as refused:
             caches.clear(docker, (), dry_run=False)
         assert (refused.value.code, tag in refused.value.why) == ("FG0854", True)
 
-    with booted(cache()):
+    with booted(cache()) as container:
         assert load("second") == (newer_id, [])
-    assert [image.name for image in caches.stored_node_images(docker)] == [tag]
+        users_snapshot = docker.run("commit", container.id)
+    assert caches.stored_node_images(docker) == [caches.StoredNodeImage(tag, (reference,), ())]
+    docker.run("image", "rm", "--no-prune", users_snapshot)
 
     docker.run("tag", tag, "praxis.test/mine:1")
     assert caches.stored_node_images(docker) == []
@@ -158,14 +174,14 @@ def test_a_lab_runs_the_engines_image_whatever_the_cached_node_image_holds(forge
     assert served() == "two [] [] 7"
     forge("down")
 
+    assert cached["image"] not in forge("cluster", "create", "a").stderr
+    forge("down")
     assert cached["image"] in forge("up").stderr
     assert served() == "two [] [] 7"
     forge("down")
 
-    damaged = f"FROM {cached['image']}\nRUN echo damaged >/praxis-forge/store.tar\n"
-    argv = docker.argv("build", f"--tag={cached['image']}", "-")
-    subprocess.run(
-        argv, input=damaged.encode(), env={"DOCKER_BUILDKIT": "0"}, capture_output=True, check=True
-    )
+    intact = docker.image_id(cached["image"])
+    build_upon(docker, intact, "RUN echo damaged >/praxis-forge/store.tar", cached["image"])
     assert "trying again without the cached node image" in forge("up").stderr
     assert served() == "two [] [] 7"
+    docker.run("image", "rm", cached["image"])

@@ -30,6 +30,7 @@ from forge.plan.flat_network import with_routes
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.links import with_link_causes
+from forge.plan.node_images import only_with_loads
 from forge.plan.order import order
 from forge.plan.teardown import with_teardown_order
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Plan, Recorded, Verb
@@ -194,7 +195,7 @@ def _select(desired_state: DesiredState, keys: tuple[Key, ...]) -> DesiredState:
         reach |= new
         new = {need.key for key in reach for need in desired_state.resources[key].needs}
     part = {k: replace(d, start=True) for k, d in desired_state.resources.items() if k in reach}
-    return replace(desired_state, resources=part)
+    return replace(desired_state, resources=only_with_loads(part))
 
 
 def _refuse_unknown(desired_state: DesiredState, keys: tuple[Key, ...]) -> None:

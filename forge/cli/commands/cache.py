@@ -47,7 +47,7 @@ def list_caches(flags: GlobalFlags) -> None:
         caches = stored_caches(engine)
         images = stored_node_images(engine)
         lines = [f"{c.host}: volume {c.volume}, {_used_by(c.containers)}" for c in caches]
-        lines += [f"node image {i.name}: {i.size / 1e6:.0f} MB, {_used_by(i.containers)}" for i in images]
+        lines += [f"node image {i.name}: {', '.join(i.images)}; {_used_by(i.containers)}" for i in images]
         console.result(lines or ["No caches."], _json(caches, images))
 
 
@@ -59,7 +59,10 @@ def clear_caches(
         list[str] | None, typer.Argument(metavar="[HOST]...", help="Upstream registries. Default: all.")
     ] = None,
 ) -> None:
-    """Delete cached images, or only those of some registries."""
+    """Delete all caches, or those of some registries.
+
+    Without a HOST, the cached node images go too. Nothing is deleted while a lab uses one of them.
+    """
     from forge.host.images.caches import clear
 
     with session(flags) as (_, console):
@@ -86,5 +89,7 @@ def _used_by(containers: Iterable[str]) -> str:
 def _json(caches: Iterable[StoredCache], images: Iterable[StoredNodeImage]) -> dict[str, object]:
     return {
         "caches": [{"host": c.host, "volume": c.volume, "containers": list(c.containers)} for c in caches],
-        "nodeImages": [{"name": i.name, "size": i.size, "containers": list(i.containers)} for i in images],
+        "nodeImages": [
+            {"name": i.name, "images": list(i.images), "containers": list(i.containers)} for i in images
+        ],
     }

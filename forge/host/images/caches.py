@@ -9,6 +9,7 @@ from functools import partial
 from forge import delete
 from forge.errors import OperationFailed, UsageError
 from forge.host.engine import Engine, labels, volumes
+from forge.host.images.node_image import COMMENT
 from forge.plan.data import CACHE_VOLUMES
 from forge.plan.gate import CACHE_CLEAR, DeletionGate
 from forge.plan.node_images import REPOSITORY
@@ -26,25 +27,30 @@ class StoredCache:
 
 @dataclass(frozen=True, slots=True)
 class StoredNodeImage:
-    """name: its tag, or its id once a newer one has the tag. containers: the nodes that run from it."""
+    """name: its tag, or its id once a newer one has the tag. images: what it holds.
+
+    containers: the nodes that run from it.
+    """
 
     name: str
-    size: int
+    images: tuple[str, ...]
     containers: tuple[str, ...]
 
 
 def stored_node_images(engine: Engine) -> list[StoredNodeImage]:
-    """Return the cached node images, except those that a user has tagged or built upon."""
-    flags = ("--quiet", "--no-trunc", f"--filter=label={labels.CACHED_IMAGES}")
+    """Return the cached node images, except those that a user has given a tag of their own."""
+    flags = ("--all", "--quiet", "--no-trunc", f"--filter=label={labels.CACHED_IMAGES}")
     listed = engine.query("list images", "image", "ls", *flags).split()
     found = []
     for image_id in dict.fromkeys(listed):
         image = engine.image(image_id) or {}
         tags = image.get("RepoTags") or []
-        is_only_ours = all(tag.startswith(f"{REPOSITORY}:") for tag in tags)
-        if image and is_only_ours:
+        comment = image.get("Comment") or ""
+        has_users_tag = any(not tag.startswith(f"{REPOSITORY}:") for tag in tags)
+        if comment.startswith(COMMENT) and not has_users_tag:
+            held = tuple(comment.removeprefix(COMMENT).split())
             users = tuple(container.name for container in engine.containers(("ancestor", image_id)))
-            found.append(StoredNodeImage(tags[0] if tags else image_id, image["Size"], users))
+            found.append(StoredNodeImage(tags[0] if tags else image_id, held, users))
     return found
 
 
@@ -76,7 +82,7 @@ def clear(
             "FG0854",
             "cannot remove a cache that a lab uses",
             why="; ".join(f"{name} is used by {', '.join(containers)}" for name, containers in users.items()),
-            hint="run `praxis-forge down` in that lab first, or name other registries",
+            hint="run `praxis-forge down` in that lab first, or name only the registries to clear",
             changed=False,
         )
     if dry_run:

@@ -179,7 +179,9 @@ class EngineImages:
         archives = {}
         layers = {}
         for reference in cluster.loads:
-            image_id = self._require_id(reference)
+            image_id = self._engine.image_id(reference)
+            if image_id is None:
+                raise node_image.cannot_cache(f"the engine does not have {reference} yet; run `up` first")
             progress(f"saving {reference}")
             saved = self._saved(reference, image_id, lambda _: None, cancel)
             image_ids.append(image_id)

@@ -12,7 +12,7 @@ import math
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from typing import IO, Final
+from typing import IO, Any, Final
 
 from forge.errors import Interrupted, OperationFailed
 from forge.host.clusters.kind import kind_cli, preflight
@@ -22,6 +22,10 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.node_images import STORE, tag_for, why_not_cached
 from forge.plan.resources import ClusterResource
 
+COMMENT: Final = "cached node image with "
+"""Starts the image's comment, before its references. Unlike a label, no image built upon it inherits that."""
+
+_PROXY_VARIABLES: Final = ("HTTP_PROXY", "HTTPS_PROXY", "FTP_PROXY", "ALL_PROXY", "NO_PROXY")
 _FOLDER: Final = "/praxis-forge"
 _LIFETIME_S: Final = 3600
 """The builder then removes itself, even if Forge was killed."""
@@ -88,15 +92,17 @@ def build(
     """
     tag = tag_for(base_id, archives)
     previous_id = engine.image_id(tag)
+    config = (engine.image(base_id) or {}).get("Config") or {}
     try:
-        with _builder(engine, base_id) as container:
+        with _builder(engine, base_id, config) as container:
             _run(engine, container, ("sh", "-c", _START_CONTAINERD), cancel)
             for reference, archive in archives.items():
                 progress(f"unpacking {reference}")
                 _run(engine, container, kind_nodes.import_command(reference), cancel, archive)
             progress("storing the node image")
             _run(engine, container, ("sh", "-c", _PACK, "sh", _BOOT), cancel)
-            _commit(engine, container, base_id, tag, records)
+            flags = [*_changes(config, records), f"--message={COMMENT}{' '.join(archives)}"]
+            engine.run("container", "commit", *flags, container, tag, timeout_s=_LIFETIME_S)
     except EngineError as error:
         raise cannot_cache(error.reason) from None
     if previous_id is not None:
@@ -112,16 +118,25 @@ def _remove_if_unnamed(engine: Engine, image_id: str) -> None:
 
 
 @contextmanager
-def _builder(engine: Engine, base_id: str) -> Iterator[str]:
+def _builder(engine: Engine, base_id: str, config: Mapping[str, Any]) -> Iterator[str]:
     """Run a container like a node, without a network. It has no labels, since the image would keep them."""
     flags = ["--detach", "--rm", "--privileged", "--network=none", "--tmpfs=/run", "--tmpfs=/tmp"]
     flags.append("--mount=type=volume,destination=/store")  # layers cannot be unpacked onto an overlay
     idle = f"sleep {_LIFETIME_S} & wait"  # the shell collects containerd when it has ended
-    container = engine.run("container", "run", *flags, "--entrypoint=sh", base_id, "-c", idle)
+    proxies = _own_proxy_settings(config)
+    flags += [f"--env={name}" for name in proxies]
+    container = engine.run("container", "run", *flags, "--entrypoint=sh", base_id, "-c", idle, env=proxies)
     try:
         yield container
     finally:
         containers.force_remove(engine, container)
+
+
+def _own_proxy_settings(config: Mapping[str, Any]) -> dict[str, str]:
+    """Keep out the client's proxies and their passwords, which Docker would add and the image would keep."""
+    own = dict(entry.partition("=")[::2] for entry in config.get("Env") or ())
+    names = [*_PROXY_VARIABLES, *map(str.lower, _PROXY_VARIABLES)]
+    return {name: own.get(name, "") for name in names}
 
 
 def _run(
@@ -129,21 +144,20 @@ def _run(
 ) -> None:
     output = engine.exec(container, argv, math.inf, stdin=stdin, cancel=cancel)
     if output.code is None:
-        raise Interrupted("FG0720", "caching a node image was interrupted", signal_number=2)
+        hint = "run `praxis-forge cache nodes` again to start over"
+        raise Interrupted("FG0720", "caching a node image was interrupted", signal_number=2, hint=hint)
     if output.code != 0:
         last_line = output.text.rpartition("\n")[2]
         raise cannot_cache(last_line or f"{argv[0]} exited with code {output.code}")
 
 
-def _commit(engine: Engine, container: str, base_id: str, tag: str, records: str) -> None:
-    config = (engine.image(base_id) or {}).get("Config") or {}
+def _changes(config: Mapping[str, Any], records: str) -> list[str]:
     own_command = [*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())]
     entrypoint = json.dumps(["/bin/sh", f"{_FOLDER}/boot", *own_command])
-    changes = [
+    return [
         f"--change=ENTRYPOINT {entrypoint}",
         f"--change=LABEL {labels.CACHED_IMAGES}={json.dumps(records)}",
     ]
-    engine.run("container", "commit", *changes, container, tag, timeout_s=_LIFETIME_S)
 
 
 def cannot_cache(why: str) -> OperationFailed:

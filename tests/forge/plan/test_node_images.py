@@ -2,8 +2,9 @@
 
 import pytest
 
-from forge.plan.node_images import tag_for, why_not_cached
+from forge.plan.node_images import only_with_loads, tag_for, why_not_cached
 from forge.plan.resources import ClusterResource, Driver
+from forge.plan.values import Desired, Key
 
 
 def cluster(*nodes, driver=Driver.KIND, loads=("app:dev",)):
@@ -39,3 +40,16 @@ def test_the_tag_follows_the_node_image_and_the_set_of_loads():
     tag = tag_for("sha256:1", ["app", "db:2"])
     assert tag == tag_for("sha256:1", ["docker.io/library/db:2", "app:latest"])
     assert tag not in (tag_for("sha256:2", ["app", "db:2"]), tag_for("sha256:1", ["app"]))
+
+
+@pytest.mark.parametrize(
+    ("selected", "is_cached"), [(["app:dev", "db:1"], True), (["db:1"], False), ([], False)]
+)
+def test_a_run_that_leaves_out_a_load_does_not_use_the_cache(selected, is_cached):
+    key = Key("cluster", "a")
+    desired = {key: Desired(key, "lab-a", "hash", cluster(loads=("app:dev", "db:1")))}
+    for reference in selected:
+        load = Key("load", f"a/{reference}")
+        desired[load] = Desired(load, reference, "", None)
+    narrowed = only_with_loads(desired)[key]
+    assert (why_not_cached(narrowed.resource) == "", narrowed.fingerprint) == (is_cached, "hash")

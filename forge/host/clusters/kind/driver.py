@@ -165,7 +165,7 @@ class KindClusters:
             try:
                 return self._run_kind(program, replace(wanted, node_image=cached), progress, cancel)
             except OperationFailed as error:
-                progress(f"warning: trying again without the cached node image: {error.why or error.what}")
+                progress(f"warning: kind failed ({error.why}); trying again without the cached node image")
                 nodes.remove_all(self._engine, wanted.full_name)
         return self._run_kind(program, wanted, progress, cancel)
 
