@@ -1,7 +1,8 @@
 """Turn the servers' states into the candidates that one request avoids.
 
 This is where money is protected. A failure that a client may have caused never moves a request to a provider
-outside the grid. Nor does load, unless the operator lets it spill there.
+outside the grid, unless neither a probe nor another tenant could confirm it. Nor does load, unless the
+operator lets it spill there.
 """
 
 from __future__ import annotations
@@ -70,7 +71,7 @@ def exclusions(
     if paid:
         # An own server may still work, so every set avoids the paid providers behind it.
         preferred = [paid + unable + busy, paid + unable]
-        # Last, avoid only those. Not after an open circuit: an unable server's error would hide it.
+        # Last, avoid only those, unless the request met an open circuit: its client should hear of that.
         last_resorts = [] if query.circuit_open else [paid]
     elif _only_load_would_pay(route, query, policy, troubles):
         # No set avoids the busy own servers: while selection sees one, it queues and does not pay.
@@ -89,7 +90,8 @@ def exclusions(
 def _may_still_work(troubles: _Troubles, query: RouteQuery, policy: SelectionPolicy) -> StableIds:
     """Return the candidates whose trouble is no reason to pay.
 
-    Load is no reason either, unless the operator lets it spill. Least-request sees to that by itself.
+    Load is no reason either, unless the operator lets it spill. For least-request, `_only_load_would_pay`
+    covers that case.
     """
     if _is_least_request(query) or policy.spills_outside:
         return troubles.unproven
@@ -156,7 +158,10 @@ def _paid_in_place_of(
 
 
 def _third_parties_to_skip(route: Route, query: RouteQuery, troubles: _Troubles) -> StableIds:
-    """Return all third parties once a server has declined the request, and otherwise the busy ones."""
+    """Return all third parties once a server has declined the request, and otherwise the busy ones.
+
+    Selection no longer sees a server that has declined, and so might pay.
+    """
     third_parties = [each.stable_id for each in route.candidates if each.may_be_external]
     if query.declined:
         return tuple(third_parties)
