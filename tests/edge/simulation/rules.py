@@ -55,6 +55,8 @@ class Rules(logging.Handler):
         self._ill_at = defaultdict(lambda: -math.inf)
         self._idle_since = {}
         self._errors = Counter()
+        self._first_error_at = {}
+        self._closed_to_eve = set()
         self._logged = {}
         self._by_cluster = {}
 
@@ -123,6 +125,10 @@ class Rules(logging.Handler):
 
     def _check_avoidance(self, ask, server):
         if server.ailment in ("broken", "lost its models", "wrong key"):
+            if not self._errors[server, ask.model]:
+                self._first_error_at[server, ask.model] = now()
+            elif self._first_error_at[server, ask.model] == now():
+                return  # it left together with the first, before any error had come back
             self._errors[server, ask.model] += 1
             is_few = self._errors[server, ask.model] <= TOLERATED_ERRORS
             self.check(is_few, "a failing server is avoided", f"{server.name}: {server.ailment}")
@@ -175,7 +181,11 @@ class Rules(logging.Handler):
         if ask.tenant == "eve" and b'"circuit_open"' in answer:  # what the operator's breaker is for
             self.seen["refused by its own circuit"] += 1
         elif answer.startswith(b"HTTP/1.1 5") and now() < self.stopped_at:
-            idle = [server.name for server in self.servers[ask.model] if self._has_been_idle(server)]
+            closed = (
+                self._closed_to_eve if ask.tenant == "eve" else ()
+            )  # another server's error may come last
+            allowed = [server for server in self.servers[ask.model] if server not in closed]
+            idle = [server.name for server in allowed if self._has_been_idle(server)]
             self.check(not idle, "nothing fails while a server has room", f"{ask.prompt}, {idle}")
 
     def _has_been_idle(self, server):
@@ -195,6 +205,10 @@ class Rules(logging.Handler):
 
     def emit(self, record):
         self.check(record.levelno < logging.ERROR, "nothing goes wrong inside", record.msg)
+        if record.msg == "circuit breaker":
+            self._closed_to_eve.discard(self._by_cluster.get(record.cluster))
+            if record.state == "open_for_tenant":
+                self._closed_to_eve.add(self._by_cluster.get(record.cluster))
         if record.msg != "server state":
             return
         self.seen[record.state] += 1
