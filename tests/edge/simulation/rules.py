@@ -12,6 +12,7 @@ TIMEOUT_S = 20
 # How long a recovery may go unnoticed: an unanswered probe, the pause after it, and a health check.
 RECOVERY_S = 15
 MOMENT_S = 0.1
+TOGETHER_S = 0.005  # less than a server takes to answer
 IDLE_S = 1.5
 # Five errors in a row, and those that arrive before the probe is answered.
 TOLERATED_ERRORS = 8
@@ -127,7 +128,7 @@ class Rules(logging.Handler):
         if server.ailment in ("broken", "lost its models", "wrong key"):
             if not self._errors[server, ask.model]:
                 self._first_error_at[server, ask.model] = now()
-            elif self._first_error_at[server, ask.model] == now():
+            elif now() - self._first_error_at[server, ask.model] < TOGETHER_S:
                 return  # it left together with the first, before any error had come back
             self._errors[server, ask.model] += 1
             is_few = self._errors[server, ask.model] <= TOLERATED_ERRORS
