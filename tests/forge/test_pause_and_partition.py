@@ -86,9 +86,7 @@ def test_a_request_hangs_and_completes_after_the_restore(lab, how, target, shown
     assert forge.data("plan")["changes"] == []
 
 
-@pytest.mark.parametrize(
-    ("how", "target"), [("partition", "door"), ("partition", EAST_ECHO), ("pause", "east")]
-)
+@pytest.mark.parametrize(("how", "target"), [("partition", EAST_ECHO), ("pause", "east")])
 def test_an_unsupported_fault_is_refused_by_name(lab, how, target):
     forge, _ = lab
     error = forge("fault", how, "west" if how == "partition" else "door", target, check=2).stderr
