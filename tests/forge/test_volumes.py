@@ -176,6 +176,29 @@ def test_a_kept_volume_keeps_what_the_image_declares_below_it(lab, docker, versi
     eventually((lab.folder / "srv/data/rows").exists)
 
 
+@on_docker
+def test_a_volume_that_is_mounted_again_shows_what_the_image_declares_below_it(lab, docker):
+    image = "praxis.test/nested:dev"
+    if docker.image_id(image) is None:
+        import_tree(docker, image, python_tree(), "VOLUME /srv/data")
+
+    def write(log, volumes, keep=True):
+        lab.write(log, keep=keep, image=image, env={"LOG": log, "DIR": "/srv/data"}, volumes=volumes)
+
+    write("a", ["rows:/srv"])
+    assert lab.rows() == ["a"]
+    write("meanwhile", [])
+    assert lab.rows() == ["meanwhile"]
+    write("b", ["rows:/srv"])
+    assert lab.rows() == ["a", "b"]
+    assert lab.losses() == ["volume/db/srv/data"]
+    lab("down")
+    write("c", ["rows:/srv"])
+    assert lab.rows() == ["a", "b", "c"]
+    write("c", ["rows:/srv"], keep=False)
+    lab("up")
+
+
 @pytest.mark.parametrize("lab", ["embedded"], indirect=True)
 def test_a_mount_inside_a_kept_volume_costs_it_no_data(lab):
     (lab.folder / "conf").mkdir()

@@ -83,9 +83,13 @@ def _ensure(engine: Engine, name: str, labels: Labels, data_in: str | None, what
 
 def _ensure_part(engine: Engine, whole: str, path: str, owner: Owner, data_in: str | None = None) -> str:
     """Create the volume for a *path* inside a named one. It has no key, so it is no resource of its own."""
-    name = f"{whole}.{hashlib.sha256(path.encode()).hexdigest()[:12]}"
+    name = _part_name(whole, path)
     labels = {MANAGED: "true", ENVIRONMENT_ID: owner.environment_id, PART_OF: whole}
     return _ensure(engine, name, labels, data_in, f"the part {path} of volume {whole}")
+
+
+def _part_name(whole: str, path: str) -> str:
+    return f"{whole}.{hashlib.sha256(path.encode()).hexdigest()[:12]}"
 
 
 def for_image(engine: Engine, service: ServiceResource, owner: Owner) -> Iterator[Mount]:
@@ -95,12 +99,17 @@ def for_image(engine: Engine, service: ServiceResource, owner: Owner) -> Iterato
     for target in sorted(declared - mounts.keys()):
         key = image_volume_key(service.name, target)
         above = _nearest_above(target, mounts)
-        has_own_data = above is not None and engine.volume(_name(key, owner)) is not None
-        if above is None or has_own_data or mounts[above].read_only:
-            yield Mount(ensure(engine, key, _name(key, owner), owner), target, volume=True)
+        own_name = _name(key, owner)
+        if above is None or mounts[above].read_only:
+            yield Mount(ensure(engine, key, own_name, owner), target, volume=True)
             continue
-        outer, path = mounts[above], posixpath.relpath(target, above)
-        if outer.volume:
+        outer = mounts[above]
+        path = posixpath.relpath(target, above)
+        # A named volume that is mounted again shows all that it had, whatever the service wrote meanwhile.
+        has_part = outer.volume and engine.volume(_part_name(outer.source, path)) is not None
+        if not has_part and engine.volume(own_name) is not None:
+            yield Mount(ensure(engine, key, own_name, owner), target, volume=True)
+        elif outer.volume:
             yield Mount(_ensure_part(engine, outer.source, path, owner), target, volume=True)
         else:
             yield Mount(posixpath.join(outer.source, path), target, create=True)
