@@ -92,12 +92,18 @@ class AntiEntropy:
         return facts.next_fetch(self._cooldowns) if facts.fetches else None
 
     def compare(self, message: Message, now: float) -> None:
-        """Push/pull on a digest mismatch: at once if gossip has settled, otherwise once per interval."""
+        """Push/pull on a digest mismatch: at once if gossip has settled, otherwise once per interval.
+
+        A node that has never synchronised does not wait. Its welcome may have been lost, as happens while its
+        Service has no endpoint yet, and a grid whose metrics keep changing never settles.
+        """
         if message.digest == self._view.digest:
             self._view.agreed_at = now
             return
         settled_s = dissemination_rounds(self._view.size) * self.tuning.probe_interval_s
-        if now >= self._exchange_at or now - self._view.changed_at > settled_s:
+        has_settled = now - self._view.changed_at > settled_s
+        has_synchronised = self._view.counts["merged"] > 0
+        if now >= self._exchange_at or has_settled or not has_synchronised:
             self._view.counts["digest_mismatches"] += 1
             interval_s = exchange_interval(self._view.size, self.tuning)
             self._exchange_at = now + jitter(self._rng, interval_s)

@@ -25,7 +25,7 @@ from grid.swim.messages import (
 )
 from grid.swim.node import SwimNode
 from grid.swim.tuning import MAX_MEMBERS, MAX_OFFER
-from tests.kit.swim_nodes import EAST, TUNING, WEST, events, message, node, woken
+from tests.kit.swim_nodes import EAST, TUNING, WEST, events, message, node, sent, woken
 
 
 def test_a_death_from_a_push_pull_is_a_suspicion_first() -> None:
@@ -123,6 +123,19 @@ def test_the_first_welcome_triggers_a_sync_even_with_equal_state() -> None:
     )
     subject.merge(message(MessageKind.EXCHANGE), 0.3)
     assert StartPushPull("east:1") not in subject.receive(message(MessageKind.WELCOME, digest=equal), 100.0)
+
+
+@pytest.mark.parametrize("has_synchronised", [False, True])
+def test_a_node_whose_welcome_was_lost_syncs_at_its_first_ack(has_synchronised) -> None:
+    subject = node()
+    subject.receive(message(MessageKind.GOSSIP), 0.0)
+    if has_synchronised:
+        subject.merge(message(MessageKind.EXCHANGE, WEST), 0.0)
+    address, ping = sent(woken(subject, [], TUNING.probe_interval_s), MessageKind.PING)[0]
+    sender = EAST if address == EAST.address else WEST
+    ack = message(MessageKind.ACK, sender, seq=ping.seq, about="here", digest=77)
+    outputs = subject.receive(ack, TUNING.probe_interval_s)
+    assert (StartPushPull(address) in outputs) != has_synchronised
 
 
 def test_an_offer_stays_within_its_size_limit() -> None:
