@@ -112,6 +112,8 @@ class Prober:
         outcome: int | Cause,
         body: bytes,
     ) -> None:
+        if isinstance(outcome, int):  # it can be reached, so it is no longer down for any of its models
+            self._board.restore(self.target.cluster, "answered a probe")
         event = error_event(body)
         is_answered = isinstance(outcome, int) and outcome < 300 and not event
         if count != self._count:  # a late probe

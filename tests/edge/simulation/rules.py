@@ -57,7 +57,7 @@ class Rules(logging.Handler):
         self._idle_since = {}
         self._errors = Counter()
         self._first_error_at = {}
-        self._closed_to_eve = set()
+        self._circuits = {}
         self._logged = {}
         self._by_cluster = {}
 
@@ -182,12 +182,16 @@ class Rules(logging.Handler):
         if ask.tenant == "eve" and b'"circuit_open"' in answer:  # what the operator's breaker is for
             self.seen["refused by its own circuit"] += 1
         elif answer.startswith(b"HTTP/1.1 5") and now() < self.stopped_at:
-            closed = (
-                self._closed_to_eve if ask.tenant == "eve" else ()
-            )  # another server's error may come last
-            allowed = [server for server in self.servers[ask.model] if server not in closed]
+            allowed = [server for server in self.servers[ask.model] if not self._is_cut_off(server, ask)]
             idle = [server.name for server in allowed if self._has_been_idle(server)]
             self.check(not idle, "nothing fails while a server has room", f"{ask.prompt}, {idle}")
+
+    def _is_cut_off(self, server, ask):
+        """The operator's breaker stops the tenant that opened it, and all others after a failed trial."""
+        before, state = self._circuits.get(server, ("", "closed"))
+        if state == "open_for_tenant":
+            return ask.tenant == "eve"
+        return (before, state) == ("half_open", "open")
 
     def _has_been_idle(self, server):
         return not self.was_ill(server) and now() - self._idle_since.get(server, math.inf) > IDLE_S
@@ -207,9 +211,7 @@ class Rules(logging.Handler):
     def emit(self, record):
         self.check(record.levelno < logging.ERROR, "nothing goes wrong inside", record.msg)
         if record.msg == "circuit breaker":
-            self._closed_to_eve.discard(self._by_cluster.get(record.cluster))
-            if record.state == "open_for_tenant":
-                self._closed_to_eve.add(self._by_cluster.get(record.cluster))
+            self._circuits[self._by_cluster.get(record.cluster)] = (record.previous_state, record.state)
         if record.msg != "server state":
             return
         self.seen[record.state] += 1

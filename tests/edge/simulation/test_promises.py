@@ -36,3 +36,8 @@ def test_the_promises_hold_in_the_full_form(tmp_path_factory):
 @pytest.mark.parametrize("seed", range(12, 300))
 def test_the_promises_hold_for_many_seeds(seed, kind, tmp_path):
     assert play(seed, tmp_path, kind).broken == {}
+
+
+def test_a_server_that_was_down_and_answers_a_probe_costs_no_money(tmp_path):
+    """In this seed its first request after the outage times out, so only the probe shows that it is back."""
+    assert play(280, tmp_path).broken == {}
