@@ -121,7 +121,7 @@ def _remove_if_unnamed(engine: Engine, image_id: str) -> None:
 def _builder(engine: Engine, base_id: str, config: Mapping[str, Any]) -> Iterator[str]:
     """Run a container like a node, without a network. It has no labels, since the image would keep them."""
     flags = ["--detach", "--rm", "--privileged", "--network=none", "--tmpfs=/run", "--tmpfs=/tmp"]
-    flags.append("--mount=type=volume,destination=/store")  # layers cannot be unpacked onto an overlay
+    flags.append("--mount=type=volume,destination=/store")  # layers cannot be unpacked onto overlayfs
     idle = f"sleep {_LIFETIME_S} & wait"  # the shell collects containerd when it has ended
     proxies = _own_proxy_settings(config)
     flags += [f"--env={name}" for name in proxies]
