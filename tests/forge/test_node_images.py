@@ -148,7 +148,7 @@ def forge(docker, kind, tmp_path):
     forge("down")
     forge("cache", "clear")
     assert left_over(docker) == before
-    assert forge.data("cache", "list")["nodeImages"] == []
+    assert forge.data("cache", "list") == {"caches": []}
 
 
 @pytest.mark.long
@@ -160,6 +160,7 @@ def test_a_lab_runs_the_engines_image_whatever_the_cached_node_image_holds(forge
 
     forge("up")
     (cached,) = forge.data("cache", "nodes")["clusters"]
+    assert [image["name"] for image in forge.data("cache", "list")["nodeImages"]] == [cached["image"]]
     assert forge.data("plan")["changes"] == []
     forge("down")
 

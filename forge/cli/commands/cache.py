@@ -87,9 +87,7 @@ def _used_by(containers: Iterable[str]) -> str:
 
 
 def _json(caches: Iterable[StoredCache], images: Iterable[StoredNodeImage]) -> dict[str, object]:
-    return {
-        "caches": [{"host": c.host, "volume": c.volume, "containers": list(c.containers)} for c in caches],
-        "nodeImages": [
-            {"name": i.name, "images": list(i.images), "containers": list(i.containers)} for i in images
-        ],
-    }
+    """`nodeImages` is left out if there are none, so that the output is then the released one."""
+    listed = [{"host": c.host, "volume": c.volume, "containers": list(c.containers)} for c in caches]
+    nodes = [{"name": i.name, "images": list(i.images), "containers": list(i.containers)} for i in images]
+    return {"caches": listed, "nodeImages": nodes} if nodes else {"caches": listed}
