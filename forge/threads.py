@@ -10,6 +10,12 @@ from typing import Generic, TypeVar
 T = TypeVar("T")
 R = TypeVar("R")
 CANCEL_POLL_S = 0.1
+IMPORT_LOCK = threading.RLock()
+"""Held for each import inside a function that a worker thread may call.
+
+Python locks each module, but not a package as a whole. If two threads enter one, such as `kubernetes`, by
+different modules, one of them may get it half loaded, and fail.
+"""
 
 
 class CallAbandoned(Exception):

@@ -34,6 +34,7 @@ from forge.plan.interfaces.host import LogLine
 from forge.plan.reports.status import LabStatus
 from forge.plan.resources import Driver, ServiceTarget
 from forge.spec.model import EnvironmentSpec
+from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
     from kubernetes.client import ApiClient
@@ -225,7 +226,8 @@ class Lab:
         self, cluster: str, service: str, port: int | str | None = None, *, namespace: str | None = None
     ) -> Address:
         """Forward a loopback port to the ready pods of a Service until `close`. It needs no route to them."""
-        from forge.host.forwards.relay import forwarding
+        with IMPORT_LOCK:
+            from forge.host.forwards.relay import forwarding
 
         asked = ServiceTarget(cluster, service, namespace, port)
         with self._lock, self._runner.reading() as options:
@@ -250,7 +252,8 @@ class Lab:
 
     def secret(self, name: str) -> bytes:
         """Return the value of one of `spec.secrets` as bytes; `.decode()` gives text."""
-        from forge.host.key_material import open_material
+        with IMPORT_LOCK:
+            from forge.host.key_material import open_material
 
         return open_material(self.state_dir).read_secret(name)
 
@@ -272,12 +275,14 @@ class Lab:
         return list(client.pod_log(namespace or client.namespace, pod, container=container, tail=tail))
 
     def _client(self, cluster: str) -> KubernetesClient:
-        from forge.host.kube.client import KubernetesClient
+        with IMPORT_LOCK:
+            from forge.host.kube.client import KubernetesClient
 
         return KubernetesClient(self._session(cluster))
 
     def _session(self, cluster: str) -> ApiSession:
-        from forge.host.kube.session import ApiSession
+        with IMPORT_LOCK:
+            from forge.host.kube.session import ApiSession
 
         with self._lock, self._runner.reading() as options:
             if cluster not in self._sessions:

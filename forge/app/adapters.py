@@ -23,6 +23,7 @@ from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.links import Links
 from forge.plan.interfaces.tools import Tools
 from forge.plan.values import Owner
+from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
     from forge.host.kube.client import KubernetesClient
@@ -45,25 +46,29 @@ class Adapters:
 
     @property
     def clusters(self) -> Clusters:
-        from forge.host.clusters.drivers import open_clusters
+        with IMPORT_LOCK:
+            from forge.host.clusters.drivers import open_clusters
 
         return self._open("clusters", lambda: open_clusters(self._runtime, self._state_dir))
 
     @property
     def images(self) -> Images:
-        from forge.host.images.loader import open_images
+        with IMPORT_LOCK:
+            from forge.host.images.loader import open_images
 
         return self._open("images", lambda: open_images(self._runtime, self._state_dir))
 
     @property
     def balancers(self) -> Balancers:
-        from forge.host.metallb.install import MetalLB
+        with IMPORT_LOCK:
+            from forge.host.metallb.install import MetalLB
 
         return self._open("balancers", MetalLB)
 
     @property
     def material(self) -> KeyMaterial:
-        from forge.host.key_material import open_material
+        with IMPORT_LOCK:
+            from forge.host.key_material import open_material
 
         return self._open("material", lambda: open_material(self._state_dir))
 
@@ -73,24 +78,28 @@ class Adapters:
 
     @property
     def forwards(self) -> Forwards:
-        from forge.host.forwards.processes import ForwardProcesses
+        with IMPORT_LOCK:
+            from forge.host.forwards.processes import ForwardProcesses
 
         return self._open("forwards", lambda: ForwardProcesses(self._state_dir))
 
     @property
     def links(self) -> Links:
         if self._runtime == "embedded":
-            from forge.host.embedded.link_tables import EmbeddedLinks
+            with IMPORT_LOCK:
+                from forge.host.embedded.link_tables import EmbeddedLinks
 
             return EmbeddedLinks(self._state_dir)
-        from forge.host.engine import Engine
-        from forge.host.links.containers import ContainerLinks
+        with IMPORT_LOCK:
+            from forge.host.engine import Engine
+            from forge.host.links.containers import ContainerLinks
 
         return ContainerLinks(self._state_dir, Engine(self._runtime), self._tool_images)
 
     def _tool_images(self) -> tuple[str, ...]:
         """A fault must end even if forge.yaml does not load. Forge then finds an image by itself."""
-        from forge.app.reconcile.link_sync import tool_images
+        with IMPORT_LOCK:
+            from forge.app.reconcile.link_sync import tool_images
 
         try:
             return tool_images(self._lab.load().environment)
@@ -98,18 +107,21 @@ class Adapters:
             return ()
 
     def open_context(self, context: str) -> AbstractContextManager[Kube]:
-        from forge.host.kube.user_context import open_context
+        with IMPORT_LOCK:
+            from forge.host.kube.user_context import open_context
 
         return open_context(context)
 
     @property
     def tools(self) -> Tools:
-        from forge.host.tools.adapter import LabTools
+        with IMPORT_LOCK:
+            from forge.host.tools.adapter import LabTools
 
         return self._open("tools", lambda: LabTools(self._lab.root, self._state_dir))
 
     def kube(self, cluster: str) -> Kube:
-        from forge.host.kube.client import open_kube
+        with IMPORT_LOCK:
+            from forge.host.kube.client import open_kube
 
         access = self.clusters.access(cluster)
         made = access.kubeconfig.stat().st_mtime_ns  # changes when a run replaces the cluster

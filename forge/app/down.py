@@ -38,6 +38,7 @@ from forge.scheduler import SchedulerCallbacks, apply
 from forge.state import location, registry
 from forge.state.lock import sweep as sweep_directory
 from forge.state.model import State
+from forge.threads import IMPORT_LOCK
 
 _OPENS_DATA = ("secret", "authority")
 """The kinds that stay with a kept volume: its database may need the generated password."""
@@ -72,7 +73,8 @@ def down(
         if state is None:
             return None
         if state.root and location.former_home(state, lab.state_dir):
-            from forge.host.key_material import follow_move
+            with IMPORT_LOCK:
+                from forge.host.key_material import follow_move
 
             follow_move(lab.state_dir, Path(state.root), lab.root)
         journal = Journal(lab.store, state, now, required=False)

@@ -28,6 +28,7 @@ from forge.state.model import State
 from forge.state.overrides import OVERRIDES_FILE, Overrides, read_overrides
 from forge.state.store import FILE as STATE_FILE
 from forge.state.store import StateStore
+from forge.threads import IMPORT_LOCK
 
 FILE = "forge.yaml"
 DIRECTORY = ".forge"
@@ -234,7 +235,8 @@ def choose_runtime(
 
 def _detect_runtime(spec: EnvironmentSpec | None, note: Callable[[str], None], pull: Cancel | None) -> str:
     """Choose docker unless the engine, kind or a node image is unavailable, and report the reason."""
-    from forge.host.engine import Engine
+    with IMPORT_LOCK:
+        from forge.host.engine import Engine
 
     engine = Engine()
     if not engine.is_reachable():
@@ -245,7 +247,8 @@ def _detect_runtime(spec: EnvironmentSpec | None, note: Callable[[str], None], p
         return "embedded"
     made = [c for c in spec.clusters if c.driver != "existing"] if spec is not None else []
     if made:
-        from forge.host.clusters.kind.preflight import missing_node_images, pull_node_image
+        with IMPORT_LOCK:
+            from forge.host.clusters.kind.preflight import missing_node_images, pull_node_image
 
         try:
             for image in missing_node_images((c.node_image, c.kind_config) for c in made):
@@ -263,12 +266,14 @@ def _detect_runtime(spec: EnvironmentSpec | None, note: Callable[[str], None], p
 def open_host(runtime: str, state_dir: Path) -> Host:
     """Create a runtime's host adapter. Raises ToolMissing FG0404 for an unknown runtime."""
     if runtime == "embedded":
-        from forge.host.embedded.host import EmbeddedHost
+        with IMPORT_LOCK:
+            from forge.host.embedded.host import EmbeddedHost
 
         return EmbeddedHost(state_dir)
     if runtime in ("docker", "podman"):
-        from forge.host.engine import Engine
-        from forge.host.engine.host import ContainerHost
+        with IMPORT_LOCK:
+            from forge.host.engine import Engine
+            from forge.host.engine.host import ContainerHost
 
         return ContainerHost(state_dir, Engine(runtime))
     raise ToolMissing(

@@ -14,6 +14,7 @@ from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.resources import StepResource
 from forge.stack.expand import expand_resource
+from forge.threads import IMPORT_LOCK
 
 _BUILT_IN_GROUPS = frozenset(
     f"{name}.k8s.io"
@@ -43,7 +44,8 @@ def embedded_limit(resource: StepResource, lab: LabAdapters, cancel: Cancel) -> 
 
 
 def unserved_kinds(objects: Iterable[Object]) -> set[str]:
-    from forge.embedded.api.resources import BUILTIN  # other runtimes never load the embedded API
+    with IMPORT_LOCK:
+        from forge.embedded.api.resources import BUILTIN  # other runtimes never load the embedded API
 
     used = {ObjectRef.of(found).identity[:2] for found in objects}
     served = {resource.kind for resource in BUILTIN}

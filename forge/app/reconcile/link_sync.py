@@ -15,6 +15,7 @@ from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Change, Key, Plan, Verb
 from forge.spec.model import Environment
+from forge.threads import IMPORT_LOCK
 
 
 class LinkSync:
@@ -68,7 +69,8 @@ def unsupported_paths(paths: Mapping[str, links.Paths], spec: Environment, host:
 
 def tool_images(spec: Environment) -> tuple[str, ...]:
     """The images of the lab that have `tc`, best first."""
-    from forge.host.clusters.kind.preflight import node_images
+    with IMPORT_LOCK:
+        from forge.host.clusters.kind.preflight import node_images
 
     given = spec.spec.network.link_image if spec.spec.network else None
     clusters = [(c.node_image, c.kind_config) for c in spec.spec.clusters if c.driver != "existing"]

@@ -21,6 +21,7 @@ from forge.stack.inventory import identities
 from forge.stack.lint import lint_steps
 from forge.stack.other_labs import other_lab
 from forge.state.model import State
+from forge.threads import IMPORT_LOCK
 
 
 def preflight(
@@ -59,7 +60,8 @@ def preflight(
 def _ignored_settings(spec: Environment, runtime: str) -> Iterator[str]:
     if runtime != "embedded":
         return
-    from forge.host.embedded.link_tables import why_services_cannot_link
+    with IMPORT_LOCK:
+        from forge.host.embedded.link_tables import why_services_cannot_link
 
     if spec.spec.network is not None and spec.spec.network.subnet is not None:
         yield "the embedded runtime ignores network.subnet and uses loopback addresses"

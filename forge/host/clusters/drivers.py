@@ -35,6 +35,7 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ClusterResource, Driver, RoutesResource
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Key, Observed, Owner, Recorded
+from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
     from forge.host.clusters.embedded import EmbeddedClusters
@@ -96,7 +97,8 @@ class ClusterDrivers:
 
     @property
     def _embedded(self) -> EmbeddedClusters:
-        from forge.host.clusters.embedded import EmbeddedClusters  # only a lab that has one loads the runtime
+        with IMPORT_LOCK:  # only a lab that has an embedded cluster loads the runtime
+            from forge.host.clusters.embedded import EmbeddedClusters
 
         with self._embedded_lock:
             if self._known_embedded is None:
@@ -163,7 +165,8 @@ class ClusterDrivers:
 
     def freeze(self, name: str) -> None:
         if self.driver(name) is Driver.EMBEDDED:
-            from forge.host.clusters import embedded_freezer
+            with IMPORT_LOCK:
+                from forge.host.clusters import embedded_freezer
 
             embedded_freezer.freeze(self._state_dir, name)
             return
@@ -172,7 +175,8 @@ class ClusterDrivers:
 
     def thaw(self, name: str, since: float) -> bool:
         if self.driver(name) is Driver.EMBEDDED:
-            from forge.host.clusters import embedded_freezer
+            with IMPORT_LOCK:
+                from forge.host.clusters import embedded_freezer
 
             return embedded_freezer.thaw(self._state_dir, name, since)
         with _engine_errors(f"cannot resume cluster {name}"):
@@ -248,7 +252,8 @@ class ClusterDrivers:
     def suspend_pods(self, name: str, pods: Mapping[str, str], *, suspended: bool) -> None:
         target = self._by_name(name)
         if target.driver is Driver.EMBEDDED:
-            from forge.host.clusters import embedded_faults
+            with IMPORT_LOCK:
+                from forge.host.clusters import embedded_faults
 
             embedded_faults.suspend_pods(self._state_dir, name, pods, suspended=suspended)
             return
@@ -258,7 +263,8 @@ class ClusterDrivers:
     def set_partitioned(self, name: str, *, partitioned: bool) -> None:
         target = self._by_name(name)
         if target.driver is Driver.EMBEDDED:
-            from forge.host.clusters import embedded_faults
+            with IMPORT_LOCK:
+                from forge.host.clusters import embedded_faults
 
             with self._partition_lock:  # `up` heals clusters in parallel, and each rewrites the same files
                 embedded_faults.set_partitioned(self._state_dir, name, partitioned=partitioned)
@@ -296,7 +302,8 @@ class ClusterDrivers:
 
     def update_images(self, wanted: ClusterResource) -> None:
         if wanted.driver is Driver.EMBEDDED:
-            from forge.host.clusters import embedded
+            with IMPORT_LOCK:
+                from forge.host.clusters import embedded
 
             embedded.update_images(self._state_dir, wanted)
 

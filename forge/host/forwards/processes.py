@@ -35,6 +35,7 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ForwardResource
 from forge.plan.values import Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
+from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
     from forge.host.forwards.relay import ServiceRelay
@@ -87,7 +88,8 @@ class ForwardProcesses:
         progress: Progress,
         cancel: Cancel,
     ) -> None:
-        from forge.host.forwards.relay import listen
+        with IMPORT_LOCK:
+            from forge.host.forwards.relay import listen
 
         with _relay(wanted, access) as relay:
             _await_pod(relay, wanted, progress, cancel)
@@ -153,8 +155,9 @@ class ForwardProcesses:
 
 
 def _relay(wanted: ForwardResource, access: ClusterAccess) -> closing[ServiceRelay]:
-    from forge.host.forwards.relay import ServiceRelay  # aiohttp is slow to import, and `plan` needs none
-    from forge.host.kube.session import ApiSession
+    with IMPORT_LOCK:
+        from forge.host.forwards.relay import ServiceRelay  # aiohttp is slow to import, and `plan` needs none
+        from forge.host.kube.session import ApiSession
 
     session = ApiSession(wanted.target.cluster, access.kubeconfig, access.context)
     return closing(ServiceRelay(session, wanted.target))
