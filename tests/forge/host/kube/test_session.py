@@ -78,6 +78,7 @@ def refusing(times: int, *refusal: Any) -> Any:
         pytest.param(2, (503, "starting", "ServiceUnavailable"), id="starting"),
         pytest.param(2, (409, "the object has been modified", "Conflict"), id="somebody else wrote"),
         pytest.param(2, (403, "because it is being terminated", "Forbidden"), id="namespace on its way out"),
+        pytest.param(2, (403, 'User "kubernetes-admin" cannot patch resource', "Forbidden"), id="restarted"),
     ],
 )
 def test_a_transient_rejection_is_retried(times: int, refusal: tuple[Any, ...]) -> None:
