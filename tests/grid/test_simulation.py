@@ -8,7 +8,7 @@ import asyncio
 import os
 import random
 import time
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from types import SimpleNamespace
 
 import pytest
@@ -17,11 +17,12 @@ from aiohttp.test_utils import RawTestServer
 
 from grid.contract.parse import parse
 from grid.kube.api import GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER
+from grid.reconcile import loop as reconcile_loop
 from grid.reconcile import main
 from tests.kit.certs import Authority
 from tests.kit.fake_kube import FakeKube
 from tests.kit.grids import CONTROL, EAST, EDGE, REGIONS, WEST, network_spec, pins, seal
-from tests.kit.operators import identity, tls_gateway
+from tests.kit.operators import gateway_context, identity
 from tests.kit.ports import free_port
 from tests.kit.resources import provider
 from tests.kit.virtual_time import VirtualTimeLoop
@@ -43,6 +44,15 @@ class RecordingKube(FakeKube):
             candidates = parse(text.encode()).candidates
             self.overlays.append({(c.site, c.name) for c in candidates if c.admission == "new_and_existing"})
         return await super()._store(key, before, made)
+
+
+@asynccontextmanager
+async def tls_gateway(authority, leaf):
+    """Complete handshakes on the event loop. On a busy machine, the clock would race ahead of a thread."""
+    context = gateway_context(authority, leaf)
+    async with await asyncio.start_server(lambda _, out: out.close(), "127.0.0.1", 0, ssl=context) as server:
+        yield server.sockets[0].getsockname()[1]
+        await asyncio.sleep(SETTLE_S)  # the last handshakes end
 
 
 class Site:
@@ -177,6 +187,7 @@ class Simulation:
 async def simulate(seed, share, folder, monkeypatch):
     now, epoch, rng = asyncio.get_running_loop().time, time.time(), random.Random(seed)
     monkeypatch.setattr(main, "time", SimpleNamespace(monotonic=now, time=lambda: epoch + now()))
+    monkeypatch.setattr(reconcile_loop, "time", SimpleNamespace(perf_counter=now, thread_time=now))
     monkeypatch.setattr(main, "_MONOTONIC_EPOCH", epoch)
     monkeypatch.setattr(main, "random", random.Random(seed))
     grid = Simulation(rng)

@@ -36,13 +36,18 @@ def identity(folder: Path, authority: Authority, leaf: Leaf) -> Path:
     return folder
 
 
-@contextlib.asynccontextmanager
-async def tls_gateway(authority: Authority, leaf: Leaf) -> AsyncIterator[int]:
-    """Run a stub gateway that only completes mTLS handshakes on a loopback port."""
+def gateway_context(authority: Authority, leaf: Leaf) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(leaf.certificate, leaf.key)
     context.load_verify_locations(authority.path)
     context.verify_mode = ssl.CERT_REQUIRED
+    return context
+
+
+@contextlib.asynccontextmanager
+async def tls_gateway(authority: Authority, leaf: Leaf) -> AsyncIterator[int]:
+    """Run a stub gateway that only completes mTLS handshakes on a loopback port."""
+    context = gateway_context(authority, leaf)
 
     def hang_up(connection: socket.socket, *_: object) -> None:
         connection.settimeout(10)

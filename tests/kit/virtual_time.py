@@ -1,6 +1,7 @@
 """An event loop whose clock jumps ahead whenever nothing is ready, so that minutes pass in a moment.
 
-Loopback sockets work as usual, because Linux delivers their data during the send.
+Loopback sockets work as usual, because Linux delivers their data during the send. Servers must run on the
+loop: the clock does not wait for a thread.
 """
 
 import asyncio
