@@ -1,6 +1,7 @@
 """A lab that combines Forge's features, the edits that a user makes to it, and what may delete its data."""
 
 import json
+import os
 import re
 
 IMAGE = "praxis.test/nested-volume:dev"
@@ -14,7 +15,7 @@ import http.server as s; s.HTTPServer(('', 5000), s.SimpleHTTPRequestHandler).se
 PASSWORD = "Maple4Lantern"
 START = {
     "prefix": "one",
-    "subnet": None,
+    "subnet": False,
     "cluster": True,
     "db": True,
     "log": "info",
@@ -33,7 +34,7 @@ START = {
 }
 EDITS = (
     ("prefix", ("one", "two")),
-    ("subnet", (None, "10.248.0.0/22")),
+    ("subnet", (False, True)),
     ("cluster", (True, False)),
     ("db", (True, False)),
     ("log", ("info", "debug")),
@@ -121,6 +122,12 @@ _CRD = {
 }
 
 
+def _own_subnet():
+    """Parallel workers have engines of their own, but share the host's routes."""
+    worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+    return f"10.248.{4 * worker}.0/22"
+
+
 def _sh(script):
     return ["sh", "-c", script]
 
@@ -173,7 +180,7 @@ def files(config, name, *, existing):
     }
     spec = {
         "runtime": {"clusterPrefix": config["prefix"]},
-        "network": {"subnet": config["subnet"]} if config["subnet"] else {},
+        "network": {"subnet": _own_subnet()} if config["subnet"] else {},
         "inputs": [{"name": "DB_PASSWORD", "secret": True}],
         "images": [{"name": IMAGE, "process": [], "pull": "never", "load": []}],
         "secrets": [{"name": "token", "bytes": config["bytes"], "encoding": "hex"}],
