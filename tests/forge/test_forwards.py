@@ -3,6 +3,7 @@
 import os
 import secrets
 import shutil
+import shutil
 import signal
 import socket
 import sys
@@ -153,6 +154,24 @@ def test_a_program_can_forward_without_a_declaration(lab):
         assert ask(address) == b"cba"
     with pytest.raises(ConnectionRefusedError):
         ask(address)
+
+
+def test_a_forward_reaches_an_embedded_cluster_of_another_lab(lab, tmp_path):
+    shutil.copy(lab.folder / ".forge/clusters/east/kubeconfig", tmp_path)
+    spec = {
+        "runtime": {"provider": "embedded"},
+        "clusters": [{"name": "theirs", "driver": "existing", "kubeconfig": "kubeconfig"}],
+        "forwards": [{"name": "web", "cluster": "theirs", "service": "web"}],
+    }
+    config = yaml.safe_load((lab.folder / "forge.yaml").read_text())
+    config |= {"metadata": {"name": f"guest-{secrets.token_hex(4)}"}, "spec": spec}
+    (tmp_path / "forge.yaml").write_text(yaml.safe_dump(config))
+    guest = ForkedForge(tmp_path, lab.env, timeout_s=240)
+    try:
+        guest("up")
+        assert ask(address_of(guest)) == b"cba"
+    finally:
+        guest("down")
 
 
 def test_stop_leaves_no_process_and_start_returns_when_pods_serve(lab):

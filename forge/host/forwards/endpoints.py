@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from ipaddress import ip_address
+from urllib.parse import urlsplit
 
 from forge.errors import OperationFailed
 from forge.host.kube.session import ApiSession
@@ -64,6 +66,18 @@ def ready_endpoints(slices: Sequence[Object], name: str) -> list[Endpoint]:
                     namespace = endpoint_slice["metadata"]["namespace"]
                     found.append(Endpoint(namespace, target["name"], endpoint["addresses"][0], number))
     return found
+
+
+def is_embedded(endpoint: Endpoint, server: str) -> bool:
+    """Whether the pod is a process of this machine. Real Kubernetes gives no pod a loopback address.
+
+    The API *server* must be on loopback too, so that a remote one cannot lead a forward to a local port.
+    """
+    hosts = (endpoint.address, urlsplit(server).hostname or "")
+    try:
+        return all(ip_address(host).is_loopback for host in hosts)
+    except ValueError:
+        return False
 
 
 def _port_numbers(endpoint_slice: Object, name: str) -> list[int]:

@@ -14,7 +14,7 @@ from contextlib import AsyncExitStack, closing, contextmanager, suppress
 from functools import partial
 
 from forge.errors import ForgeError, OperationFailed
-from forge.host.forwards.endpoints import find_endpoints
+from forge.host.forwards.endpoints import Endpoint, find_endpoints, is_embedded
 from forge.host.forwards.tunnel import Stream, TcpStream, connect_directly, connect_through_api
 from forge.host.kube.session import ApiSession
 from forge.host.system.host_network import port_holder
@@ -107,14 +107,16 @@ class ServiceRelay:
         failure: Exception = ConnectionError("the Service has no ready pod")
         for endpoint in random.sample(found, min(len(found), _ATTEMPTS)):
             try:
-                return await stack.enter_async_context(
-                    connect_directly(endpoint)
-                    if self._target.direct
-                    else connect_through_api(self._session, endpoint)
-                )
+                if self._target.direct or await asyncio.to_thread(self._is_embedded, endpoint):
+                    return await stack.enter_async_context(connect_directly(endpoint))
+                return await stack.enter_async_context(connect_through_api(self._session, endpoint))
             except (OperationFailed, OSError) as error:
                 failure = error
         raise failure
+
+    def _is_embedded(self, endpoint: Endpoint) -> bool:
+        """Recognise another lab's embedded cluster, which this one uses as `existing`."""
+        return is_embedded(endpoint, self._session.client().client.configuration.host)
 
     async def _serve_clients(self, listener: socket.socket) -> None:
         """Accept until cancelled. Closing an `asyncio.Server` would leak the connections just accepted."""

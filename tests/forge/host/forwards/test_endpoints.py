@@ -3,7 +3,7 @@
 import pytest
 
 from forge.errors import OperationFailed
-from forge.host.forwards.endpoints import Endpoint, port_name, ready_endpoints
+from forge.host.forwards.endpoints import Endpoint, is_embedded, port_name, ready_endpoints
 from forge.plan.resources import ServiceTarget
 
 HTTP, ADMIN = {"name": "http", "port": 80}, {"name": "admin", "port": 81}
@@ -54,3 +54,16 @@ def test_only_ready_pods_are_used_at_their_own_port():
     ports = [{"name": "admin", "port": 9000}, {"name": "http", "port": 8080}]
     slices = [{"metadata": {"namespace": "shop"}, "ports": ports, "endpoints": endpoints}, {"ports": None}]
     assert ready_endpoints(slices, "http") == [Endpoint("shop", "a", "10.0.0.1", 8080)]
+
+
+@pytest.mark.parametrize(
+    ("address", "server", "expected"),
+    [
+        ("127.3.0.9", "https://127.3.0.1:6443", True),
+        ("10.244.0.9", "https://127.0.0.1:6443", False),
+        ("127.0.0.1", "https://192.0.2.1:6443", False),
+        ("127.0.0.1", "https://api.test", False),
+    ],
+)
+def test_only_a_local_cluster_may_name_a_local_pod(address, server, expected):
+    assert is_embedded(Endpoint("shop", "web", address, 80), server) is expected
