@@ -84,6 +84,8 @@ REAL     := docker or kind or apiserver or llama
 ISOLATED := PRAXIS_TEST_SKIPS=fail tests/real/isolated $(PYTEST)
 # These mostly wait for one small cluster to boot, so two run at a time. Labs get the whole machine.
 DRIVER   := tests/forge/host/clusters/kind/test_driver.py tests/forge/host/clusters/test_leftovers_in_kind.py
+# The seeds of these share nothing, so they run in parallel.
+MODELS   := tests/real/convergence tests/forge/data_safety
 
 test: $(TOOLS) ## run the tests that need neither root nor Docker
 	$(PYTEST) $(PARALLEL) -m 'not (long or slow or $(REAL))'
@@ -104,8 +106,8 @@ test-long: $(TOOLS) ## run test, test-slow and the exhaustive tests
 
 test-real-long: real-tools ## run the real-component tests that CI has no time for (as root)
 	$(BIN)/python -m tests.real.vm
-	$(ISOLATED) --modules-marked=docker,kind,apiserver,llama -m 'long and ($(REAL))' --ignore=tests/real/convergence
-	$(ISOLATED) -n $(JOBS) -m long tests/real/convergence
+	$(ISOLATED) --modules-marked=docker,kind,apiserver,llama -m 'long and ($(REAL))' $(addprefix --ignore=,$(MODELS))
+	$(ISOLATED) -n $(JOBS) -m 'long and ($(REAL))' $(MODELS)
 
 lint: $(TOOLS) site ## formatting, lint, types, import contracts, the manual's links
 	$(BIN)/ruff format --check .
