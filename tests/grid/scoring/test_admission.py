@@ -203,6 +203,10 @@ POLICIES = st.sampled_from(
 )
 
 
+def test_an_excluded_provider_counts_as_overloaded_only_after_two_samples():
+    assert told(run([None, None, None, 1.0, None, 1.0, 1.0], EXCLUDING)) == "------="
+
+
 @given(STEADY, ODD, POLICIES, st.floats(0.1, 60.0))
 def test_one_outlier_does_not_change_admission(
     steady: float | None, odd: float | None, policy: HysteresisPolicy, every_s: float
