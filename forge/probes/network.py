@@ -1,7 +1,7 @@
 """TCP and HTTP probes with the kubelet's semantics.
 
 One deadline covers a whole probe. httpx's timeouts apply to each read, which a peer that sends a byte every
-second never exceeds.
+second never exceeds. `asyncio.wait_for` is not used, because on Python 3.11 it can lose a cancellation.
 """
 
 from __future__ import annotations
@@ -31,8 +31,9 @@ async def tcp(address: str, port: int, timeout_s: float, *, proxied: bool = Fals
         async with _connection(address, port, timeout_s) as (reader, _, deadline):
             deadline.reschedule(None)
             with suppress(TimeoutError):
-                if proxied and not await asyncio.wait_for(reader.read(1), min(timeout_s, _PROXY_CLOSE_S)):
-                    return ProbeResult(ok=False, detail="connection closed immediately")
+                async with asyncio.timeout(min(timeout_s, _PROXY_CLOSE_S)):
+                    if proxied and not await reader.read(1):
+                        return ProbeResult(ok=False, detail="connection closed immediately")
     except (OSError, ValueError) as error:
         return _failure(error, timeout_s)
     return ProbeResult(ok=True, detail="connected")
@@ -56,7 +57,8 @@ async def http(
                 head += chunk
             deadline.reschedule(None)
             with suppress(OSError, EOFError):
-                await asyncio.wait_for(reader.readexactly(_MAX_BODY), _DRAIN_S)
+                async with asyncio.timeout(_DRAIN_S):
+                    await reader.readexactly(_MAX_BODY)
     except (OSError, ValueError) as error:
         return _failure(error, timeout_s)
     return status_result(head)

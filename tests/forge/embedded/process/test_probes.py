@@ -5,9 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import datetime as dt
+import itertools
 import os
+import socket
 import ssl
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -129,3 +132,26 @@ async def test_a_cancelled_command_leaves_nothing(tmp_path: Path) -> None:
 async def test_an_unstartable_command_is_rejected() -> None:
     with pytest.raises(OperationFailed, match="FG0503"):
         await execute.run("web", command("nothing-there"), 20)
+
+
+@pytest.mark.parametrize(
+    "check", [partial(network.http, path="/"), partial(network.tcp, proxied=True)], ids=["http", "tcp"]
+)
+async def test_a_probe_that_is_cancelled_at_any_moment_ends(check):
+    """Otherwise its loop would go on probing, and the cluster could not stop."""
+    for turns in itertools.count(1):
+        with socket.create_server(("127.0.0.1", 0)) as server, contextlib.ExitStack() as peers:
+            server.setblocking(False)
+            probe = asyncio.ensure_future(check(*server.getsockname(), timeout_s=60))
+            for _ in range(turns):
+                await asyncio.sleep(0)
+                with contextlib.suppress(BlockingIOError):
+                    peer = peers.enter_context(server.accept()[0])
+                    peer.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
+                    peer.shutdown(socket.SHUT_WR)
+            was_running = probe.cancel()
+            await asyncio.wait([probe])
+        if not was_running:
+            break
+        assert probe.cancelled(), f"after {turns} turns"
+    assert probe.result().ok
