@@ -3,7 +3,6 @@
 import os
 import secrets
 import shutil
-import shutil
 import signal
 import socket
 import sys
