@@ -162,9 +162,9 @@ def _count_sample(
     if sample.pressure is None:
         bad, absent = admitted.bad + 1, admitted.absent + 1
     elif sample.pressure >= policy.enter:
-        # Empty samples that have closed the provider already are no evidence of an overload.
-        ends_gap = admitted.reason is AdmissionReason.METRICS_MISSING and admitted.absent > 0
-        bad = 1 if ends_gap else admitted.bad + 1
+        # Counting an excluded provider as overloaded lets sessions return, so its empty samples do not count.
+        is_excluded = admitted.state is Admission.NONE and admitted.reason is AdmissionReason.METRICS_MISSING
+        bad = 1 if is_excluded and admitted.absent else admitted.bad + 1
     elif sample.pressure <= recovered:
         good, good_since = admitted.good + 1, good_since if admitted.good else now
     state, reason, since = admitted.state, admitted.reason, admitted.since

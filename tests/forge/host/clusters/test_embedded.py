@@ -12,6 +12,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
@@ -204,7 +205,10 @@ class TestEmbeddedClusters(ClustersContract):
     @pytest.fixture
     def listening(self) -> Callable[[int], set[str]]:
         def listening(pid: int) -> set[str]:
-            own = {str(fd.readlink()) for fd in Path(f"/proc/{pid}/fd").iterdir()}
+            own = set()
+            for fd in Path(f"/proc/{pid}/fd").iterdir():
+                with suppress(FileNotFoundError):  # a connection that has just closed
+                    own.add(str(fd.readlink()))
             found = set()
             for line in Path(f"/proc/{pid}/net/tcp").read_text().splitlines()[1:]:
                 words = line.split()
