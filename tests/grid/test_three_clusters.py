@@ -78,10 +78,12 @@ async def shared(module_grid: Grid) -> Grid:
 async def test_edge_control_follows_providers_added_and_removed_in_west(shared: Grid) -> None:
     await soon(lambda: shared.control.phase(WEST), "Active")
     await soon(lambda: shared.control.phase(CONTROL), "Active")
-    assert shared.control.operator is not None
-    scraped = (await shared.control.operator.get("/metrics")).text
-    assert 'grid_mesh_members{network="production",state="alive"} 2.0' in scraped
-    assert 'grid_mesh_agreed_age_seconds{network="production"}' in scraped
+
+    async def exports(series):
+        return series in (await shared.control.operator.get("/metrics")).text
+
+    await soon(lambda: exports('grid_mesh_members{network="production",state="alive"} 2.0'), expected=True)
+    await soon(lambda: exports('grid_mesh_agreed_age_seconds{network="production"}'), expected=True)
     found = await shared.control.client.get(GRID_SITE, WEST)
     assert found["spec"]["gatewayEndpoint"]["tls"]["serverName"] == "provider-west.grid.internal"
     await shared.west.provide("west-b")
