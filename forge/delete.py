@@ -1,11 +1,12 @@
 """Delete a lab's things. Nothing else calls an adapter's delete, and each function here asks the gate first.
 
-tests/forge/test_delete.py enforces both rules.
+The gate raises if a deletion is not allowed. tests/forge/test_delete.py enforces both rules.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator
+from contextlib import contextmanager
 
 from forge.errors import OperationFailed
 from forge.plan import losses
@@ -14,15 +15,19 @@ from forge.plan.interfaces.files import ANY_ROOT
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext
-from forge.plan.objects import FOUND_FILE, ObjectRef, StepOutput
+from forge.plan.objects import FOUND_FILE, Object, ObjectRef, StepOutput
 from forge.plan.resources import AuthorityResource, SecretResource
 from forge.plan.values import Key, Observed
 
 
 def service(live: Observed, context: ApplyContext) -> None:
-    """Remove a service. Whether it has files of its own is as the plan found it, since it keeps writing."""
+    """Remove a service. It counts as holding data only if the plan announced that loss.
+
+    A running service keeps writing files, so a second look here would often differ from the plan's.
+    """
     is_ours = live.owner == context.owner
-    context.gate.check(Deletion(str(live.key), is_ours, context.gate.was_announced(live.key)))
+    holds_data = context.gate.was_announced(live.key)
+    context.gate.check(Deletion(str(live.key), is_ours, holds_data))
     context.host.remove_service(live)
 
 
@@ -120,27 +125,61 @@ def _of_objects(refs: Collection[ObjectRef], cluster: str, kube: Kube) -> list[D
 
 
 def with_data(refs: Collection[ObjectRef], kube: Kube) -> list[ObjectRef]:
-    """Return the objects that hold data: by their kind, or because they own a volume claim.
+    """Return the objects that hold data: by their kind, or because they own an object that does.
 
-    Kubernetes deletes a claim with its owner, such as a database operator's resource.
+    Kubernetes deletes an object with its owner. A database operator's resource, for example, may own a
+    StatefulSet, which owns a volume claim.
     """
-    may_own = [ref for ref in refs if ref.api_version != "v1" and ref.namespace]
+    namespaces = {ref.namespace for ref in refs if not losses.holds_data(ref)}
     owners: set[tuple[str, str, str]] = set()
-    for namespace in {ref.namespace for ref in may_own}:
-        owners.update(_claim_owners(namespace, kube))
+    for namespace in namespaces:
+        owners |= _all_owners(_stores_in(namespace, kube), kube)
     return [ref for ref in refs if losses.holds_data(ref) or (ref.kind, ref.namespace, ref.name) in owners]
 
 
-def _claim_owners(namespace: str, kube: Kube) -> Iterable[tuple[str, str, str]]:
+def _stores_in(namespace: str, kube: Kube) -> list[Object]:
+    """List the objects with data that something in *namespace* can own. "" stands for cluster scope."""
+    resources = ["persistentvolumeclaims"]
+    if not namespace:
+        resources += ["persistentvolumes", "namespaces"]
+    found: list[Object] = []
+    for resource in resources:
+        with _unless_forbidden():
+            found += kube.select(resource, namespace)
+    return found
+
+
+def _all_owners(objects: Iterable[Object], kube: Kube) -> set[tuple[str, str, str]]:
+    """Return the kind, namespace and name of the objects' owners, of their owners, and so on."""
+    owners: set[tuple[str, str, str]] = set()
+    unvisited = list(objects)
+    while unvisited:
+        metadata = unvisited.pop()["metadata"]
+        namespace = metadata.get("namespace", "")
+        for owner in metadata.get("ownerReferences") or ():
+            kind = owner["kind"]
+            name = owner["name"]
+            is_ephemeral_volume = kind == "Pod"  # scratch space, which goes with every restart
+            if is_ephemeral_volume or (kind, namespace, name) in owners:
+                continue
+            # The reference does not say whether the owner is in this namespace or cluster-scoped.
+            owners.add((kind, namespace, name))
+            owners.add((kind, "", name))
+            with _unless_forbidden():
+                live = kube.get(owner["apiVersion"], kind, namespace, name)
+                if live is not None:
+                    unvisited.append(live)
+    return owners
+
+
+@contextmanager
+def _unless_forbidden() -> Iterator[None]:
+    """Skip a read that the user has no right to, so that an account with few rights can still prune."""
     try:
-        claims = kube.find("persistentvolumeclaims", namespace)
+        yield
     except OperationFailed as error:
         if error.code != FORBIDDEN:
             raise
-        return
-    for claim in claims:
-        for owner in claim["metadata"].get("ownerReferences") or ():
-            yield owner["kind"], namespace, owner["name"]
 
 
 def step_file(step: Key, output: StepOutput, context: ApplyContext) -> None:

@@ -188,6 +188,17 @@ class FakeKube:
             and wanted.items() <= found["metadata"].get("labels", {}).items()
         )
 
+    def select(self, resource: str, namespace: str) -> tuple[Object, ...]:
+        self._reach()
+        known = self.cluster.index.resolve(resource)
+        if known is None:
+            return ()
+        return tuple(
+            copy.deepcopy(found)
+            for key, found in self.cluster.objects.items()
+            if key[:2] == (known.api_version, known.kind) and namespace in ("", key[2])
+        )
+
     def observe(self, refs: Collection[ObjectRef]) -> Mapping[ObjectRef, ObjectRef]:
         self._reach()
         found = {ref: self.cluster.objects.get(_key(ref)) for ref in refs}
