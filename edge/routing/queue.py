@@ -1,4 +1,4 @@
-"""A bounded queue of requests whose candidates are all full, served fairly between tenants.
+"""A bounded queue of requests whose candidates are all full. Tenants share its places equally.
 
 Each tenant has a line for each model, and the lines take turns. A line whose oldest request has used half of
 its time admits nobody, so under lasting overload most refusals come at once instead of at the deadline.
@@ -10,7 +10,9 @@ from bisect import insort
 from collections import Counter
 from collections.abc import Hashable
 from operator import attrgetter
-from typing import NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
+
+_LEAD: Final = 2
 
 
 class Line(NamedTuple):
@@ -46,25 +48,44 @@ class FairQueue:
         self._lines: dict[Line, list[Waiter]] = {}
 
     def admit(self, line: Line, waiter: Waiter, limit: int, now: float) -> bool:
-        """Add a new request, unless its line is far behind. At the *limit*, the longest line gives way."""
+        """Add a new request, unless its line is far behind. At the *limit*, another line may give way."""
         own = self._lines.get(line, [])
         if own and _has_used_half_its_time(own[0], now):
             return False
         if self.length < limit:
             self.put(line, waiter)
             return True
-        longest = self._longest_line(line)
-        waiters = self._lines.get(longest, [])
-        if len(waiters) <= len(own) + 1:  # taking a place from it would only swap the two lines' lengths
+        giving_way = self._gives_way_to(line)
+        if giving_way is None:
             return False
-        evicted = waiters[-1]
-        self._remove(longest, evicted)
+        evicted = self._lines[giving_way][-1]
+        self._remove(giving_way, evicted)
         self.put(line, waiter)
         evicted.leave(now, claimed=False)
         return True
 
-    def _longest_line(self, default: Line) -> Line:
-        return max(self._lines, key=lambda line: len(self._lines[line]), default=default)
+    def _gives_way_to(self, line: Line) -> Line | None:
+        """Return the longest line of the tenant with the most requests, or else of *line*'s own tenant.
+
+        Either must lead by two or more. With a lead of one, taking a place would only swap the two counts.
+        """
+        by_tenant: Counter[str] = Counter()
+        for each, waiters in self._lines.items():
+            by_tenant[each.tenant] += len(waiters)
+        largest = max(by_tenant, key=lambda tenant: by_tenant[tenant], default=line.tenant)
+        if by_tenant[largest] - by_tenant[line.tenant] >= _LEAD:
+            return self._longest_line(largest)
+        longest = self._longest_line(line.tenant)
+        if longest is not None and self._length_of(longest) - self._length_of(line) >= _LEAD:
+            return longest
+        return None
+
+    def _longest_line(self, tenant: str) -> Line | None:
+        lines = [line for line in self._lines if line.tenant == tenant]
+        return max(lines, key=self._length_of, default=None)
+
+    def _length_of(self, line: Line) -> int:
+        return len(self._lines.get(line, []))
 
     def put(self, line: Line, waiter: Waiter) -> None:
         """Add a request by its age. One that was admitted before needs no second admission."""
