@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from forge.plan.values import Observed, Phase
+from forge.plan.values import Desired, Observed, Phase
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +28,13 @@ class ServiceRun:
         if self.live.phase is Phase.COMPLETED:
             return self.is_server
         return self.live.phase in (Phase.FAILED, Phase.STARTING, Phase.BROKEN)
+
+
+def with_exit_judged(live: Observed, desired: Desired | None) -> Observed:
+    """Mark a server that exited with 0 as failed. Redis does that when the engine restarts."""
+    if live.phase is Phase.COMPLETED and desired is not None and desired.is_server:
+        return replace(live, phase=Phase.FAILED)
+    return live
 
 
 def crashes(before: Mapping[str, ServiceRun], after: Mapping[str, ServiceRun]) -> dict[str, str]:

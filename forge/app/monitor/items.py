@@ -40,24 +40,31 @@ class Findings:
 
     def names(self, kind: str) -> list[str]:
         """In the order of forge.yaml, and then those that it no longer has."""
-        declared = (
-            () if self.spec is None else self.spec.clusters if kind == "cluster" else self.spec.services
-        )
+        declared: list[str] = []
+        if self.spec is not None:
+            entries = self.spec.clusters if kind == "cluster" else self.spec.services
+            declared = [entry.name for entry in entries]
         recorded = (key.name for key in self.state.resources if key.kind == kind)
-        return list(dict.fromkeys((*(one.name for one in declared), *recorded)))
+        return list(dict.fromkeys((*declared, *recorded)))
 
     def is_changing(self, item_id: str) -> bool:
         return self.run is not None and any(a.key == item_id for a in self.run.active)
 
 
 def items(found: Findings) -> Iterator[Item]:
-    faults = {fault.name: fault for fault in found.state.faults}
+    """Yield each cluster, workload and service with its health and its active faults.
+
+    A fault that takes its target down is named after that target, and replaces its health. Others, such as a
+    delay, are only listed.
+    """
+    by_name = {fault.name: fault for fault in found.state.faults}
     by_target: dict[str, list[str]] = {}
     for one in found.state.faults:
         by_target.setdefault(str(one.target), []).append(one.name)
     for item in (*_clusters(found), *_services(found)):
         names = tuple(by_target.get(item.id, ()))
-        if fault := faults.get(item.id):
+        fault = by_name.get(item.id)
+        if fault is not None:
             yield replace(
                 item,
                 health=ItemHealth.FAULTED,
@@ -138,15 +145,20 @@ def _workloads(found: Findings, cluster: Item, live: tuple[Workload, ...] | None
     record = found.state.resources.get(Key("cluster", cluster.name))
     if record and record.stopped:
         unseen = ItemHealth.STOPPED, "stopped", "its cluster is stopped"
-    workloads = {workload_id(cluster.name, one.ref): one for one in live or ()}
-    for ref in recorded_workloads(found.state, cluster.name) if live is None else ():
-        workloads[workload_id(cluster.name, ref)] = Workload(ref, *unseen)
+    workloads = {}
+    if live is None:
+        for ref in recorded_workloads(found.state, cluster.name):
+            workloads[workload_id(cluster.name, ref)] = Workload(ref, *unseen)
+    else:
+        for one in live:
+            workloads[workload_id(cluster.name, one.ref)] = one
     drift = {}
-    for name, ref, step, is_deleted in found.drift.edited if found.drift and live is not None else ():
-        if name == cluster.name:
-            how = "deleted" if is_deleted else "modified"
-            drift[workload_id(name, ref)] = (f"it was {how} outside Forge, after {step} applied it",)
-            workloads.setdefault(workload_id(name, ref), Workload(ref, ItemHealth.FAILING, "missing"))
+    if live is not None and found.drift is not None:
+        for name, ref, step, is_deleted in found.drift.edited:
+            if name == cluster.name:
+                how = "deleted" if is_deleted else "modified"
+                drift[workload_id(name, ref)] = (f"it was {how} outside Forge, after {step} applied it",)
+                workloads.setdefault(workload_id(name, ref), Workload(ref, ItemHealth.FAILING, "missing"))
     own = {ref.namespace for ref in recorded_workloads(found.state, cluster.name)}
     for item_id, one in sorted(workloads.items()):
         yield Item(
@@ -185,9 +197,8 @@ def _service(found: Findings, key: Key) -> Verdict:
     if found.services.value is None:
         return ItemHealth.UNKNOWN, "unknown" if found.services.error else "reading", found.services.error
     service = found.services.value.get(key)
-    if found.run and (
-        service is None or service.live.phase is Phase.STOPPED
-    ):  # read before the run got to it
+    is_down = service is None or service.live.phase is Phase.STOPPED
+    if found.run and is_down:  # it was read before the run got to it
         return ItemHealth.UNKNOWN, "reading", ""
     if service is None:
         return ItemHealth.FAILING, "missing", "it was removed outside Forge"

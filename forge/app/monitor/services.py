@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from forge.app.monitor.clusters import LOG_LINES
 from forge.app.monitor.masking import Masker
 from forge.app.monitor.views import LogTail
+from forge.plan.crashes import with_exit_judged
 from forge.plan.fingerprint import keyed
 from forge.plan.interfaces.host import Host
 from forge.plan.resources import ServiceResource
@@ -60,7 +61,7 @@ class ServiceReader:
             wanted = desired[live.key].resource if live.key in desired else None
             if live.phase is Phase.RUNNING and isinstance(wanted, ServiceResource) and wanted.health:
                 return LiveService(live, self._host.probe(live, wanted, wanted.health))
-            return LiveService(live)
+            return LiveService(with_exit_judged(live, desired.get(live.key)))
 
         with ThreadPoolExecutor(8) as pool:
             return {one.live.key: one for one in pool.map(probe, own)}

@@ -1,18 +1,19 @@
 """Observe a lab's live resources: on the host, in its clusters and on disk.
 
-In-cluster resources are found through the state. One is up to date while the cluster id matches and none of
-its objects has drifted.
+We find in-cluster resources through the records in Forge's state file. One is up to date while its cluster's
+id matches the record and none of its objects has drifted.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 
 from forge import catalog
 from forge.errors import ForgeError
 from forge.plan import links
+from forge.plan.crashes import with_exit_judged
 from forge.plan.data import is_named_volume, with_retention
 from forge.plan.faults import Fault
 from forge.plan.fingerprint import has_other_key, keyed
@@ -52,8 +53,34 @@ def observe_lab(
     *,
     partial: bool = False,
 ) -> dict[Key, Observed]:
-    """Observe every desired, recorded or labelled resource. *partial* skips undesired records."""
+    """Observe every desired, recorded or labelled resource. *partial* skips undesired records.
+
+    The adapters report raw facts, which are then completed for the planner. Hashes get the lab's key, as the
+    desired ones have. A server that exited has failed. Images in a registry are known from their records, and
+    a named volume learns whether `down` keeps it.
+    """
     recorded = {k: r for k, r in live_state.recorded.items() if not partial or k in desired}
+    found: dict[Key, Observed] = {}
+    for part in _run_concurrently(_readers(live_state, desired, recorded, clusters, partial=partial)):
+        for key, live in part.items():
+            found[key] = with_exit_judged(keyed(live, live_state.key), desired.get(key))
+    for key in clusters.keys() & desired.keys() & found.keys():
+        found[key] = _with_comparable_fingerprint(found[key], desired[key], recorded.get(key), live_state.key)
+    found |= pushed_images(desired, recorded, found)
+    for key in filter(is_named_volume, found):
+        found[key] = with_retention(found[key], live_state.owner, desired.get(key), recorded.get(key))
+    return found
+
+
+def _readers(
+    live_state: ObservedState,
+    desired: Mapping[Key, Desired],
+    recorded: Mapping[Key, Recorded],
+    clusters: Mapping[Key, ClusterResource],
+    *,
+    partial: bool,
+) -> list[Callable[[], Mapping[Key, Observed]]]:
+    """Return a call for each place where the lab has something: host, clusters, disk, forwards and links."""
     keys = {*desired, *recorded}
     names = {d.key: d.name for d in desired.values() if d.key.traits.place == "host"}
     names |= {k: r.name for k, r in recorded.items() if k not in names and k.traits.place == "host"}
@@ -67,23 +94,25 @@ def observe_lab(
         calls.append(lambda: live_state.lab.material.observe(live_state.owner, on_disk))
     if any(key.traits.place == "process" for key in keys):
         calls.append(live_state.lab.forwards.observe)
-    if linked := [record for key, record in recorded.items() if key.traits.place == "network"]:
+    linked = [record for key, record in recorded.items() if key.traits.place == "network"]
+    if linked:
         calls.append(lambda: _observe_links(live_state, linked, desired))
-    found: dict[Key, Observed] = {}
-    for part in _run_concurrently(calls):
-        found |= {key: keyed(live, live_state.key) for key, live in part.items()}
-    for key in clusters.keys() & desired.keys() & found.keys():
-        if has_other_key(found[key], live_state.key):  # replacing it would delete its data
-            record = recorded.get(key)
-            known = desired[key] if not record or has_other_key(record, live_state.key) else record
-            found[key] = replace(found[key], fingerprint=known.fingerprint)
-    for key, live in found.items():
-        if live.phase is Phase.COMPLETED and key in desired and desired[key].is_server:
-            found[key] = replace(live, phase=Phase.FAILED)  # such as redis after an engine restart
-    found |= pushed_images(desired, recorded, found)
-    for key in filter(is_named_volume, found):
-        found[key] = with_retention(found[key], live_state.owner, desired.get(key), recorded.get(key))
-    return found
+    return calls
+
+
+def _with_comparable_fingerprint(
+    cluster: Observed, desired: Desired, record: Recorded | None, lab_key: bytes
+) -> Observed:
+    """Replace a cluster's fingerprint if it was made with a lab key that has since been lost.
+
+    It could never match, so the plan would recreate the cluster and delete its data. Use the recorded
+    fingerprint if that is comparable. Otherwise take the cluster to be as desired.
+    """
+    if not has_other_key(cluster, lab_key):
+        return cluster
+    if record is None or has_other_key(record, lab_key):
+        return replace(cluster, fingerprint=desired.fingerprint)
+    return replace(cluster, fingerprint=record.fingerprint)
 
 
 def _observe_clusters(
@@ -122,31 +151,43 @@ def _observe_contents(
 ) -> Mapping[Key, Observed]:
     """Observe one cluster's contents. For a cluster that is not running, trust the records."""
     name = cluster.key.name
-    records = {
-        k: with_current_fingerprint(r, desired.get(k), live_state.lab, live_state.key)
-        for k, r in recorded.items()
-        if k.cluster == name and k.kind != "load"
-    }
-    wanted = {k.name.partition("/")[2]: k for k in desired if k.kind == "load" and k.cluster == name}
-    seen: dict[Key, Observed] = {}
-    if cluster.phase is Phase.RUNNING:
-        records = {k: r for k, r in records.items() if r.id == cluster.id}
-        with ThreadPoolExecutor(1) as pool:
-            images = pool.submit(_observe_node_images, live_state, resource, wanted)
-            lab, held = live_state.lab, live_state.held
-            records = dict(check_drift(name, records, desired, lab, held, partial=partial))
-        seen |= images.result()
-    else:
-        loaded = (recorded[key] for key in wanted.values() if key in recorded)
-        seen |= {r.key: Observed(r.key, None, None, Phase.PRESENT, id=r.id) for r in loaded if r.id}
-    for key, record in records.items():
+    records: dict[Key, Recorded] = {}
+    for key, record in recorded.items():
+        if key.cluster == name and key.kind != "load":
+            records[key] = with_current_fingerprint(record, desired.get(key), live_state.lab, live_state.key)
+    # A `load` puts an image on the cluster's nodes, and is named CLUSTER/IMAGE.
+    loads_by_image = {k.name.partition("/")[2]: k for k in desired if k.kind == "load" and k.cluster == name}
+
+    if cluster.phase is not Phase.RUNNING:
+        seen = _recorded_loads(loads_by_image.values(), recorded)
+        for key, record in records.items():
+            seen[key] = _from_record(live_state, key, record)
+        return seen
+
+    # A record with another id is from an earlier cluster of this name.
+    current = {key: record for key, record in records.items() if record.id == cluster.id}
+    # `check_drift` returns the records, with an empty fingerprint for each whose objects have changed.
+    with ThreadPoolExecutor(1) as pool:
+        images = pool.submit(_observe_node_images, live_state, resource, loads_by_image)
+        checked = dict(check_drift(name, current, desired, live_state.lab, live_state.held, partial=partial))
+    seen = dict(images.result())
+    for key, record in checked.items():
         seen[key] = _from_record(live_state, key, record)
-        if cluster.phase is Phase.RUNNING and key in desired:
+        if key in desired:
             seen[key] = _with_drift(seen[key], desired[key], live_state.lab)
     return seen
 
 
+def _recorded_loads(loads: Iterable[Key], recorded: Mapping[Key, Recorded]) -> dict[Key, Observed]:
+    seen = {}
+    for key in loads:
+        if key in recorded and recorded[key].id:
+            seen[key] = Observed(key, None, None, Phase.PRESENT, id=recorded[key].id)
+    return seen
+
+
 def _with_drift(live: Observed, desired: Desired, lab: resource_kind.LabAdapters) -> Observed:
+    """Mark a resource as broken if its kind has a drift check of its own, and that finds something."""
     is_current = live.phase is Phase.PRESENT and live.fingerprint == desired.fingerprint
     kind = catalog.CHECKED_KINDS.get(live.key.kind)
     if kind and is_current and (drift := kind.find_drift(desired, lab)):
@@ -157,7 +198,7 @@ def _with_drift(live: Observed, desired: Desired, lab: resource_kind.LabAdapters
 def _observe_links(
     live_state: ObservedState, records: Collection[Recorded], desired: Mapping[Key, Desired]
 ) -> Mapping[Key, Observed]:
-    """Links are known from their records. Only those that are still desired are checked for drift."""
+    """Links are known from their records. Unless none is desired any more, they are checked for drift."""
     is_checked = any(record.key in desired for record in records)
     wanted = links.topology(live_state.recorded, live_state.faults)
     drift = live_state.lab.links.drift(wanted) if is_checked else {}
@@ -211,7 +252,10 @@ def _from_record(live_state: ObservedState, key: Key, record: Recorded) -> Obser
 def _run_concurrently(
     calls: Collection[Callable[[], Mapping[Key, Observed]]],
 ) -> Iterator[Mapping[Key, Observed]]:
-    """Run the calls concurrently and yield their results. Raises the first error after all have ended."""
+    """Run the calls concurrently and yield their results.
+
+    If some fail, wait for all, and raise a ForgeError in preference to any other error.
+    """
     if len(calls) == 1:
         yield from (call() for call in calls)
         return
