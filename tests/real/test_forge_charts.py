@@ -95,7 +95,7 @@ def test_watch_follows_a_local_dependency_but_no_ignored_file(lab):
     "rules",
     [
         "\ufeff*.md\n# a comment\n /top \nci/\r\nd/*.txt\n[^a-y]\\[x\n",
-        "d\nt?p/\n",
+        "d\nt?p/\n\\!a\n",
         "!*[^d]\n",
     ],
 )
@@ -109,6 +109,7 @@ def test_helmignore_excludes_what_helm_does(lab, rules):
         "d/ci",
         "d/a.txt",
         "e/d/a.txt",
+        "!a",
         "z[x",
         "a[x",
         "templates/.a",

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import glob
 import posixpath
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
+from typing import NamedTuple
 
 import yaml
 
@@ -49,40 +51,79 @@ class LocalChart:
             yield from dependency.source.with_sources() if dependency.source else ()
 
 
+class _Entry(NamedTuple):
+    """An item of `dependencies` in Chart.yaml or Chart.lock."""
+
+    name: str
+    version: str
+    repository: str
+
+
 def read_chart(path: str, files: Files, parents: tuple[str, ...] = ()) -> LocalChart:
-    """Raises OperationFailed FG0732 for an unreadable file, or FG0766 for a dependency cycle."""
-    if (directory := str(files.path(path).resolve())) in parents:
+    """Read the chart in *path*, and its local dependencies. *parents* are the charts that led to it.
+
+    Raises OperationFailed FG0732 for an unreadable file, or FG0766 for a dependency cycle.
+    """
+    directory = str(files.path(path).resolve())
+    if directory in parents:
         raise OperationFailed(
             "FG0766",
             f"cannot build the dependencies of chart {path}",
             why="it depends on itself through file:// repositories",
             hint="remove one of the dependencies from its Chart.yaml",
         )
-    ignore_file, prefix = posixpath.join(path, ".helmignore"), posixpath.join(path, "")
-    ignore = HelmIgnore(
-        files.read(ignore_file).decode("utf-8-sig", "replace") if files.exists(ignore_file) else ""
-    )
+    paths = _chart_files(path, files)
+    metadata = _merged(("Chart.yaml", "requirements.yaml"), paths, files)
+    locks = _entries(_merged(("Chart.lock", "requirements.lock"), paths, files))
+    anywhere = files.within(ANY_ROOT)  # a dependency may lie outside the lab's folder
+
+    dependencies = []
+    for entry in _entries(metadata):
+        folder = posixpath.normpath(posixpath.join(path, entry.repository.removeprefix(_LOCAL)))
+        source = None
+        if entry.repository.startswith(_LOCAL) and anywhere.exists(f"{folder}/Chart.yaml"):
+            source = read_chart(folder, anywhere, (*parents, directory))
+        locked = _take_locked_version(entry, locks)
+        dependencies.append(Dependency(entry.name, entry.version, entry.repository, locked, source))
+    name = str(metadata.get("name", ""))
+    version = str(metadata.get("version", ""))
+    return LocalChart(name, version, files, paths, tuple(dependencies))
+
+
+def _chart_files(path: str, files: Files) -> dict[str, str]:
+    """Return the path of each file that helm would read, by its name within the chart."""
+    prefix = posixpath.join(path, "")
+    rules = ""
+    if files.exists(f"{prefix}.helmignore"):
+        rules = files.read(f"{prefix}.helmignore").decode("utf-8-sig", "replace")
+    ignore = HelmIgnore(rules)
 
     def is_ignored(name: str) -> bool:
-        as_file, as_folder = (ignore.excludes(name.removeprefix(prefix), is_folder=x) for x in (False, True))
-        return as_file if as_file == as_folder or files.folder(name) is None else as_folder
+        as_file = ignore.excludes(name.removeprefix(prefix), is_folder=False)
+        as_folder = ignore.excludes(name.removeprefix(prefix), is_folder=True)
+        # Ask the disk whether it is a folder only when the answer matters.
+        if as_file != as_folder and files.folder(name) is not None:
+            return as_folder
+        return as_file
 
-    paths = {name.removeprefix(prefix): name for name in list_files(path, files, is_ignored)}
+    return {name.removeprefix(prefix): name for name in list_files(path, files, is_ignored)}
 
-    def document(*names: str) -> dict[str, object]:
-        return {k: v for name in names if name in paths for k, v in _mapping(files.read(paths[name])).items()}
 
-    metadata, wide = document("Chart.yaml", "requirements.yaml"), files.within(ANY_ROOT)
-    locks, dependencies = _entries(document("Chart.lock", "requirements.lock")), []
-    for name, version, repository in _entries(metadata):
-        source = posixpath.normpath(posixpath.join(path, repository.removeprefix(_LOCAL)))
-        is_local = repository.startswith(_LOCAL) and wide.exists(f"{source}/Chart.yaml")
-        chart = read_chart(source, wide, (*parents, directory)) if is_local else None
-        lock = next((lock for lock in locks if (lock[0], lock[2]) == (name, repository)), None)
-        locks = [other for other in locks if other is not lock]  # an alias has an entry of its own
-        dependencies.append(Dependency(name, version, repository, lock[1] if lock else "", chart))
-    name, version = (str(metadata.get(key, "")) for key in ("name", "version"))
-    return LocalChart(name, version, files, paths, tuple(dependencies))
+def _merged(names: Iterable[str], paths: Mapping[str, str], files: Files) -> dict[str, object]:
+    """Return the fields of those of the named YAML files that the chart has. A later file wins."""
+    fields: dict[str, object] = {}
+    for name in names:
+        if name in paths:
+            fields.update(_mapping(files.read(paths[name])))
+    return fields
+
+
+def _take_locked_version(entry: _Entry, locks: list[_Entry]) -> str:
+    """Remove *entry*'s lock from *locks* and return its version, or "". Each alias has a lock of its own."""
+    for position, lock in enumerate(locks):
+        if lock.name == entry.name and lock.repository == entry.repository:
+            return locks.pop(position).version
+    return ""
 
 
 def _mapping(data: bytes) -> dict[str, object]:
@@ -93,11 +134,18 @@ def _mapping(data: bytes) -> dict[str, object]:
     return {}
 
 
-def _entries(document: Mapping[str, object]) -> list[tuple[str, ...]]:
+def _entries(document: Mapping[str, object]) -> list[_Entry]:
+    """Return the well-formed dependencies. Helm reports the others."""
     listed = document.get("dependencies")
-    entries = (entry for entry in listed if isinstance(entry, dict)) if isinstance(listed, list) else ()
-    rows = (tuple(entry.get(key, "") for key in ("name", "version", "repository")) for entry in entries)
-    return [row for row in rows if all(isinstance(value, str) for value in row)]
+    if not isinstance(listed, list):
+        return []
+    entries = []
+    for item in listed:
+        if isinstance(item, dict):
+            values = [item.get(field, "") for field in _Entry._fields]
+            if all(isinstance(value, str) for value in values):
+                entries.append(_Entry(*values))
+    return entries
 
 
 class HelmIgnore:
@@ -115,8 +163,14 @@ class HelmIgnore:
 
 
 def _matches(rule: str, path: str, *, is_folder: bool) -> bool:
-    pattern = re.sub(r"\\(.)", r"[\1]", rule.removesuffix("/").replace("[^", "[!"))
+    pattern = _from_go_glob(rule.removesuffix("/"))
     names = path.split("/") if "/" in pattern else [posixpath.basename(path)]
     globs = pattern.removeprefix("/").split("/")
     is_match = len(globs) == len(names) and all(map(fnmatchcase, names, globs))
     return is_match and (is_folder or not rule.endswith("/"))
+
+
+def _from_go_glob(pattern: str) -> str:
+    """Translate for fnmatch, which negates a set with `!` instead of `^`, and has no backslash escapes."""
+    negated = pattern.replace("[^", "[!")
+    return re.sub(r"\\(.)", lambda escape: glob.escape(escape[1]), negated)
