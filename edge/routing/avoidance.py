@@ -1,8 +1,8 @@
 """Turn the servers' states into the candidates that one request avoids.
 
-This is where money is protected. A failure that a client may have caused never moves a request to a provider
-outside the grid, unless neither a probe nor another tenant could confirm it. Nor does load, unless the
-operator lets it spill there.
+This is where money is protected: a client must not be able to force traffic to a paid provider. After a
+failure, we pay only once a probe or another tenant confirms it, or when neither is available to check. Load
+leads to paying only if the operator lets it spill.
 """
 
 from __future__ import annotations
@@ -66,21 +66,23 @@ def exclusions(
     troubles = _find_troubles(route, query, board, now)
     unable = troubles.unable
     busy = troubles.busy
-    paid = _paid_in_place_of(_may_still_work(troubles, query, policy), route, policy, unable)
+    # Paid providers to block, because an own server that ranks above them is only suspected or busy.
+    suspected_or_busy = _may_still_work(troubles, query, policy)
+    blocked = _paid_in_place_of(suspected_or_busy, route, policy, unable)
 
-    if paid:
-        # An own server may still work, so every set avoids the paid providers behind it.
-        preferred = [paid + unable + busy, paid + unable]
-        # Last, avoid only those, unless the request met an open circuit: its client should hear of that.
-        last_resorts = [] if query.circuit_open else [paid]
+    if blocked:
+        preferred = [blocked + unable + busy, blocked + unable]
+        # Finally, try our troubled servers while still avoiding the paid ones. Skip this after an open
+        # circuit, so that the client gets that error.
+        last_resorts = [] if query.circuit_open else [blocked]
     elif _only_load_would_pay(route, query, policy, troubles):
         # No set avoids the busy own servers: while selection sees one, it queues and does not pay.
         preferred = [unable + _third_parties_to_skip(route, query, troubles)]
         last_resorts = []
     else:
         preferred = [unable + busy, unable]
-        # Last, avoid only the own servers that are up and still fail, and then nothing. A third party is
-        # never probed, so it may only look unable.
+        # Finally, avoid only our servers that are up and still fail. Then avoid nothing: third parties
+        # are not probed, so one that is marked unable may have recovered.
         last_resorts = [troubles.failing_own, ()]
 
     avoiding_doubted_too = [each + troubles.doubted for each in preferred] if troubles.doubted else []

@@ -8,6 +8,8 @@ A provider gateway's refusal counts as reaching the ceiling, since it sees the r
 
 Apart from that, Grid marks a provider *closed* while its load is high. A group may list closed candidates
 after its open ones, as overflow.
+
+*Cheapest* is about time, not money: it is the candidate that should start to answer first.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from grid.contract.overlay import Admission, Candidate
 # A new session avoids a candidate that has this many times the least busy one's requests, plus the margin.
 _KEYED_FACTOR: Final = 1.25
 _KEYED_MARGIN: Final = 6
-# The wait for a first event that never counts as a queue. A cached prompt is worth a longer one.
+# A wait for a first event up to this long does not count as queueing. A cached prompt is worth a longer one.
 _SLOW_AFTER_S: Final = 0.5
 _PREFIX_SLOW_AFTER_S: Final = 2.0
 # A provider that load closed is used beside its open equals if it has this many fewer requests.
@@ -48,7 +50,7 @@ def least_request(groups: Groups, view: LoadView, key: bytes | None, reason: Rea
             continue
         is_spill = position > 0
         if is_spill and available[0].may_be_external:
-            # One late stream denies a server room, but is too little evidence to pay for the request.
+            # One late stream marks our own server as crowded, but does not justify paying a third party.
             own = _own_that_may_have_room(groups, view, slow_after_s)
             if own:
                 return Decision(_least_busy(own, view), Reason.CROWDED, len(own))
@@ -56,8 +58,9 @@ def least_request(groups: Groups, view: LoadView, key: bytes | None, reason: Rea
         if session is not None:
             return Decision(_keyed(available, view, session), reported, len(available))
         if prefix is not None and len(available) < len(group):
-            # The prefix may be cached on a server that was left out, for its queue or because load closed it.
-            available = _with_advancing_queues(group, view, slow_after_s)
+            # A cached prompt can outweigh load. So reconsider the whole group: any server with room, even a
+            # closed one, and any whose queue is moving.
+            available = _with_room_or_moving_queue(group, view, slow_after_s)
         return Decision(_cheapest(available, view, prefix), reported, len(available))
     crowded = [candidate for group in groups for candidate in group if not view.is_full(candidate)]
     if not crowded:
@@ -72,7 +75,7 @@ def _with_room(group: Sequence[Candidate], view: LoadView, slow_after_s: float) 
 
 
 def _own_that_may_have_room(groups: Groups, view: LoadView, slow_after_s: float) -> list[Candidate]:
-    """Return the candidates inside the grid that deserve a request before a third party is paid."""
+    """Return the candidates inside the grid that would have room, but for a single late stream."""
     found: list[Candidate] = []
     for group in groups:
         found += [
@@ -81,7 +84,7 @@ def _own_that_may_have_room(groups: Groups, view: LoadView, slow_after_s: float)
     return found
 
 
-def _with_advancing_queues(
+def _with_room_or_moving_queue(
     group: Sequence[Candidate], view: LoadView, slow_after_s: float
 ) -> list[Candidate]:
     """Return those with room, and those whose long queue moves: a cached prompt may be worth it."""

@@ -22,31 +22,33 @@ from forge.stack.undo import run_undos
 
 
 def prune(
-    key: Key, dropped: ApplyIntent, step: StepResource, view: ClusterView, context: ApplyContext
+    dropped_by: Key, dropped: ApplyIntent, last_run: StepResource, view: ClusterView, context: ApplyContext
 ) -> ApplyIntent | None:
-    """Remove what the step *key* has dropped, and return what must stay because another step may take it.
+    """Remove what a step has dropped, and return what must stay because another step may take it.
 
-    *step* is the last one that has run. Nothing goes until it is known what all the cluster's steps declare.
+    Nothing goes until it is known what all the cluster's steps declare. A Helm step may adopt an object
+    too, and a chart's objects are known only once it is rendered. So if something looks unwanted, this also
+    renders the charts that come after *last_run*, and waits if one cannot be rendered yet.
     """
-    objects = _applied_by(key, dropped.objects, view.kube, context)
-    outputs = _unshared(key, dropped.outputs, context)
+    objects = _keep_own_and_unmark_others(dropped_by, dropped.objects, view.kube, context)
+    outputs = _unshared(dropped_by, dropped.outputs, context)
     if not (objects or outputs or dropped.releases):
         return None
     declared = view.inventory
     undeclared = [ref for ref in objects if not declared.has(ref)]
-    later_releases = view.releases_after(step) if undeclared else []
+    later_releases = view.releases_after(last_run) if undeclared else []
     if not declared.is_complete or any(view.chart(release) is None for release in later_releases):
         return dropped
 
     in_later_charts = view.charted(later_releases)
     unclaimed = [ref for ref in undeclared if ref.identity not in in_later_charts]
-    _delete(unclaimed, step.cluster, context)
+    _delete(unclaimed, last_run.cluster, context)
 
     kept_outputs = tuple(output for output in outputs if output in declared.outputs)
     unclaimed_outputs = [output for output in outputs if output not in declared.outputs]
-    _remove_outputs(key, unclaimed_outputs, view.kube, context)
+    _remove_outputs(dropped_by, unclaimed_outputs, view.kube, context)
 
-    kept_releases, rescued = _prune_releases(key, dropped.releases, step, view, context)
+    kept_releases, rescued = _prune_releases(dropped_by, dropped.releases, last_run, view, context)
 
     deleted = set(unclaimed)
     kept_objects = tuple(ref for ref in (*objects, *rescued) if ref not in deleted)
@@ -81,12 +83,18 @@ def remove_all(key: Key, dropped: ApplyIntent, context: ApplyContext) -> None:
         uninstall(release, str(key.cluster), context)
     if dropped.objects or dropped.outputs:
         kube = context.kube(str(key.cluster))
-        _delete(_applied_by(key, dropped.objects, kube, context), str(key.cluster), context)
+        objects = _keep_own_and_unmark_others(key, dropped.objects, kube, context)
+        _delete(objects, str(key.cluster), context)
         _remove_outputs(key, _unshared(key, dropped.outputs, context), kube, context)
 
 
-def _applied_by(key: Key, refs: Iterable[ObjectRef], kube: Kube, context: ApplyContext) -> list[ObjectRef]:
-    """Return the lab's objects that the step was the last to apply. Those of no lab lose its annotation."""
+def _keep_own_and_unmark_others(
+    key: Key, refs: Iterable[ObjectRef], kube: Kube, context: ApplyContext
+) -> list[ObjectRef]:
+    """Of the objects that the step was the last to apply, return those that belong to this lab.
+
+    One that belongs to no lab is the user's. It stays, and only the step's annotation is removed from it.
+    """
     owned = []
     for ref in {ref.identity: ref for ref in refs}.values():
         live = kube.get(*ref.address)

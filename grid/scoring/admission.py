@@ -1,13 +1,14 @@
 """The admission state machine: close and reopen a provider by load, with hysteresis.
 
     state              sample                                        next
-    new_and_existing   pressure >= 0.85, or none, 2 samples in a     existing_only
-                       row, and 10 s in this state
+    new_and_existing   pressure >= 0.85 or missing, 2 samples in     existing_only
+                       a row, and 10 s in this state
+    any                pressure missing, 2 samples in a row          existing_only
     existing_only      recovered: 3 samples in a row, 30 s since     new_and_existing
                        the first of them, and 10 s in this state
 
-These are the defaults of `admissionPolicy`. Recovery needs pressure <= 0.70 after an overload and < 0.85
-otherwise, so a single outlier changes nothing.
+These are the defaults of `admissionPolicy`, so a single outlier changes nothing. A sample counts as recovered
+at pressure <= 0.70 while the provider is closed as overloaded, and at < 0.85 otherwise.
 
 A limit (drained, unhealthy, expired) applies immediately. When it ends, the provider passes through
 existing_only and the hold-down before it gets new sessions. If only load keeps it closed after the
@@ -47,6 +48,9 @@ UNKNOWN = frozenset(
 # States that only healthy samples can end.
 _CLOSED_BY_SAMPLES = frozenset(
     {AdmissionReason.OVERLOADED, AdmissionReason.METRICS_MISSING, AdmissionReason.RECOVERING}
+)
+_SET_BY_LIMITS = (
+    frozenset(AdmissionReason) - _CLOSED_BY_SAMPLES - {AdmissionReason.OPEN, AdmissionReason.AWAITING_SAMPLE}
 )
 # Module-level aliases avoid slow enum attribute lookups in the hot path.
 _OPEN, _AWAITING, _OVERLOADED = (
@@ -103,7 +107,9 @@ class AdmissionState:
     """A provider's admission state and sample counters.
 
     since: when the state began, in Unix seconds.
-    bad, absent, good: consecutive samples that were overloaded or empty, empty, and healthy.
+    bad: how many samples in a row were overloaded or empty.
+    absent: how many in a row were empty.
+    good: how many in a row were healthy.
     good_since: when the healthy streak began.
     sample: the last sample's number, or None.
     released_at: when the last limit ended.
@@ -139,15 +145,19 @@ def admit(
         return _apply_limit(admitted, limit, now)
     if admitted.reason is _AWAITING:
         return admitted if sample is None else _apply_first_sample(admitted, sample, policy, now)
-    if admitted.reason is not _OPEN and admitted.reason not in _CLOSED_BY_SAMPLES:
+    limit_just_ended = admitted.reason in _SET_BY_LIMITS
+    if limit_just_ended:
         admitted = replace(admitted, released_at=now)
     if admitted.absent >= policy.failures:
         return _transition(admitted, policy.missing, AdmissionReason.METRICS_MISSING, now)
     if admitted.state is _NEW_AND_EXISTING:
         return _close_if_overloaded(admitted, policy, now)
-    admitted = _start_recovery(admitted, now)
+    if limit_just_ended:
+        admitted = _start_recovery(admitted, now)
     is_busy = admitted.bad >= policy.failures and not admitted.absent
     if is_busy and now - admitted.released_at >= policy.hold_down_s:
+        # The last limit ended a whole hold-down ago, so only load keeps it closed. Call it overloaded, which
+        # means that reopening needs the lower exit threshold.
         return _transition(admitted, _EXISTING_ONLY, _OVERLOADED, now)
     return _reopen_if_recovered(admitted, policy, now)
 
@@ -155,21 +165,35 @@ def admit(
 def _count_sample(
     admitted: AdmissionState, sample: LoadSample, policy: HysteresisPolicy, now: float
 ) -> AdmissionState:
+    """Extend the streaks that *sample* belongs to, and reset the others."""
     bad = absent = good = 0
     good_since = admitted.good_since
     # Only recovery from an overload has to reach the lower exit threshold.
     recovered = policy.exit if admitted.reason is _OVERLOADED else policy.enter
     if sample.pressure is None:
-        bad, absent = admitted.bad + 1, admitted.absent + 1
+        bad = admitted.bad + 1
+        absent = admitted.absent + 1
     elif sample.pressure >= policy.enter:
-        # Counting an excluded provider as overloaded lets sessions return, so its empty samples do not count.
+        bad = admitted.bad + 1
         is_excluded = admitted.state is Admission.NONE and admitted.reason is AdmissionReason.METRICS_MISSING
-        bad = 1 if is_excluded and admitted.absent else admitted.bad + 1
+        if is_excluded and admitted.absent:
+            # Going from excluded to overloaded lets existing sessions back in. That must take real
+            # samples, so the empty ones before this one do not count.
+            bad = 1
     elif sample.pressure <= recovered:
-        good, good_since = admitted.good + 1, good_since if admitted.good else now
-    state, reason, since = admitted.state, admitted.reason, admitted.since
+        good = admitted.good + 1
+        if good == 1:
+            good_since = now
     return AdmissionState(
-        state, reason, since, bad, absent, good, good_since, sample.number, admitted.released_at
+        admitted.state,
+        admitted.reason,
+        admitted.since,
+        bad=bad,
+        absent=absent,
+        good=good,
+        good_since=good_since,
+        sample=sample.number,
+        released_at=admitted.released_at,
     )
 
 
@@ -206,9 +230,7 @@ def _close_if_overloaded(admitted: AdmissionState, policy: HysteresisPolicy, now
 
 
 def _start_recovery(admitted: AdmissionState, now: float) -> AdmissionState:
-    """Start recovery after a limit ends, unless the provider is already waiting for healthy samples."""
-    if admitted.reason in _CLOSED_BY_SAMPLES:
-        return admitted
+    """Let existing sessions back in after a limit, and keep the healthy streak so far."""
     released = _transition(admitted, _EXISTING_ONLY, AdmissionReason.RECOVERING, now)
     return replace(released, good=admitted.good, good_since=admitted.good_since)
 
@@ -224,6 +246,4 @@ def _transition(
 ) -> AdmissionState:
     if admitted.state is state:
         return admitted if admitted.reason is reason else replace(admitted, reason=reason)
-    return AdmissionState(
-        state, reason, now, 0, admitted.absent, 0, admitted.good_since, admitted.sample, admitted.released_at
-    )
+    return replace(admitted, state=state, reason=reason, since=now, bad=0, good=0)

@@ -36,7 +36,7 @@ def forwarding(
     with closing(
         ServiceRelay(ApiSession(target.cluster, access.kubeconfig, access.context), target)
     ) as relay:
-        relay.find_pod()
+        relay.find_pod()  # fails early for a wrong Service or port; having no ready pod yet is fine
         with listen(bind, port) as listener, relay.serving(listener):
             yield bind, listener.getsockname()[1]
 
@@ -136,7 +136,8 @@ class ServiceRelay:
 
     async def _relay(self, connection: socket.socket) -> None:
         reader, writer = await asyncio.open_connection(sock=connection)
-        writer.transport.set_write_buffer_limits(0)  # so that closing loses nothing
+        # Each write waits until the buffer is empty, so the abort below discards nothing.
+        writer.transport.set_write_buffer_limits(0)
         try:
             async with AsyncExitStack() as stack:
                 await _exchange(TcpStream(reader, writer), await self._connect(stack))

@@ -2,8 +2,10 @@
 
     gateway reports ─► this site's slot ─► gossip ─► every site's slots ─► lower bound ─► overlay
 
-A site that has lost its ledger, or has an old one, takes its slots back from its peers. What they hold from
-earlier leaders cannot include what this leader saw being spent, so the two add up.
+A *source* is one gateway process, which reports a growing total. Its last report is its *baseline*, and only
+what it adds to that is new spend. A *slot* is what one site has spent for one tenant in one period.
+
+Peers echo a site's slots to it, so a site whose ledger is lost or old can take them back.
 """
 
 from __future__ import annotations
@@ -40,7 +42,8 @@ class NetworkSpend:
     exhausted: the tenants that gateways must refuse.
     witnessed: the part of this site's slots that was spent under this leader.
     read: the sources that this leader has read.
-    asks_until: when a new ledger stops waiting for an answer. Infinite until a peer is heard.
+    asks_until: how long a site with a new ledger asks its peers what it had spent. None: it is not asking.
+        Infinite: it is asking, and has heard no peer yet. Otherwise the monotonic time at which it gives up.
     """
 
     ledger: SpendLedger | None = None
@@ -110,7 +113,8 @@ def network_spend(
     local = _count_local_spend(network, observed, previous, budgets, table, sources)
     peers = _merge_peers(network, observed, table)
     answers = [gossip.held[observed.site] for gossip in peers.values() if observed.site in gossip.held]
-    if _take_back(table, answers, local.witnessed, asks=asks_until is not None):
+    has_recovered_spend = _take_back(table, answers, local.witnessed, asks=asks_until is not None)
+    if has_recovered_spend:
         _forget_unread_sources(local, _leader_since(observed))
     if asks_until is not None and peers:
         asks_until = _next_asks_until(asks_until, now, is_answered=bool(answers))
@@ -153,8 +157,10 @@ def _count_local_spend(
 ) -> _LocalSpend:
     """Add what the gateways have spent since their last reports to this site's slots."""
     reports = list(_reports(network, observed))
-    # A tenant that is new to the policy may have old spend in any report.
-    has_same_tenants = previous.micro_usd.keys() == budgets.tenants
+    # Spend is witnessed if its source started under this leader, or this leader has read it before. The
+    # second does not hold once the tenants change: the next report may add a new tenant's old spend.
+    previous_tenants = previous.micro_usd.keys()
+    has_same_tenants = previous_tenants == budgets.tenants
     read_before = previous.read if has_same_tenants else frozenset()
     leader_since = _leader_since(observed)
     started_under_leader = {report.source for report in reports if report.started_at >= leader_since}
@@ -180,8 +186,28 @@ def _merge_peers(network: GridNetwork, observed: ObservedState, table: SlotTable
     return peers
 
 
+def _take_back(table: SlotTable, answers: list[Amounts], witnessed: Amounts, *, asks: bool) -> bool:
+    """Recover what earlier leaders of this site spent from the peers' echoes. Return whether a slot rose.
+
+    An echo must come from an earlier leader if we have gossiped nothing yet (*asks*), or if it exceeds our
+    own slot. It then cannot include what we *witnessed* being spent, so the slot becomes the sum of the two.
+    Any other echo may be our own gossip and is ignored, which keeps the slot a lower bound.
+    """
+    before = dict(table.slots[table.site])
+    for answer in answers:
+        for key, echo in table.in_use(answer):
+            is_from_earlier_leader = asks or echo > before.get(key, 0)
+            if is_from_earlier_leader:
+                table.raise_to(table.site, key, echo + witnessed.get(key, 0))
+    return table.slots[table.site] != before
+
+
 def _forget_unread_sources(local: _LocalSpend, leader_since: int) -> None:
-    """Make the next report of each unread source a baseline: slots that were taken back may include it."""
+    """Forget the baselines of the gateways that this leader has not read yet.
+
+    Spend that was recovered from peers may already include what those gateways spent. Without a baseline,
+    their next report only sets a new one, so nothing counts twice.
+    """
     sources = local.sources
     for source in sources.sources.keys() - local.read:
         sources.forget(source)
@@ -259,19 +285,6 @@ def budget_statuses(network: GridNetwork, spend: NetworkSpend) -> Iterator[dict[
         entry = {"tenantId": tenant.tenant_id, "capUsd": tenant.cap_usd, "spendUsd": usd, "spendRatio": ratio}
         period = spend.periods.get(tenant.tenant_id)
         yield {**entry, "resetsAt": write_instant(period.end)} if period else entry
-
-
-def _take_back(table: SlotTable, answers: list[Amounts], witnessed: Amounts, *, asks: bool) -> bool:
-    """Raise this site's slots by what peers hold from earlier leaders, and return whether any rose.
-
-    An amount is from an earlier leader if this one has gossiped nothing yet, or never had as much.
-    """
-    before = dict(table.slots[table.site])
-    for answer in answers:
-        for key, held in table.in_use(answer):
-            if asks or held > before.get(key, 0):
-                table.raise_to(table.site, key, held + witnessed.get(key, 0))
-    return table.slots[table.site] != before
 
 
 def _micro(usd: float) -> Decimal:
