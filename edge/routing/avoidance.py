@@ -59,9 +59,17 @@ def suspects(route: Route, board: HealthBoard) -> StableIds:
 def exclusions(
     route: Route, query: RouteQuery, policy: SelectionPolicy, board: HealthBoard, now: float
 ) -> list[StableIds]:
-    """Return the sets of candidates that a request avoids, strictest first.
+    """Return the sets of candidates that a request avoids, in the order to try them.
 
     The caller tries each set, until selection finds a candidate outside it or reports that all are full.
+    There are three cases:
+
+    1. An own server may still work. Every set blocks the paid providers that rank below our servers.
+    2. Selection is by load, all own servers are busy, and load may not spill. They stay selectable, so that
+       the request queues.
+    3. Otherwise, avoid all troubled servers, then fewer, then none.
+
+    In each case, first try to avoid the servers that this tenant doubts as well.
     """
     troubles = _find_troubles(route, query, board, now)
     unable = troubles.unable

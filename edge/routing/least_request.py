@@ -1,7 +1,7 @@
 """Choose by load: the first group of equal candidates that has room, and the cheapest candidate in it.
 
     full       at its declared ceiling, or being probed         gets nothing
-    crowded    at its learned ceiling, backed up or swamped     gets work only if no candidate has room
+    crowded    at its learned ceiling, backed up or swamped     gets work as a last resort
     room       otherwise
 
 A provider gateway's refusal counts as reaching the ceiling, since it sees the requests of every edge.
@@ -36,7 +36,10 @@ _OVERFLOW_MARGIN: Final = 2
 
 
 def least_request(groups: Groups, view: LoadView, key: bytes | None, reason: Reason) -> Decision:
-    """Choose in the best group that has room. Only if none has, choose among the crowded candidates.
+    """Choose in the first group that has room: by hash for a session, and otherwise the cheapest.
+
+    If no group has room, choose a crowded candidate. One can also win in two other cases: our own server with
+    one late stream beats a spill to a third party, and a cached prompt may justify a queue that is moving.
 
     *groups* are in order of preference, and hold a paid provider only if the caller allows that. *reason*
     says what *key* stands for: a session, a prompt's prefix or nothing. A choice in a later group is a spill.

@@ -26,9 +26,12 @@ def prune(
 ) -> ApplyIntent | None:
     """Remove what a step has dropped, and return what must stay because another step may take it.
 
-    Nothing goes until it is known what all the cluster's steps declare. A Helm step may adopt an object
-    too, and a chart's objects are known only once it is rendered. So if something looks unwanted, this also
-    renders the charts that come after *last_run*, and waits if one cannot be rendered yet.
+    *dropped_by* is the step that dropped these things. *last_run* is the step that this run applied most
+    recently, which may be another.
+
+    Nothing goes until it is known what all the cluster's steps declare. A Helm chart may adopt an object too.
+    The charts up to *last_run* have already taken theirs, so only later ones can still claim any. They are
+    rendered if something looks unwanted, and pruning waits if one cannot be rendered yet.
     """
     objects = _keep_own_and_unmark_others(dropped_by, dropped.objects, view.kube, context)
     outputs = _unshared(dropped_by, dropped.outputs, context)

@@ -156,8 +156,8 @@ def admit(
         admitted = _start_recovery(admitted, now)
     is_busy = admitted.bad >= policy.failures and not admitted.absent
     if is_busy and now - admitted.released_at >= policy.hold_down_s:
-        # The last limit ended a whole hold-down ago, so only load keeps it closed. Call it overloaded, which
-        # means that reopening needs the lower exit threshold.
+        # It is closed, and real samples show overload. Call it overloaded, so that reopening needs the lower
+        # threshold. If a limit has ended lately, this waits for one hold-down.
         return _transition(admitted, _EXISTING_ONLY, _OVERLOADED, now)
     return _reopen_if_recovered(admitted, policy, now)
 

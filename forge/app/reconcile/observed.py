@@ -57,7 +57,8 @@ def observe_lab(
 
     The adapters report raw facts, which are then completed for the planner. Hashes get the lab's key, as the
     desired ones have. A server that exited has failed. Images in a registry are known from their records, and
-    a named volume learns whether `down` keeps it.
+    a named volume learns whether `down` keeps it. A cluster does not count as changed only because its
+    fingerprint was made with a key that has been lost.
     """
     recorded = {k: r for k, r in live_state.recorded.items() if not partial or k in desired}
     found: dict[Key, Observed] = {}

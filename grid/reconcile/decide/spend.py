@@ -157,8 +157,9 @@ def _count_local_spend(
 ) -> _LocalSpend:
     """Add what the gateways have spent since their last reports to this site's slots."""
     reports = list(_reports(network, observed))
-    # Spend is witnessed if its source started under this leader, or this leader has read it before. The
-    # second does not hold once the tenants change: the next report may add a new tenant's old spend.
+    # Witnessed spend certainly happened under this leader, so it may be added to an earlier leader's total.
+    # That is true of a gateway that started under this leader, and of growth since this leader last read one.
+    # If the tenants have changed, earlier reads do not count: a report may include a new tenant's old spend.
     previous_tenants = previous.micro_usd.keys()
     has_same_tenants = previous_tenants == budgets.tenants
     read_before = previous.read if has_same_tenants else frozenset()
