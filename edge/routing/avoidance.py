@@ -29,7 +29,7 @@ class _Troubles:
     busy: has lately refused requests for its load.
     doubted: this tenant met a failure there that nothing has confirmed.
     unproven: may have failed. It is doubted, awaiting a probe, or behind a circuit that requests opened.
-    shedding: busy, or has declined this request.
+    shedding: has declined this request, or is busy and has not been tried for it.
     """
 
     unable: StableIds = ()
@@ -43,7 +43,8 @@ class _Troubles:
 def is_own(candidate: Candidate, route: Route) -> bool:
     """Return whether a request to *candidate* is known to cost no money.
 
-    A static candidate need not say. Beside one that is marked `external`, that means that it is not.
+    A static candidate may be unmarked. It counts as our own if another one in its route is marked `external`.
+    With least-request, an unmarked one always does: it is given `external: false` when the route is built.
     """
     if not candidate.may_be_external:
         return True
@@ -62,19 +63,21 @@ def exclusions(
     """Return the sets of candidates that a request avoids, in the order to try them.
 
     The caller tries each set, until selection finds a candidate outside it or reports that all are full.
-    There are three cases:
+    The sets depend on whether avoiding an own server would cost money without good reason:
 
-    1. An own server may still work. Every set blocks the paid providers that rank below our servers.
-    2. Selection is by load, all own servers are busy, and load may not spill. They stay selectable, so that
-       the request queues.
-    3. Otherwise, avoid all troubled servers, then fewer, then none.
+    1. An own server has a trouble that is no reason to pay, and a paid provider ranks below our servers.
+       Every set then blocks that provider. A failure that nothing has confirmed is such a trouble. So is
+       being busy, if load may not spill and selection is not by load.
+    2. Selection is by load, load may not spill, and all own servers that work are busy. They stay
+       selectable, so that the request queues for them.
+    3. Nothing needs protecting. Avoid all troubled servers, then fewer, then none.
 
-    In each case, first try to avoid the servers that this tenant doubts as well.
+    Each case starts with stricter sets, which also avoid the servers that this tenant doubts.
     """
     troubles = _find_troubles(route, query, board, now)
     unable = troubles.unable
     busy = troubles.busy
-    # Paid providers to block, because an own server that ranks above them is only suspected or busy.
+    # `blocked` holds the paid providers of case 1, and is empty in the other cases.
     suspected_or_busy = _may_still_work(troubles, query, policy)
     blocked = _paid_in_place_of(suspected_or_busy, route, policy, unable)
 

@@ -31,7 +31,7 @@ def prune(
 
     Nothing goes until it is known what all the cluster's steps declare. A Helm chart may adopt an object too.
     The charts up to *last_run* have already taken theirs, so only later ones can still claim any. They are
-    rendered if something looks unwanted, and pruning waits if one cannot be rendered yet.
+    rendered if a dropped object is not declared elsewhere, and pruning waits if one cannot be rendered yet.
     """
     objects = _keep_own_and_unmark_others(dropped_by, dropped.objects, view.kube, context)
     outputs = _unshared(dropped_by, dropped.outputs, context)
@@ -63,9 +63,10 @@ def prune(
 def _prune_releases(
     key: Key, releases: Iterable[HelmRelease], step: StepResource, view: ClusterView, context: ApplyContext
 ) -> tuple[list[HelmRelease], list[ObjectRef]]:
-    """Uninstall the releases that no step declares. Return the others, and the objects that were rescued.
+    """Uninstall the releases that no step declares. Return the declared ones, and the rescued objects.
 
-    An object that another step declares leaves its release first, so that it outlives it.
+    An object that another step declares is rescued: it leaves its release first, so that it outlives it.
+    A release that another lab has taken is forgotten, and stays installed.
     """
     kept = []
     rescued: list[ObjectRef] = []

@@ -7,8 +7,9 @@
     existing_only      recovered: 3 samples in a row, 30 s since     new_and_existing
                        the first of them, and 10 s in this state
 
-These are the defaults of `admissionPolicy`, so a single outlier changes nothing. A sample counts as recovered
-at pressure <= 0.70 while the provider is closed as overloaded, and at < 0.85 otherwise.
+These are the defaults of `admissionPolicy`, so one outlier neither closes nor reopens a provider. Only a new
+provider's first sample decides alone. A sample counts as recovered at pressure <= 0.70 while the provider is
+closed as overloaded, and at < 0.85 otherwise.
 
 A limit (drained, unhealthy, expired) applies immediately. When it ends, the provider passes through
 existing_only and the hold-down before it gets new sessions. If only load keeps it closed after the
@@ -45,7 +46,7 @@ class AdmissionReason(StrEnum):
 UNKNOWN = frozenset(
     {AdmissionReason.AWAITING_SAMPLE, AdmissionReason.METRICS_MISSING, AdmissionReason.PENDING}
 )
-# States that only healthy samples can end.
+# States from which only healthy samples reopen a provider.
 _CLOSED_BY_SAMPLES = frozenset(
     {AdmissionReason.OVERLOADED, AdmissionReason.METRICS_MISSING, AdmissionReason.RECOVERING}
 )
@@ -138,7 +139,16 @@ def admit(
     policy: HysteresisPolicy,
     now: float,
 ) -> AdmissionState:
-    """Advance the state machine with the latest *sample*, if any. Repeating a sample only advances time."""
+    """Decide whether a provider takes new sessions, only existing ones, or none.
+
+    The latest *sample* is counted once, however often it is passed. Then the first of these rules applies:
+
+    1. A *limit*, such as a drain, sets the state whatever the load.
+    2. A new provider follows its first sample at once.
+    3. A run of samples without metrics sets the state that the policy names for that.
+    4. An open provider closes after a run of overloaded samples.
+    5. A closed provider reopens after a run of healthy samples and the hold-down.
+    """
     if sample is not None and sample.number != admitted.sample:
         admitted = _count_sample(admitted, sample, policy, now)
     if limit is not None:
@@ -230,7 +240,11 @@ def _close_if_overloaded(admitted: AdmissionState, policy: HysteresisPolicy, now
 
 
 def _start_recovery(admitted: AdmissionState, now: float) -> AdmissionState:
-    """Let existing sessions back in after a limit, and keep the healthy streak so far."""
+    """Let existing sessions back in after a limit.
+
+    The limit kept the healthy streak at zero. A healthy sample that arrives as the limit ends starts a new
+    streak, which is restored here because a change of state would reset it.
+    """
     released = _transition(admitted, _EXISTING_ONLY, AdmissionReason.RECOVERING, now)
     return replace(released, good=admitted.good, good_since=admitted.good_since)
 

@@ -39,7 +39,7 @@ class NetworkSpend:
 
     ledger: None if spend was never tracked.
     micro_usd: the lower bound by tenant, over all sites, in its current period if it has `periods`.
-    exhausted: the tenants that gateways must refuse.
+    exhausted: the tenants that gateways must refuse, as far as their names fit in an overlay.
     witnessed: the part of this site's slots that was spent under this leader.
     read: the sources that this leader has read.
     asks_until: how long a site with a new ledger asks its peers what it had spent. None: it is not asking.
@@ -190,7 +190,7 @@ def _merge_peers(network: GridNetwork, observed: ObservedState, table: SlotTable
 def _take_back(table: SlotTable, answers: list[Amounts], witnessed: Amounts, *, asks: bool) -> bool:
     """Recover what earlier leaders of this site spent from the peers' echoes. Return whether a slot rose.
 
-    An echo must come from an earlier leader if we have gossiped nothing yet (*asks*), or if it exceeds our
+    An echo is certainly from an earlier leader if we have gossiped nothing yet (*asks*), or if it exceeds our
     own slot. It then cannot include what we *witnessed* being spent, so the slot becomes the sum of the two.
     Any other echo may be our own gossip and is ignored, which keeps the slot a lower bound.
     """
@@ -299,7 +299,10 @@ def _reports(network: GridNetwork, observed: ObservedState) -> Iterator[SpendRep
 
 
 def _gossiped(network: GridNetwork, observed: ObservedState) -> Iterator[tuple[str, SpendGossip, float]]:
-    """Yield (site, gossip, when published). Spend is never undone, so only the network's GridSites count."""
+    """Yield (site, gossip, when published) for the network's GridSites.
+
+    Any other site is ignored, because spend is never undone and a false report would stay for good.
+    """
     name = network.metadata.name
     for site in (each.metadata.name for each in observed.sites_of(name)):
         if site != observed.site and (heard := observed.spend.get((name, site))):
