@@ -27,7 +27,7 @@ class _Troubles:
     unable: failing or down.
     failing_own: of those, the own servers that fail although they are up.
     busy: has lately refused requests for its load.
-    doubted: this tenant met a failure there that nothing has confirmed.
+    doubted: this tenant met a failure there that nothing has confirmed, and the request could still go there.
     unproven: may have failed. It is doubted, awaiting a probe, or behind a circuit that requests opened.
     shedding: has declined this request, or is busy and has not been tried for it.
     """
@@ -87,7 +87,7 @@ def exclusions(
         # circuit, so that the client gets that error.
         last_resorts = [] if query.circuit_open else [blocked]
     elif _only_load_would_pay(route, query, policy, troubles):
-        # No set avoids the busy own servers: while selection sees one, it queues and does not pay.
+        # Being busy excludes no own server here: while selection sees one, it queues and does not pay.
         preferred = [unable + _third_parties_to_skip(route, query, troubles)]
         last_resorts = []
     else:
@@ -138,6 +138,7 @@ def _find_troubles(route: Route, query: RouteQuery, board: HealthBoard, now: flo
         if key in query.circuit_open:
             troubles.unproven += (key,)
         elif key in query.tried:
+            # A request is only retried if it never reached the backend, so its content did not cause this.
             continue
         elif _is_least_request(query) and board.holds_requests(key):  # it waits for the probe
             troubles.unproven += (key,)

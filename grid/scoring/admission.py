@@ -146,8 +146,11 @@ def admit(
     1. A *limit*, such as a drain, sets the state whatever the load.
     2. A new provider follows its first sample at once.
     3. A run of samples without metrics sets the state that the policy names for that.
-    4. An open provider closes after a run of overloaded samples.
-    5. A closed provider reopens after a run of healthy samples and the hold-down.
+    4. An open provider closes after a run of overloaded or empty samples.
+    5. A closed provider becomes *overloaded* after a run of such samples that ends in a real one.
+    6. A closed provider reopens after a run of healthy samples and the hold-down.
+
+    A provider whose limit has just ended counts as closed, and takes existing sessions again.
     """
     if sample is not None and sample.number != admitted.sample:
         admitted = _count_sample(admitted, sample, policy, now)
@@ -166,8 +169,8 @@ def admit(
         admitted = _start_recovery(admitted, now)
     is_busy = admitted.bad >= policy.failures and not admitted.absent
     if is_busy and now - admitted.released_at >= policy.hold_down_s:
-        # It is closed, and real samples show overload. Call it overloaded, so that reopening needs the lower
-        # threshold. If a limit has ended lately, this waits for one hold-down.
+        # An overloaded provider takes existing sessions, and needs the lower threshold to reopen.
+        # If a limit has ended lately, this waits for one hold-down.
         return _transition(admitted, _EXISTING_ONLY, _OVERLOADED, now)
     return _reopen_if_recovered(admitted, policy, now)
 
