@@ -51,7 +51,8 @@ class Load:
         """Wait for *count* new requests to start and finish."""
         began_at = time.monotonic()
         deadline = began_at + 60
-        while sum(request.began_at >= began_at for request in self.requests) < count:
+        earlier = len(self.requests)  # skipped, or each poll would cost more as a long test goes on
+        while sum(request.began_at >= began_at for request in self.requests[earlier:]) < count:
             assert time.monotonic() < deadline, f"too few requests: {len(self.requests)}"
             await asyncio.sleep(0.005)
 
