@@ -40,11 +40,17 @@ async def soon(look: Callable[[], Awaitable[Any]], expected: Any) -> None:
 
 
 async def start_all(made: Grid) -> Grid:
-    """Start the operators and wait until the edge's overlay has one provider each from east and west."""
+    """Start the operators and wait until the edge's overlay has one provider each from east and west.
+
+    The sites' statuses are written beside the overlay, so wait for them too. A new leader routes to a site
+    that is not stored as Active only after it has verified that site itself.
+    """
     await asyncio.gather(made.east.start(), made.west.start(), made.control.start())
     await made.east.provide("east-a")
     await made.west.provide("west-a")
     await soon(made.told, ["gateway-east-a", "gateway-west-a"])
+    for site in (EAST, WEST):
+        await soon(partial(made.control.phase, site), "Active")
     return made
 
 
