@@ -8,12 +8,12 @@ from typing import Annotated, Any, Literal
 from pydantic import Field
 
 from grid.crd.base import Condition, Count, Duration, Metadata, Name, Ratio, ResourceModel, SecretRef, read
+from grid.crd.spend import SpendLedger
 
 KIND = "GridNetwork"
 # The default of `metricsRefreshInterval`.
 SCRAPE_EVERY_S = 15.0
 Weight = Annotated[float, Field(ge=0, le=1000)]
-Total = Annotated[int, Field(ge=0)]
 BudgetPeriod = Literal["daily", "weekly", "monthly"]
 Threshold = Annotated[int, Field(ge=1, le=100)]
 
@@ -366,46 +366,6 @@ class BudgetStatus(ResourceModel):
     spend_usd: float = Field(description="A lower bound of its spend at all sites in this period, in USD.")
     spend_ratio: float = Field(description="Spend divided by the cap; 1 means that the cap is reached.")
     resets_at: str | None = Field(default=None, description="When its period ends, in RFC 3339.")
-
-
-class SiteSpend(ResourceModel):
-    """What tenants have spent through one site's gateways, in millionths of a dollar."""
-
-    site: str = Field(description="The site's name.")
-    micro_usd: Mapping[str, Total] = Field(description="Spend by tenant, in millionths of a dollar.")
-    periods: Mapping[str, Mapping[str, Total]] | None = Field(
-        default=None, description="The part of that spend in recent periods, by period and tenant."
-    )
-    period_starts: Mapping[str, Mapping[str, Total]] | None = Field(
-        default=None, description="For a site that gossips no periods, its first total in each."
-    )
-
-
-class SpendSource(ResourceModel):
-    """The last report of one gateway process."""
-
-    source: str = Field(description="The ID of the gateway process.")
-    started_at: Total = Field(description="When the process started, in Unix seconds.")
-    micro_usd: Mapping[str, Total] = Field(description="Spend by tenant, in millionths of a dollar.")
-    read_on: Total | None = Field(
-        default=None, description="The start of the UTC day on which it was read, in Unix seconds."
-    )
-    tenants_hash: str | None = Field(
-        default=None, description="Identifies the tenants that had periods then."
-    )
-
-
-class SpendLedger(ResourceModel):
-    """The operator's record of spend, from which a new leader continues."""
-
-    sites: tuple[SiteSpend, ...] = Field(default=(), description="The spend through each site's gateways.")
-    sources: tuple[SpendSource, ...] = Field(
-        default=(), description="The reports that this site's totals include."
-    )
-    forgotten_before: Total = Field(
-        default=0,
-        description="Sources that started before this Unix time may have been dropped from the list.",
-    )
 
 
 class NetworkStatus(ResourceModel):

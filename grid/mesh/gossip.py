@@ -306,7 +306,7 @@ class GossipPublisher:
             self._records[each.provider] = known if known and same else Lww(record, revision, self.site)
         routes = write_state(Share(self._records), self.site)
         # Routes come first, and peers keep the last spend as a lower bound.
-        choices = self.spend, replace(self.spend, held={})
+        choices = self.spend, replace(self.spend, receipts={}), replace(self.spend, held={}, receipts={})
         spend = next((each for each in choices if len(with_spend(routes, each)) <= MAX_STATE), NO_SPEND)
         room = MAX_STATE - len(with_spend(routes, spend))
         published = [each for each in capacities if each.provider in self._records]

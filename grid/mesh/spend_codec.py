@@ -24,6 +24,29 @@ _ByPeriod = dict[Word, dict[Name, Count]]
 _ALL_TIME_FIELD: Final = 5
 
 
+class Stamp(msgspec.Struct, frozen=True, order=True, array_like=True):
+    """Identifies one version of a site's totals, by that site's own clock.
+
+    leader_since: when the leader that counted them started, in Unix seconds.
+    counted_at_ms: when they last changed. They include no later spend.
+    """
+
+    leader_since: Count
+    counted_at_ms: Count
+
+    @property
+    def counted_at(self) -> int:
+        return self.counted_at_ms // 1000
+
+
+@dataclass(frozen=True, slots=True)
+class Receipt:
+    """The last totals that a peer heard from one leader of a site."""
+
+    stamp: Stamp
+    cents: Amounts
+
+
 @dataclass(frozen=True, slots=True)
 class SpendGossip:
     """What one site says about spend, in cents.
@@ -32,12 +55,18 @@ class SpendGossip:
     held: what it knows was spent at other sites, where someone may have lost that.
     asks: it has a new ledger, and withholds `cents` until a peer answers in `held`.
     extended: False for an operator that knows only all-time `cents`, or tracks no spend.
+    stamp: the version of `cents`. None for an operator of 0.3.0 or earlier.
+    receipts: by site, what that site's earlier leaders last said.
+    taken: the receipts that peers offer to this site, and that `cents` now includes.
     """
 
     cents: Amounts = field(default_factory=dict)
     held: Mapping[str, Amounts] = field(default_factory=dict)
     asks: bool = False
     extended: bool = False
+    stamp: Stamp | None = None
+    receipts: Mapping[str, tuple[Receipt, ...]] = field(default_factory=dict)
+    taken: frozenset[Stamp] = frozenset()
 
 
 NO_SPEND: Final = SpendGossip()
@@ -47,6 +76,9 @@ class _Extension(msgspec.Struct, omit_defaults=True):
     periods: _ByPeriod
     held: dict[Name, _ByPeriod] = {}
     asks: bool = False
+    stamp: Stamp | None = None
+    receipts: dict[Name, list[tuple[Stamp, _ByPeriod]]] = {}
+    taken: list[Stamp] = []
 
 
 _fields = msgpack.Decoder(list[msgspec.Raw])
@@ -61,7 +93,10 @@ def with_spend(state: bytes, spend: SpendGossip) -> bytes:
     fields[_ALL_TIME_FIELD] = periods.pop(ALL_TIME, {})
     if spend.extended:
         held = {site: by_period(amounts) for site, amounts in sorted(spend.held.items())}
-        fields.append(_Extension(periods, held, spend.asks))
+        receipts = {}
+        for site, offered in sorted(spend.receipts.items()):
+            receipts[site] = [(each.stamp, by_period(each.cents)) for each in offered]
+        fields.append(_Extension(periods, held, spend.asks, spend.stamp, receipts, sorted(spend.taken)))
     return msgpack.encode(fields)
 
 
@@ -74,10 +109,23 @@ def read_spend(state: bytes) -> SpendGossip | None:
         return None
     for raw in fields[_ALL_TIME_FIELD + 1 :]:
         with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-            found = _extension.decode(raw)
-            held = {site: by_key(amounts) for site, amounts in found.held.items()}
-            return SpendGossip(by_key(found.periods | all_time), held, found.asks, extended=True)
+            return _extended(_extension.decode(raw), all_time)
     return SpendGossip(by_key(all_time))
+
+
+def _extended(extension: _Extension, all_time: _ByPeriod) -> SpendGossip:
+    receipts = {}
+    for site, offered in extension.receipts.items():
+        receipts[site] = tuple(Receipt(stamp, by_key(cents)) for stamp, cents in offered)
+    return SpendGossip(
+        cents=by_key(extension.periods | all_time),
+        held={site: by_key(amounts) for site, amounts in extension.held.items()},
+        asks=extension.asks,
+        extended=True,
+        stamp=extension.stamp,
+        receipts=receipts,
+        taken=frozenset(extension.taken),
+    )
 
 
 def by_period(amounts: Amounts) -> dict[str, dict[str, int]]:

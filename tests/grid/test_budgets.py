@@ -190,3 +190,19 @@ async def test_a_budget_holds_through_restarts_and_a_partition(tmp_path: Path) -
         await east.budget(20)
         await soon(east.ask, "ok")
         await soon(west.spent, 15)
+
+        # A site that loses its ledger while apart, and then restarts, adds its old spend to its new.
+        await made.west.sever([made.east.address])
+        await made.east.operator.stop()
+        await east.restart_gateway()
+        await made.east.client.delete(GRID_NETWORK, "production")
+        await east.budget(20)
+        await made.east.start()
+        await soon(east.spent, 0)
+        await soon(east.ask, "ok")
+        await soon(east.spent, 1)
+        await made.east.operator.stop()
+        await made.east.start()
+        await made.west.sever([])
+        for site in sites:
+            await soon(site.spent, 16)

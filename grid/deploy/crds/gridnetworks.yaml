@@ -829,6 +829,81 @@ spec:
                     type: integer
                     minimum: 0
                     default: 0
+                  recovery:
+                    description: What lets a site add its spend from before a lost ledger to its spend since.
+                    type: object
+                    properties:
+                      recent:
+                        description: This site's latest spend, by time.
+                        type: array
+                        default: []
+                        items:
+                          description: A part of this site's spend, and the earliest time at which it can have happened.
+                          type: object
+                          required:
+                          - since
+                          - microUsd
+                          properties:
+                            since:
+                              description: None of it was spent before this Unix time.
+                              type: integer
+                              minimum: 0
+                            microUsd:
+                              description: Millionths of a dollar by period and tenant. The empty period is all
+                                time.
+                              type: object
+                              additionalProperties:
+                                type: object
+                                additionalProperties:
+                                  type: integer
+                                  minimum: 0
+                      readSince:
+                        description: By gateway process, when the last leader that read it started, in Unix seconds.
+                        type: object
+                        additionalProperties:
+                          type: integer
+                          minimum: 0
+                      tenantsHash:
+                        description: Identifies the tenants that those reads counted.
+                        type: string
+                        default: ''
+                      receipts:
+                        description: The totals that other sites get back after a change of leader.
+                        type: array
+                        default: []
+                        items:
+                          description: The last totals that one leader of another site gossiped.
+                          type: object
+                          required:
+                          - site
+                          - leaderSince
+                          - countedAtMs
+                          - cents
+                          properties:
+                            site:
+                              description: The site's name.
+                              type: string
+                            leaderSince:
+                              description: When that leader started, in Unix seconds.
+                              type: integer
+                              minimum: 0
+                            countedAtMs:
+                              description: When its totals last changed, in Unix milliseconds.
+                              type: integer
+                              minimum: 0
+                            cents:
+                              description: Cents by period and tenant. The empty period is all time.
+                              type: object
+                              additionalProperties:
+                                type: object
+                                additionalProperties:
+                                  type: integer
+                                  minimum: 0
+                      asks:
+                        description: Whether the ledger is new, and awaits an answer from a peer.
+                        type: boolean
+                        default: false
+                    nullable: true
                 nullable: true
               conditions:
                 description: Ready, and the checks of gateways, candidates, the spec and the mesh.

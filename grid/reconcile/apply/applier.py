@@ -29,8 +29,9 @@ from grid.reconcile.actions import (
     WriteStatus,
     WriteTopology,
 )
-from grid.reconcile.apply.manifests import KINDS, event, site
+from grid.reconcile.apply.manifests import event, site
 from grid.reconcile.apply.overlay import apply_overlay
+from grid.reconcile.apply.statuses import StatusWriter
 from grid.reconcile.apply.topology import PodRefresher, apply_topology
 from grid.reconcile.observe.observer import Observer
 
@@ -62,6 +63,7 @@ class ActionApplier:
     clock_offset: Callable[[], float] = lambda: 0.0
     write_errors: dict[tuple[str, str], str] = field(default_factory=dict)
     _pods: PodRefresher = field(default_factory=PodRefresher)
+    _statuses: StatusWriter = field(default_factory=StatusWriter)
     _waits: dict[str, tuple[Backoff, float]] = field(default_factory=dict)
 
     async def apply(self, actions: Iterable[Action]) -> bool:
@@ -125,9 +127,8 @@ class ActionApplier:
 
     async def _execute(self, action: Action) -> None:
         match action:
-            case WriteStatus(kind=kind, name=name, status=status):
-                document = {"metadata": {"name": name}, "status": dict(status)}
-                self._record_write(kind, await self.kube.apply(KINDS[kind], document, "status"))
+            case WriteStatus():
+                self._record_write(action.kind, await self._statuses.write(self.kube, action))
             case WriteOverlay():
                 self._configmap_written(action, await apply_overlay(self.kube, action))
                 fields = {"network": action.network, "gateway": action.gateway, "revision": action.revision}

@@ -5,13 +5,12 @@
 A *source* is one gateway process, which reports a growing total. Its last report is its *baseline*, and only
 what it adds to that is new spend. A *slot* is what one site has spent for one tenant in one period.
 
-Peers echo a site's slots to it, so a site whose ledger is lost or old can take them back.
+A site whose ledger is lost or old takes its spend back from its peers; see `budgets.recovery`.
 """
 
 from __future__ import annotations
 
 import math
-from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from decimal import Decimal
@@ -20,11 +19,15 @@ from typing import Any, Final
 from grid.contract.instants import write_instant
 from grid.contract.overlay import is_identifier
 from grid.contract.status import SpendReport
-from grid.crd.network import BudgetPeriod, BudgetPolicy, GridNetwork, SpendLedger
-from grid.crdt.gcounter import GCounter
+from grid.crd.network import BudgetPeriod, BudgetPolicy, GridNetwork
+from grid.crd.spend import SpendLedger, SpendRecovery
+from grid.crdt.gcounter import LIMIT, GCounter
 from grid.crdt.snapshot import MAX_TENANTS
-from grid.mesh.spend_codec import ALL_TIME, NO_SPEND, Amounts, SpendGossip, SpendKey
+from grid.mesh.spend_codec import ALL_TIME, NO_SPEND, Amounts, SpendGossip, SpendKey, Stamp
+from grid.reconcile.decide.budgets.history import SpendHistory
 from grid.reconcile.decide.budgets.periods import LAG_S, Period, period_at
+from grid.reconcile.decide.budgets.receipts import ReceiptTable
+from grid.reconcile.decide.budgets.recovery import take_back, usable_answers
 from grid.reconcile.decide.budgets.slots import MICRO_PER_CENT, SlotTable
 from grid.reconcile.decide.budgets.sources import SourceTable
 from grid.reconcile.observed_state import ObservedState
@@ -40,8 +43,6 @@ class NetworkSpend:
     ledger: None if spend was never tracked.
     micro_usd: the lower bound by tenant, over all sites, in its current period if it has `periods`.
     exhausted: the tenants that gateways must refuse, as far as their names fit in an overlay.
-    witnessed: the part of this site's slots that was spent under this leader.
-    read: the sources that this leader has read.
     asks_until: how long a site with a new ledger asks its peers what it had spent. None: it is not asking.
         Infinite: it is asking, and has heard no peer yet. Otherwise the monotonic time at which it gives up.
     """
@@ -51,8 +52,6 @@ class NetworkSpend:
     gossip: SpendGossip = NO_SPEND
     exhausted: frozenset[str] = frozenset()
     periods: Mapping[str, Period] = field(default_factory=dict)
-    witnessed: Amounts = field(default_factory=dict)
-    read: frozenset[str] = frozenset()
     asks_until: float | None = None
 
 
@@ -76,12 +75,13 @@ class _Budgets:
 
 
 @dataclass(frozen=True, slots=True)
-class _LocalSpend:
-    """The result of reading this site's gateways. `witnessed` and `read` are as in NetworkSpend."""
+class _OpenLedger:
+    """The parts of a ledger, while one reconcile updates them."""
 
+    table: SlotTable
     sources: SourceTable
-    witnessed: Amounts
-    read: frozenset[str]
+    history: SpendHistory
+    receipts: ReceiptTable
 
 
 def network_spend(
@@ -93,33 +93,60 @@ def network_spend(
     asks its peers what it had spent. It asks until one answers, or for a while after it first hears one.
     """
     previous = previous or NetworkSpend()
-    ledger = previous.ledger
-    if ledger is None and network.status is not None:
-        ledger = network.status.spend_ledger
+    stored = previous.ledger
+    if stored is None and network.status is not None:
+        stored = network.status.spend_ledger
     policy = network.spec.budget_policy
     if policy is None or not policy.tracks_spend:
-        return NetworkSpend(ledger)
+        return NetworkSpend(stored)
     asks_until = previous.asks_until
-    if ledger is None:
-        ledger = SpendLedger()
+    if stored is None:
+        stored = SpendLedger(recovery=SpendRecovery(asks=True))
+    is_new_leader = previous.gossip.stamp is None
+    if is_new_leader and stored.recovery is not None and stored.recovery.asks:
         asks_until = math.inf
 
     unix_now = now + observed.clock_offset_s
     budgets = _tracked_budgets(policy, unix_now)
-    table = SlotTable(observed.site, budgets.periods, budgets.counters())
-    table.load(ledger.sites)
-    sources = _load_sources(ledger, budgets, table, unix_now)
+    ledger = _open(stored, budgets, observed, previous.gossip.stamp, unix_now)
+    table = ledger.table
+    leader_since = ledger.history.leader_since
+    reports = list(_reports(network, observed))
+    _count_local_spend(ledger, reports, unix_now)
+    peers = _merge_peers(network, observed, ledger)
 
-    local = _count_local_spend(network, observed, previous, budgets, table, sources)
-    peers = _merge_peers(network, observed, table)
-    answers = [gossip.held[observed.site] for gossip in peers.values() if observed.site in gossip.held]
-    has_recovered_spend = _take_back(table, answers, local.witnessed, asks=asks_until is not None)
-    if has_recovered_spend:
-        _forget_unread_sources(local, _leader_since(observed))
+    was_asking = asks_until is not None
+    answers = usable_answers(observed.site, peers.values(), leader_since, unix_now, asks=was_asking)
+    take_back(table, ledger.sources, ledger.history, answers, asks=was_asking)
+    if ledger.sources.forgotten_before > stored.forgotten_before:
+        # From now on, the first report of a gateway that the ledger does not list only sets its baseline.
+        # Idle gateways are not listed, so read them again while they still report zero.
+        _count_local_spend(ledger, reports, unix_now)
     if asks_until is not None and peers:
-        asks_until = _next_asks_until(asks_until, now, is_answered=bool(answers))
+        asks_until = _next_asks_until(asks_until, now, is_answered=bool(answers.echoes))
     table.drop_old_periods()
-    return _result(policy, budgets, table, local, peers, asks_until)
+
+    is_asking = asks_until is not None
+    # While it asks, a site gossips no spend, so whatever its peers hold is from earlier leaders.
+    cents = {} if is_asking else _whole_cents(table.slots[table.site], budgets.tenants)
+    gossip = SpendGossip(
+        cents=cents,
+        held=table.held(peers),
+        asks=is_asking,
+        extended=True,
+        stamp=_stamp(previous.gossip, cents, ledger.history, unix_now),
+        receipts=ledger.receipts.offered(peers),
+        taken=frozenset(receipt.stamp for receipt in answers.receipts),
+    )
+    totals = {tenant: _total(table, budgets.capped_counter(tenant)) for tenant in budgets.tenants}
+    return NetworkSpend(
+        ledger=_close(ledger, reports, asks=is_asking),
+        micro_usd=totals,
+        gossip=gossip,
+        exhausted=_exhausted_tenants(policy, totals),
+        periods=budgets.periods,
+        asks_until=asks_until,
+    )
 
 
 def _tracked_budgets(policy: BudgetPolicy, unix_now: float) -> _Budgets:
@@ -134,6 +161,24 @@ def _tracked_budgets(policy: BudgetPolicy, unix_now: float) -> _Budgets:
     return _Budgets(tenants, kinds, periods)
 
 
+def _open(
+    stored: SpendLedger, budgets: _Budgets, observed: ObservedState, stamp: Stamp | None, unix_now: float
+) -> _OpenLedger:
+    """Load a ledger. *stamp* is the last that this leader gossiped, or None in its first reconcile."""
+    table = SlotTable(observed.site, budgets.periods, budgets.counters())
+    table.load(stored.sites)
+    sources = _load_sources(stored, budgets, table, unix_now)
+    recovery = stored.recovery or SpendRecovery()
+    if stamp is None:
+        leader_since = int(observed.started_at + observed.clock_offset_s)
+        history = SpendHistory.load(recovery, leader_since, budgets.tenants)
+        history.drop_future()
+    else:
+        # Peers know a leader by its start, so that must not move when the clock is set.
+        history = SpendHistory.load(recovery, stamp.leader_since, budgets.tenants)
+    return _OpenLedger(table, sources, history, ReceiptTable(recovery.receipts, table.keys))
+
+
 def _load_sources(ledger: SpendLedger, budgets: _Budgets, table: SlotTable, unix_now: float) -> SourceTable:
     by_id = {each.source: each for each in ledger.sources}
     # A tenant that leaves the policy keeps its baselines, in case it comes back.
@@ -142,77 +187,27 @@ def _load_sources(ledger: SpendLedger, budgets: _Budgets, table: SlotTable, unix
     return SourceTable(by_id, ledger.forgotten_before, counted, budgets.period_kinds, unix_now)
 
 
-def _leader_since(observed: ObservedState) -> int:
-    """Return when this leader started, in Unix seconds."""
-    return int(observed.started_at + observed.clock_offset_s)
-
-
-def _count_local_spend(
-    network: GridNetwork,
-    observed: ObservedState,
-    previous: NetworkSpend,
-    budgets: _Budgets,
-    table: SlotTable,
-    sources: SourceTable,
-) -> _LocalSpend:
+def _count_local_spend(ledger: _OpenLedger, reports: list[SpendReport], unix_now: float) -> None:
     """Add what the gateways have spent since their last reports to this site's slots."""
-    reports = list(_reports(network, observed))
-    # Witnessed spend certainly happened under this leader, so it may be added to an earlier leader's total.
-    # That is true of a gateway that started under this leader, and of growth since this leader last read one.
-    # If the tenants have changed, earlier reads do not count: a report may include a new tenant's old spend.
-    previous_tenants = previous.micro_usd.keys()
-    has_same_tenants = previous_tenants == budgets.tenants
-    read_before = previous.read if has_same_tenants else frozenset()
-    leader_since = _leader_since(observed)
-    started_under_leader = {report.source for report in reports if report.started_at >= leader_since}
-
+    table = ledger.table
     own_slots = table.slots[table.site]
-    witnessed = Counter(previous.witnessed)
-    added = sources.collect(reports)
-    for source, amounts in added.items():
-        is_spent_under_leader = source in read_before or source in started_under_leader
-        for counter, amount in amounts.items():
+    by_source = {report.source: report for report in reports}
+    for source, added in ledger.sources.collect(reports).items():
+        ledger.history.record(by_source[source], added, unix_now)
+        for counter, amount in added.items():
             table.raise_to(table.site, counter, own_slots.get(counter, 0) + amount)
-            witnessed[counter] += amount if is_spent_under_leader else 0
-    still_known = read_before & sources.sources.keys()
-    return _LocalSpend(sources, witnessed, frozenset(added) | still_known)
 
 
-def _merge_peers(network: GridNetwork, observed: ObservedState, table: SlotTable) -> dict[str, SpendGossip]:
-    """Raise other sites' slots to what they gossip, and return that gossip by site."""
+def _merge_peers(
+    network: GridNetwork, observed: ObservedState, ledger: _OpenLedger
+) -> dict[str, SpendGossip]:
+    """Raise other sites' slots and receipts to what they gossip, and return that gossip by site."""
     peers = {}
     for site, gossip, published_at in _gossiped(network, observed):
-        table.merge(site, gossip, published_at + observed.clock_offset_s)
+        ledger.table.merge(site, gossip, published_at + observed.clock_offset_s)
+        ledger.receipts.merge(site, gossip)
         peers[site] = gossip
     return peers
-
-
-def _take_back(table: SlotTable, answers: list[Amounts], witnessed: Amounts, *, asks: bool) -> bool:
-    """Recover what earlier leaders of this site spent from the peers' echoes. Return whether a slot rose.
-
-    An echo is certainly from an earlier leader if we have gossiped nothing yet (*asks*), or if it exceeds our
-    own slot. It then cannot include what we *witnessed* being spent, so the slot becomes the sum of the two.
-    Any other echo may be our own gossip and is ignored, which keeps the slot a lower bound.
-    """
-    before = dict(table.slots[table.site])
-    for answer in answers:
-        for key, echo in table.in_use(answer):
-            is_from_earlier_leader = asks or echo > before.get(key, 0)
-            if is_from_earlier_leader:
-                table.raise_to(table.site, key, echo + witnessed.get(key, 0))
-    return table.slots[table.site] != before
-
-
-def _forget_unread_sources(local: _LocalSpend, leader_since: int) -> None:
-    """Forget the baselines of the gateways that this leader has not read yet.
-
-    Spend that was recovered from peers may already include what those gateways spent. Without a baseline,
-    their next report only sets a new one, so nothing counts twice.
-    """
-    sources = local.sources
-    for source in sources.sources.keys() - local.read:
-        sources.forget(source)
-    sources.forgotten_before = max(sources.forgotten_before, leader_since)
 
 
 def _next_asks_until(asks_until: float, now: float, *, is_answered: bool) -> float | None:
@@ -222,32 +217,32 @@ def _next_asks_until(asks_until: float, now: float, *, is_answered: bool) -> flo
     return min(asks_until, now + LAG_S)
 
 
-def _result(
-    policy: BudgetPolicy,
-    budgets: _Budgets,
-    table: SlotTable,
-    local: _LocalSpend,
-    peers: Mapping[str, SpendGossip],
-    asks_until: float | None,
-) -> NetworkSpend:
-    totals = {tenant: _total(table, budgets.capped_counter(tenant)) for tenant in budgets.tenants}
-    own_slots = table.slots[table.site]
-    is_asking = asks_until is not None
-    # While it asks, a site gossips no spend, so whatever its peers hold is from earlier leaders.
-    cents = {} if is_asking else _whole_cents(own_slots, budgets.tenants)
-    return NetworkSpend(
-        ledger=SpendLedger(
-            sites=table.stored(),
-            sources=tuple(local.sources.sources.values()),
-            forgotten_before=local.sources.forgotten_before,
+def _stamp(previous: SpendGossip, cents: Amounts, history: SpendHistory, unix_now: float) -> Stamp:
+    """Return the stamp for *cents*. It changes only with them, so an idle site has nothing new to gossip."""
+    if previous.stamp is not None and cents == previous.cents:
+        return previous.stamp
+    # A successor adds the spend of leaders and gateways that started after the stamp. So the stamp must not
+    # precede the start of any whose spend is in *cents*, even if their clocks were ahead of this machine's.
+    counted_at_ms = int(1000 * max(unix_now, history.latest_start))
+    if previous.stamp is not None:
+        counted_at_ms = max(counted_at_ms, previous.stamp.counted_at_ms + 1)
+    return Stamp(history.leader_since, min(counted_at_ms, LIMIT))
+
+
+def _close(ledger: _OpenLedger, reports: list[SpendReport], *, asks: bool) -> SpendLedger:
+    """Return the ledger as the status stores it."""
+    running = {report.source for report in reports}
+    return SpendLedger(
+        sites=ledger.table.stored(),
+        sources=tuple(ledger.sources.sources.values()),
+        forgotten_before=ledger.sources.forgotten_before,
+        recovery=SpendRecovery(
+            recent=ledger.history.stored_spend(ledger.table.keys),
+            read_since=ledger.history.stored_reads(running),
+            tenants_hash=ledger.history.tenants_hash,
+            receipts=ledger.receipts.stored(),
+            asks=asks,
         ),
-        micro_usd=totals,
-        gossip=SpendGossip(cents, table.held(peers), is_asking, extended=True),
-        exhausted=_exhausted_tenants(policy, totals),
-        periods=budgets.periods,
-        witnessed={counter: amount for counter, amount in local.witnessed.items() if counter in own_slots},
-        read=local.read,
-        asks_until=asks_until,
     )
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from grid.contract.status import MAX_MICRO_USD
-from grid.crd.network import SiteSpend
+from grid.crd.spend import SiteSpend
 from grid.mesh.spend_codec import ALL_TIME, Amounts, SpendGossip, SpendKey, by_key, by_period
 from grid.reconcile.decide.budgets.periods import LAG_S, Period
 from grid.reconcile.decide.budgets.sources import MAX_ENTRIES

@@ -15,7 +15,8 @@ from functools import cached_property
 from typing import Final
 
 from grid.contract.status import SpendReport
-from grid.crd.network import BudgetPeriod, SpendSource
+from grid.crd.network import BudgetPeriod
+from grid.crd.spend import SpendSource
 from grid.mesh.spend_codec import ALL_TIME, SpendKey
 from grid.reconcile.decide.budgets.periods import LAG_S, period_at
 
@@ -102,8 +103,11 @@ class SourceTable:
         """The `read_on` and `tenants_hash` of a report read now. Whole days keep status writes rare."""
         if not self.periods:
             return None, None
-        tenants = hashlib.sha256("\n".join(sorted(self.periods)).encode()).hexdigest()[:16]
-        return period_at("daily", self.now - LAG_S).start, tenants
+        return period_at("daily", self.now - LAG_S).start, hash_tenants(self.periods)
+
+
+def hash_tenants(tenants: Collection[str]) -> str:
+    return hashlib.sha256("\n".join(sorted(tenants)).encode()).hexdigest()[:16]
 
 
 def _fits(sources: Collection[SpendSource], more: int = 0) -> bool:

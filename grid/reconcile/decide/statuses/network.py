@@ -92,7 +92,7 @@ def network_status(
     }
     if summary.spend.ledger is not None:
         status["spendLedger"] = summary.spend.ledger.model_dump(mode="json", by_alias=True, exclude_none=True)
-    if network.status is None or NetworkStatus.model_validate(status) != network.status:
+    if network.status is None or _has_changed(NetworkStatus.model_validate(status), network.status):
         yield WriteStatus("GridNetwork", network.metadata.name, status)
         if before.phase != phase:
             note = f"{before.phase} to {phase}"
@@ -101,6 +101,14 @@ def network_status(
         if outcome.write is not None and outcome.write.restored:
             note = f"restored {outcome.write.namespace}/{outcome.write.name} after an external change"
             yield event(network, "GridNetwork", "OverlayRestored", note, warning=True)
+
+
+def _has_changed(status: NetworkStatus, stored: NetworkStatus) -> bool:
+    """Compare statuses. A missing `recovery` alone is no change, because the API may have refused it."""
+    if status.spend_ledger and stored.spend_ledger and stored.spend_ledger.recovery is None:
+        ledger = status.spend_ledger.model_copy(update={"recovery": None})
+        status = status.model_copy(update={"spend_ledger": ledger})
+    return status != stored
 
 
 def network_phase(site_states: Mapping[str, SiteState]) -> str:

@@ -1,116 +1,19 @@
-"""Budgets start again each period and survive a lost ledger, over sites that gossip real payloads."""
+"""Budgets start again each period, over sites that gossip real payloads."""
 
 import os
 import subprocess
 import sys
-from dataclasses import dataclass, field, replace
-from datetime import datetime
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 from msgspec import msgpack
 
-from grid.crd.network import NetworkStatus, SpendLedger, read_network
-from grid.crd.site import read_site
-from grid.mesh.gossip import GossipPublisher, GossipReceiver, LocalSiteInfo
+from grid.crd.network import SpendLedger
 from grid.mesh.spend_codec import ALL_TIME, SpendGossip, read_spend
-from grid.reconcile.decide.budgets.periods import DAY_S, LAG_S, period_at
-from grid.reconcile.decide.spend import network_spend
-from grid.reconcile.observed_state import ObservedState
-from grid.swim.messages import FactReceived, Lane
+from grid.reconcile.decide.budgets.periods import DAY_S, period_at
 from tests.grid.reconcile.decide.test_spend import USD, report, reporting
 from tests.kit import release
-from tests.kit.resources import gateway, network, site
+from tests.kit.spend_mesh import MIDNIGHT, Mesh, at, policy
 from tests.kit.worlds import lab, settle
-
-
-def at(text):
-    return datetime.fromisoformat(f"{text}Z").timestamp()
-
-
-MIDNIGHT = at("2027-01-01T00:00")
-SITES = tuple(read_site(site(name)) for name in "abc")
-
-
-def policy(period, *others):
-    tenants = [{"tenantId": name, "capUsd": 10, "period": period} for name in others or ["acme"]]
-    return {"mode": "enforce", "tenants": tenants}
-
-
-@dataclass
-class Site:
-    """An operator and its one gateway. `old` gossips as 0.2.0 does."""
-
-    name: str
-    budgets: dict
-    skew_s: float = 0
-    old: bool = False
-    leader_since: float = 0
-    process: object = None
-    stored: object = None
-    memory: object = None
-    heard: GossipReceiver = field(default_factory=lambda: GossipReceiver("production"))
-
-    def reconcile(self, now):
-        made = read_network(network("production", gateway(), budgetPolicy=self.budgets))
-        made = made.model_copy(update={"status": NetworkStatus(spend_ledger=self.stored)})
-        spend = {("production", name): each for name, each in self.heard.spend.items()}
-        observed = ObservedState(
-            self.name, sites=SITES, spend=spend, started_at=self.leader_since, clock_offset_s=self.skew_s
-        )
-        self.memory = network_spend(made, reporting(observed, self.process), self.memory, now)
-        self.stored = SpendLedger.model_validate(self.memory.ledger.model_dump(exclude_none=True))
-
-    def state(self, now):
-        gossip = self.memory.gossip
-        if self.old:
-            gossip = SpendGossip({key: n for key, n in gossip.cents.items() if key[0] == ALL_TIME})
-        return dict(GossipPublisher(self.name, spend=gossip).due([], LocalSiteInfo(), 1, now))[Lane.STATE]
-
-
-class Mesh:
-    def __init__(self, period, now=MIDNIGHT - 600, names="ab", **each):
-        self.now, self.revision, self.cut = now, 0, set()
-        self.sites = {name: Site(name, policy(period), **each.get(name, {})) for name in names}
-        for name in names:
-            self.restart_gateway(name)
-            self.sites[name].leader_since = self.now
-        self.run()
-
-    def restart_gateway(self, name):
-        self.now += 1
-        self.sites[name].process = report(
-            f"{name}{self.now}", int(self.now + self.sites[name].skew_s), acme=0
-        )
-
-    def restart_operator(self, name, stored):
-        self.now += 1
-        site = self.sites[name]
-        site.memory, site.stored, site.leader_since = None, stored, self.now
-        site.heard = GossipReceiver("production")
-
-    def spend(self, name, dollars):
-        self.sites[name].process.micro_usd["acme"] += dollars * USD
-
-    def run(self, until=None, rounds=4):
-        """Gossip for a few seconds, and return the dollars that each site counts."""
-        self.now = until or self.now
-        for _ in range(rounds):
-            self.now, self.revision = self.now + 1, self.revision + 1
-            for one in self.sites.values():
-                one.reconcile(self.now)
-                fact = FactReceived(
-                    origin=one.name,
-                    lane=Lane.STATE,
-                    revision=self.revision,
-                    payload=one.state(self.now),
-                    changed=True,
-                )
-                for other in self.sites.values():
-                    if other is not one and not self.cut & {one.name, other.name}:
-                        other.heard.handle(fact, 0, self.now)
-        return [each.memory.micro_usd["acme"] / USD for each in self.sites.values()]
 
 
 @pytest.mark.parametrize(
@@ -197,7 +100,8 @@ def test_a_ledger_of_0_2_0_keeps_its_totals_when_a_period_is_set_and_removed():
     mesh.restart_operator("a", SpendLedger.model_validate(stored))
     mesh.spend("a", 4)
     assert mesh.run() == [8]
-    assert mesh.sites["a"].stored.model_dump(mode="json", by_alias=True, exclude_none=True) == stored
+    ledger = mesh.sites["a"].stored
+    assert ledger.model_dump(mode="json", by_alias=True, exclude_none=True, exclude={"recovery"}) == stored
     mesh.sites["a"].budgets = policy("monthly")
     mesh.spend("a", 1)
     assert mesh.run() == [1]
@@ -222,114 +126,6 @@ def test_the_periods_of_an_older_peer_are_inferred_shared_and_returned_after_its
     mesh.run()
     mesh.spend("c", 1)
     assert mesh.run() == [3, 3, 3]
-
-
-def test_a_new_ledger_stops_waiting_for_peers_that_never_answer():
-    mesh = Mesh(None, b={"old": True})
-    mesh.spend("a", 1)
-    assert mesh.run() == [1, 0]
-    assert mesh.run(mesh.now + LAG_S) == [1, 1]
-
-
-@pytest.mark.parametrize("period", [None, "monthly"])
-@pytest.mark.parametrize("new_gateway", [False, True])
-@pytest.mark.parametrize(("backup", "apart", "after"), [(False, False, 3), (False, True, 8), (True, True, 3)])
-def test_a_site_takes_its_spend_back(period, new_gateway, backup, apart, after):
-    mesh = Mesh(period)
-    stored = mesh.sites["a"].stored if backup else None
-    mesh.spend("a", 6)
-    mesh.run()
-    mesh.restart_operator("a", stored)
-    if new_gateway:
-        mesh.restart_gateway("a")
-    mesh.cut = {"a"} if apart else set()
-    mesh.run()
-    mesh.spend("a", after)
-    mesh.run(mesh.now + 60)
-    mesh.cut = set()
-    assert mesh.run() == [6 + after] * 2
-
-
-def test_a_gateway_that_is_read_after_the_peers_answer_is_not_counted_twice():
-    mesh = Mesh(None)
-    mesh.spend("a", 6)
-    mesh.run()
-    mesh.restart_operator("a", None)
-    site, process = mesh.sites["a"], mesh.sites["a"].process
-    site.process = report("idle")
-    assert mesh.run() == [6, 6]
-    site.process = process
-    assert mesh.run() == [6, 6]
-
-
-@pytest.mark.parametrize("period", [None, "monthly"])
-def test_a_new_gateway_that_starts_before_the_operator_loses_none_of_its_first_spend(period):
-    mesh = Mesh(period)
-    mesh.spend("a", 6)
-    mesh.run()
-    mesh.restart_gateway("a")
-    mesh.restart_operator("a", None)
-    assert mesh.run() == [6, 6]
-    mesh.spend("a", 3)
-    assert mesh.run() == [9, 9]
-
-
-def test_the_spend_of_a_site_that_is_gone_comes_back_too():
-    mesh = Mesh("monthly", names="abc")
-    mesh.spend("c", 4)
-    mesh.run()
-    del mesh.sites["c"], mesh.sites["b"].heard.spend["c"]
-    mesh.restart_operator("a", None)
-    assert mesh.run() == [4, 4]
-    assert [each.memory.gossip.held for each in mesh.sites.values()] == [{}, {}]
-
-
-def test_a_running_leader_remembers_a_deleted_network():
-    world = lab(spec={"budgetPolicy": policy(None)})
-    _, decision = settle(reporting(world, report(acme=6 * USD)))
-    _, decision = settle(replace(world, networks=()), decision.memory)
-    world, _ = settle(reporting(world, report("next", acme=3 * USD)), decision.memory)
-    assert world.networks[0].status.budget_status[0].spend_usd == 9
-
-
-STEPS = ["spend", "spend", "run", "gateway", "leader", "backup", "recreate", "cut", "hours"]
-
-
-@settings(max_examples=60, deadline=None)
-@given(
-    st.sampled_from([None, "daily"]),
-    st.lists(
-        st.tuples(st.sampled_from(STEPS), st.sampled_from("abc"), st.integers(1, 20)), min_size=8, max_size=25
-    ),
-)
-def test_no_history_overcharges_and_sites_agree_in_the_end(period, steps):
-    mesh, spent = Mesh(period, names="abc", a={"skew_s": 5}, b={"skew_s": -5}), []
-    backups = {name: [] for name in "abc"}
-
-    def check(counted):
-        start = period_at(period, mesh.now - LAG_S).start - 5 if period else 0
-        assert max(counted) <= sum(dollars for when, dollars in spent if when >= start)
-
-    for step, name, number in steps:
-        backups[name].append(mesh.sites[name].stored)
-        if step == "spend":
-            mesh.spend(name, number)
-            spent.append((mesh.now, number))
-        elif step == "gateway":
-            mesh.restart_gateway(name)
-        elif step == "cut":
-            mesh.cut ^= {name}
-        elif step == "hours":
-            mesh.now += number * 3600
-        elif step != "run":
-            old = backups[name][number % len(backups[name])]
-            mesh.restart_operator(name, {"leader": backups[name][-1], "backup": old}.get(step))
-        if step == "run" or number % 2:
-            check(mesh.run(rounds=1))
-    mesh.cut = set()
-    counted = mesh.run(mesh.now + 60)
-    check(counted)
-    assert len(set(counted)) == 1
 
 
 @pytest.mark.parametrize("extension", [1, [], {"periods": {"p": {"acme": -1}}}, {"periods": 1}, {"other": 1}])

@@ -180,3 +180,16 @@ def test_the_released_parser_accepts_an_overlay_that_names_tenants(tmp_path) -> 
     assert (
         subprocess.check_output([sys.executable, "-c", script], input=text, env=env, text=True) == "False\n"
     )
+
+
+def test_a_status_that_lacks_only_its_recovery_is_not_written_again() -> None:
+    observed, decision = settle(reporting(world(), report(acme=USD)))
+    for _ in range(2):
+        observed, decision = settle(observed, decision.memory)
+    (stored,) = observed.networks
+    ledger = stored.status.spend_ledger.model_copy(update={"recovery": None})
+    status = stored.status.model_copy(update={"spend_ledger": ledger})
+    observed = replace(observed, networks=(stored.model_copy(update={"status": status}),))
+    assert settle(observed, decision.memory)[1].actions == ()
+    observed, _ = settle(reporting(observed, report(acme=2 * USD)), decision.memory)
+    assert observed.networks[0].status.spend_ledger.recovery.recent

@@ -1,0 +1,90 @@
+"""The spend ledger in a GridNetwork's status."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Annotated
+
+from pydantic import Field
+
+from grid.crd.base import ResourceModel
+
+Total = Annotated[int, Field(ge=0)]
+
+
+class SiteSpend(ResourceModel):
+    """What tenants have spent through one site's gateways, in millionths of a dollar."""
+
+    site: str = Field(description="The site's name.")
+    micro_usd: Mapping[str, Total] = Field(description="Spend by tenant, in millionths of a dollar.")
+    periods: Mapping[str, Mapping[str, Total]] | None = Field(
+        default=None, description="The part of that spend in recent periods, by period and tenant."
+    )
+    period_starts: Mapping[str, Mapping[str, Total]] | None = Field(
+        default=None, description="For a site that gossips no periods, its first total in each."
+    )
+
+
+class SpendSource(ResourceModel):
+    """The last report of one gateway process."""
+
+    source: str = Field(description="The ID of the gateway process.")
+    started_at: Total = Field(description="When the process started, in Unix seconds.")
+    micro_usd: Mapping[str, Total] = Field(description="Spend by tenant, in millionths of a dollar.")
+    read_on: Total | None = Field(
+        default=None, description="The start of the UTC day on which it was read, in Unix seconds."
+    )
+    tenants_hash: str | None = Field(
+        default=None, description="Identifies the tenants that had periods then."
+    )
+
+
+class RecentSpend(ResourceModel):
+    """A part of this site's spend, and the earliest time at which it can have happened."""
+
+    since: Total = Field(description="None of it was spent before this Unix time.")
+    micro_usd: Mapping[str, Mapping[str, Total]] = Field(
+        description="Millionths of a dollar by period and tenant. The empty period is all time."
+    )
+
+
+class SpendReceipt(ResourceModel):
+    """The last totals that one leader of another site gossiped."""
+
+    site: str = Field(description="The site's name.")
+    leader_since: Total = Field(description="When that leader started, in Unix seconds.")
+    counted_at_ms: Total = Field(description="When its totals last changed, in Unix milliseconds.")
+    cents: Mapping[str, Mapping[str, Total]] = Field(
+        description="Cents by period and tenant. The empty period is all time."
+    )
+
+
+class SpendRecovery(ResourceModel):
+    """What lets a site add its spend from before a lost ledger to its spend since."""
+
+    recent: tuple[RecentSpend, ...] = Field(default=(), description="This site's latest spend, by time.")
+    read_since: Mapping[str, Total] = Field(
+        default_factory=dict,
+        description="By gateway process, when the last leader that read it started, in Unix seconds.",
+    )
+    tenants_hash: str = Field(default="", description="Identifies the tenants that those reads counted.")
+    receipts: tuple[SpendReceipt, ...] = Field(
+        default=(), description="The totals that other sites get back after a change of leader."
+    )
+    asks: bool = Field(
+        default=False, description="Whether the ledger is new, and awaits an answer from a peer."
+    )
+
+
+class SpendLedger(ResourceModel):
+    """The operator's record of spend, from which a new leader continues."""
+
+    sites: tuple[SiteSpend, ...] = Field(default=(), description="The spend through each site's gateways.")
+    sources: tuple[SpendSource, ...] = Field(
+        default=(), description="The reports that this site's totals include."
+    )
+    forgotten_before: Total = Field(
+        default=0,
+        description="Sources that started before this Unix time may have been dropped from the list.",
+    )
+    recovery: SpendRecovery | None = None

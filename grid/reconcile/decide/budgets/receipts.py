@@ -1,0 +1,81 @@
+"""Keep the last totals of each leader of another site, until a successor there has taken them.
+
+A slot keeps only the highest total. When a site loses its ledger and counts up again, its slot therefore
+hides the smaller of its old and new spend. A *receipt* keeps the old total apart, with its time.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Container, Iterable, Mapping
+from typing import Final
+
+from grid.crd.spend import SpendReceipt
+from grid.mesh.spend_codec import Amounts, Receipt, SpendGossip, SpendKey, Stamp, by_key, by_period
+
+# A site has more than two only if it restarts while it cannot hear us.
+MAX_PER_SITE: Final = 4
+# The totals in all receipts, which bounds both the status and one gossiped state.
+MAX_AMOUNTS: Final = 4_096
+
+
+class ReceiptTable:
+    """The receipts by site and by the start of its leader, while one reconcile updates them."""
+
+    def __init__(self, stored: Iterable[SpendReceipt], counters: Container[SpendKey]) -> None:
+        self._counters = counters
+        self._receipts: defaultdict[str, dict[int, Receipt]] = defaultdict(dict)
+        for each in stored:
+            self._keep(each.site, Stamp(each.leader_since, each.counted_at_ms), by_key(each.cents))
+
+    def merge(self, site: str, gossip: SpendGossip) -> None:
+        """Keep a peer's current totals as its leader's receipt, and drop the receipts that it has taken."""
+        if gossip.stamp is None or gossip.asks:
+            return
+        receipts = self._receipts[site]
+        for leader_since, receipt in list(receipts.items()):
+            if receipt.stamp in gossip.taken:
+                del receipts[leader_since]
+        if gossip.stamp.leader_since not in receipts and len(receipts) >= MAX_PER_SITE:
+            # The new leader is most likely to have inherited the totals of the one just before it.
+            del receipts[max(receipts)]
+        self._keep(site, gossip.stamp, gossip.cents)
+
+    def _keep(self, site: str, stamp: Stamp, cents: Amounts) -> None:
+        in_use = {key: amount for key, amount in cents.items() if key in self._counters}
+        known = self._receipts[site].get(stamp.leader_since)
+        is_latest = known is None or stamp.counted_at_ms >= known.stamp.counted_at_ms
+        if in_use and is_latest:
+            self._receipts[site][stamp.leader_since] = Receipt(stamp, in_use)
+
+    def offered(self, peers: Mapping[str, SpendGossip]) -> dict[str, tuple[Receipt, ...]]:
+        """Return each peer's receipts from before its current leader."""
+        offered = {}
+        for site, gossip in peers.items():
+            if gossip.stamp is None:
+                continue
+            earlier = dict(sorted(self._receipts[site].items()))
+            earlier.pop(gossip.stamp.leader_since, None)
+            if earlier:
+                offered[site] = tuple(earlier.values())
+        return offered
+
+    def stored(self) -> tuple[SpendReceipt, ...]:
+        """Return the receipts that fit in the status, by site and with the oldest first."""
+        kept = []
+        room = MAX_AMOUNTS
+        for site, receipts in sorted(self._receipts.items()):
+            for _, receipt in sorted(receipts.items()):
+                if len(receipt.cents) <= room:
+                    room -= len(receipt.cents)
+                    kept.append(_as_stored(site, receipt))
+        return tuple(kept)
+
+
+def _as_stored(site: str, receipt: Receipt) -> SpendReceipt:
+    return SpendReceipt(
+        site=site,
+        leader_since=receipt.stamp.leader_since,
+        counted_at_ms=receipt.stamp.counted_at_ms,
+        cents=by_period(receipt.cents),
+    )

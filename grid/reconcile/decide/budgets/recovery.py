@@ -1,0 +1,93 @@
+"""Take back from peers what this site spent before its ledger was lost, or replaced by an older one.
+
+Peers return two things. A *receipt* is an earlier leader's total with its time. An *echo* is the peer's slot
+for this site, which has no time; it is all that a peer of 0.3.0 returns. To either, the site adds only spend
+that certainly came later, so the result stays a lower bound.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from grid.mesh.spend_codec import Amounts, Receipt, SpendGossip, Stamp
+from grid.reconcile.decide.budgets.history import SpendHistory
+from grid.reconcile.decide.budgets.periods import LAG_S
+from grid.reconcile.decide.budgets.slots import SlotTable
+from grid.reconcile.decide.budgets.sources import SourceTable
+
+
+@dataclass(frozen=True, slots=True)
+class Answers:
+    """What peers have returned to this site."""
+
+    receipts: list[Receipt]
+    echoes: list[Amounts]
+
+
+def usable_answers(
+    site: str, peers: Iterable[SpendGossip], leader_since: int, unix_now: float, *, asks: bool
+) -> Answers:
+    """Collect what *peers* return to *site*, except from those that have just heard a second leader here.
+
+    A leader that is cut off from the API goes on counting until it notices its successor. Its total may
+    include spend that our next read of a gateway will add. We therefore ignore such a peer for LAG_S, by when
+    we have read that spend ourselves. A site that *asks* cannot wait, because it gives up after that time.
+    """
+    answers = Answers([], [])
+    for gossip in peers:
+        receipts = gossip.receipts.get(site, ())
+        has_heard_rival = any(_is_from_recent_rival(each.stamp, leader_since, unix_now) for each in receipts)
+        if has_heard_rival and not asks:
+            continue
+        answers.receipts.extend(receipts)
+        if site in gossip.held:
+            answers.echoes.append(gossip.held[site])
+    return answers
+
+
+def _is_from_recent_rival(stamp: Stamp, leader_since: int, unix_now: float) -> bool:
+    return stamp.counted_at >= leader_since and abs(unix_now - stamp.counted_at) < LAG_S
+
+
+def take_back(
+    table: SlotTable, sources: SourceTable, history: SpendHistory, answers: Answers, *, asks: bool
+) -> None:
+    """Raise this site's slots to what *answers* prove. *asks*: this leader has gossiped no spend yet."""
+    before = dict(table.slots[table.site])
+    # Echoes come first: a slot that a receipt has raised could hide that an echo is not our own.
+    if answers.echoes:
+        _take_echoes(table, answers.echoes, history.spent_since(history.leader_since), asks=asks)
+    for receipt in answers.receipts:
+        # Times are whole seconds, and spend in the receipt's own second may be part of it.
+        spent_later = history.spent_since(receipt.stamp.counted_at + 1)
+        for key, total in table.in_use(receipt.cents):
+            table.raise_to(table.site, key, total + spent_later[key])
+    if table.slots[table.site] != before:
+        _forget_unread_sources(sources, history)
+
+
+def _take_echoes(table: SlotTable, echoes: list[Amounts], spent_under_leader: Amounts, *, asks: bool) -> None:
+    """Add this leader's spend to each echo that is certainly from an earlier leader.
+
+    That is certain if we have gossiped nothing yet (*asks*), or if the echo exceeds our own slot. Any other
+    echo may be our own gossip, and is ignored.
+    """
+    before = dict(table.slots[table.site])
+    for cents in echoes:
+        for key, echo in table.in_use(cents):
+            is_from_earlier_leader = asks or echo > before.get(key, 0)
+            if is_from_earlier_leader:
+                table.raise_to(table.site, key, echo + spent_under_leader.get(key, 0))
+
+
+def _forget_unread_sources(sources: SourceTable, history: SpendHistory) -> None:
+    """Forget the baselines of the gateways that this leader has not read yet.
+
+    Spend that was recovered from peers may already include what those gateways spent. Without a baseline,
+    their next report only sets a new one, so nothing counts twice.
+    """
+    for source in list(sources.sources):
+        if not history.is_read_by_leader(source):
+            sources.forget(source)
+    sources.forgotten_before = max(sources.forgotten_before, history.leader_since)
