@@ -75,7 +75,9 @@ def test_a_released_lab_is_taken_over_with_nothing_lost(runtime, version, reques
     checkout = Checkout(tmp_path, version, {"FORGE_RUNTIME": runtime, "ECHO_BASE": BASE})
     file, port = checkout.lab / "forge.yaml", free_port()
     document = yaml.safe_load(file.read_text())
-    document["metadata"]["name"] = f"old-{secrets.token_hex(3)}"
+    # On Docker, the releases give some names a subnet inside the clusters' Service range, and cannot come up.
+    suffix = version.replace(".", "-") if runtime == "docker" else secrets.token_hex(3)
+    document["metadata"]["name"] = f"old-{suffix}"
     document["spec"]["services"][0]["ports"][0]["host"] = port
     document["spec"]["secrets"] = [{"name": "token"}]
     file.write_text(yaml.safe_dump(document))
