@@ -98,7 +98,7 @@ OTHERS = {
     "configmap-not-repaired": Sabotage("last_good", "The operator repairs", "still corrupted", before=("The operator repairs", stop_operator(CONTROL))),
     "no-successor": Sabotage("operator_restart", "Force-delete", "no other operator", ("clusters.yaml", "operators: 2", "operators: 1"), ("Force-delete", patch(CONTROL, f"{CORE}/configmaps/grid-operator-env", {"data": {"GRID_LEASE_S": "invalid"}}))),
     "route-dropped": Sabotage("operator_restart", "The new leader renews", "changed gateway-provider-west", before=("The new leader renews", drop_west)),
-    "stale-overlay-refused": Sabotage("control_plane_outage", TRAFFIC, r"\d+ x 503", (EDGE_CONFIG, r"( +)hard_expiry: serve", r"\1hard_expiry: reject\n\1expires_after_seconds: 12")),
+    "stale-overlay-refused": Sabotage("control_plane_outage", "Once the overlay is stale", "dropped its overlay", (EDGE_CONFIG, r"( +)hard_expiry: serve", r"\1hard_expiry: reject\n\1expires_after_seconds: 12")),
     "ready-too-long": Sabotage("control_plane_outage", TIMES, "unready took", ("manifests/network-control.yaml", r"maxAge: \w+", "maxAge: 22s"), ("Start streaming", ignore_overlay_age)),
     "streams-cut": Sabotage("control_plane_outage", "No stream", "a stream was cut", (EDGE_CONFIG, " read_timeout_ms: 120000", " total_timeout_ms: 2000")),
     "peer-never-heard": Sabotage("control_plane_outage", "Start edge-control", "state of gateway-provider-west", before=("Start edge-control", stop_operator(WEST)), bounds={"rejoin": 25}),
