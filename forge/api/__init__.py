@@ -10,6 +10,7 @@ from forge.api.certificates import Certificate
 from forge.api.drawing import PAGE_STYLE, Lane, draw_timeline
 from forge.api.faults import Faults, Injection
 from forge.api.history import CompareAndSet, Finding, Read, Write, check_no_lost_writes, register_operations
+from forge.api.inputs import unique_values
 from forge.api.lab import Lab, open_lab
 from forge.api.linearizability import check_linearizable
 from forge.api.observations import FaultSpan, Request, TimelineEvent
@@ -56,4 +57,5 @@ __all__ = [
     "open_lab",
     "parse_bounds",
     "register_operations",
+    "unique_values",
 ]

@@ -6,13 +6,24 @@ import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from forge.api.observations import CRASH, NO_CALL, NO_INPUT, FaultSpan, Request, TimelineEvent
+from forge.api.history import CompareAndSet, Read
+from forge.api.observations import (
+    CRASH,
+    NO_AWAIT,
+    NO_CALL,
+    NO_INPUT,
+    RETURNED_FALSE,
+    FaultSpan,
+    Request,
+    TimelineEvent,
+)
 
 NO_REQUESTS = "no request has finished, so there is nothing to judge"
 HOLD_LONGER = "hold the fault longer, for example with `wait`, or raise the rate"
 
 MISTAKES = frozenset(
-    {NO_CALL, NO_INPUT, "NameError", "UnboundLocalError", "AttributeError", "TypeError", "ImportError"}
+    {NO_AWAIT, NO_CALL, NO_INPUT}
+    | {"NameError", "UnboundLocalError", "AttributeError", "TypeError", "ImportError"}
     | {"ModuleNotFoundError", "SyntaxError", "NotImplementedError", "RecursionError", "UsageError", "Skipped"}
     | {"InvalidURL", "UnsupportedProtocol", "InvalidSchema", "MissingSchema"}
 )
@@ -27,6 +38,9 @@ LIKELY_MISTAKES = MISTAKES | {
 _RATE_SHARE = 0.8
 _RATE_SLACK_S = 0.5
 """A stall of this process for so long is no reason to distrust a short run."""
+_SLOW_S = 0.25
+_SLOW_FACTOR = 4
+"""A call counts as disturbed if it takes this long, and this many times as long as the quickest call."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +58,7 @@ class Recording:
     spans: Sequence[FaultSpan] = ()
     events: Sequence[TimelineEvent] = ()
     late_successes: Sequence[float] = ()
+    name: str = ""
 
     @property
     def faults(self) -> list[FaultSpan]:
@@ -73,6 +88,51 @@ def missing_evidence(recording: Recording, mistakes: Collection[str] = MISTAKES)
         if not any(span.in_effect_at <= request.at < span.ending_at for request in sent):
             return f"no request was sent while `{span.text}` was in effect; {HOLD_LONGER}"
     return ""
+
+
+def unobserved_fault(recordings: Sequence[Recording], *, needs_reads: bool) -> str:
+    """The rule of a history: during or after each fault, a call of any traffic must have succeeded.
+
+    A checker accepts every failed call, so a client that never reconnects would otherwise pass all faults.
+    needs_reads: only a call that saw a value counts.
+    """
+    succeeded = []
+    for recording in recordings:
+        succeeded += [request for request in recording.requests if request.ok]
+    if needs_reads:
+        succeeded = [request for request in succeeded if isinstance(request.input, Read | CompareAndSet)]
+    last_success = max((request.at for request in succeeded), default=-math.inf)
+    call = "read" if needs_reads else "call"
+    for recording in recordings:
+        for span in recording.faults:
+            if last_success < span.in_effect_at:
+                return (
+                    f"no {call} succeeded during or after `{span.text}`, so the history says nothing about "
+                    "it; keep the traffic going until the system answers, with a client that reconnects"
+                )
+    return ""
+
+
+def undisturbed(requests: Sequence[Request], spans: Sequence[FaultSpan]) -> str:
+    """Report that no call failed or slowed down from the first fault on. That is a warning, not a verdict."""
+    if not requests:
+        return ""
+    began = min(request.at for request in requests)
+    ended = max(request.ended_at for request in requests)
+    faults = [span for span in spans if span.at <= ended and span.ending_at > began]
+    if not faults:
+        return ""
+    first_fault = min(span.at for span in faults)
+    slow_s = max(_SLOW_S, _SLOW_FACTOR * min(request.took_s for request in requests))
+    for request in requests:
+        is_mismatch = isinstance(request.input, CompareAndSet) and request.error == RETURNED_FALSE
+        has_failed = not request.ok and not is_mismatch
+        if request.ended_at >= first_fault and (has_failed or request.took_s > slow_s):
+            return ""
+    return (
+        "no fault disturbed any call, so the system may never have failed over; "
+        "hold each fault for longer than its election timeout, and aim at its leader"
+    )
 
 
 def missed_rate(recording: Recording) -> str:

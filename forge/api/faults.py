@@ -12,11 +12,14 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Literal, Self
 
+from forge.api import verdicts
 from forge.api.bounds import Duration, invalid, seconds
+from forge.api.calls import function_name
 from forge.api.observations import FAULT, NOTE, RESTORE, FaultSpan, TimelineEvent
 from forge.api.runner import OnEvent, Runner, UseCase
-from forge.api.schedule import KINDS, draw
+from forge.api.schedule import KINDS, Target, draw
 from forge.api.timeline import Timeline
+from forge.api.waiting import poll
 from forge.app.faults import inject as use_case
 from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions
 from forge.app.log_bundle import workload_logs
@@ -26,6 +29,8 @@ from forge.spec.links import fraction
 
 Way = Literal["both", "out", "in"]
 """The traffic that a fault affects: what its targets send (`out`), what they receive (`in`), or both."""
+
+_AIM_S = 60.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +68,10 @@ class Faults:
     other side of a network fault; the default is all others.
     """
 
-    def __init__(self, runner: Runner, timeline: Timeline) -> None:
+    def __init__(
+        self, runner: Runner, timeline: Timeline, masker: Callable[[], verdicts.Mask] = lambda: str
+    ) -> None:
+        self._masker = masker
         self._runner = runner
         self._timeline = timeline
         self._ended_on_request: set[str] = set()
@@ -123,7 +131,7 @@ class Faults:
 
     def random(
         self,
-        *targets: str,
+        *targets: str | Callable[[], object],
         rounds: int = 5,
         kinds: Sequence[str] = ("kill", "pause", "partition"),
         hold: Duration = "2s",
@@ -133,6 +141,9 @@ class Faults:
 
         Each is held for *hold*, give or take half, and followed by a rest of up to *hold*. *kinds* may also
         have `stop`, `delay` and `loss`. Without *seed*, `FORGE_SEED` replays a schedule.
+
+        A target may be a function that returns a name, such as the leader's. It is called when its round
+        begins, and again for up to a minute while it raises or returns nothing.
         """
         __tracebackhide__ = True
         if not targets or not kinds or rounds < 1 or not set(kinds) <= set(KINDS):
@@ -145,11 +156,27 @@ class Faults:
         sys.stdout.write(f"praxis-forge: {announcement}\n")
         sys.stdout.flush()
         self._timeline.events.append(TimelineEvent(time.time(), NOTE, announcement))
+        began = time.time()
         for one in schedule:
-            with getattr(self, one.kind)(one.target, **one.settings):
+            with getattr(self, one.kind)(self._aim(one.target), **one.settings):
                 time.sleep(one.hold_s)
             time.sleep(one.rest_s)
+        self._timeline.warn(self._timeline.undisturbed(began))
         return seed
+
+    def _aim(self, target: Target) -> str:
+        __tracebackhide__ = True
+        if isinstance(target, str):
+            return target
+        name = function_name(target, "")
+        answer = poll(target, _AIM_S)
+        if not answer.ok:
+            cause = verdicts.cause(answer, self._masker())
+            raise AssertionError(f"{name} named no target within {_AIM_S:g} s: {cause}")
+        if not isinstance(answer.value, str):
+            what = f"{name} returned {type(answer.value).__name__} instead of a target"
+            raise invalid(what, "return the name of a service, a cluster or a workload")
+        return answer.value
 
     def why_no_netem(self) -> str | None:
         """Return why `delay` and `loss` would be refused on this machine, as a reason to skip a test."""

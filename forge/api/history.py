@@ -6,6 +6,7 @@ import heapq
 import itertools
 import json
 import math
+import re
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -13,6 +14,10 @@ from random import Random
 from typing import Any, Literal
 
 from forge.api.observations import Request
+
+UNIQUE_VALUE = "run-{}-{}"
+"""The form of `unique_values`: a random name for the run, and a counter."""
+_UNIQUE_VALUE = re.compile(UNIQUE_VALUE.format("([0-9a-f]{12})", "[0-9]+"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,10 +76,13 @@ def register_operations(*keys: Hashable, seed: int = 0) -> Iterator[Read | Write
     return map(operation, itertools.count(1))
 
 
-def check_no_lost_writes(requests: Sequence[Request], found: Iterable[object]) -> Finding:
+def check_no_lost_writes(
+    requests: Sequence[Request], found: Iterable[object], *, allow_duplicates: bool = False
+) -> Finding:
     """Check that the input of each successful request is among *found*. Of a Write, its value counts.
 
-    One whose outcome is unknown may be there or not. Inputs must differ, or one could stand in for another.
+    A write whose outcome is unknown may be there or not. The verdict is `undecided` if something else could
+    stand in for a lost write: two inputs are equal, or *found* has a value that nobody sent, or a duplicate.
     """
     writes = [r for r in requests if r.was_sent and not isinstance(r.input, Read)]
     acknowledged = [request for request in writes if request.ok]
@@ -83,14 +91,54 @@ def check_no_lost_writes(requests: Sequence[Request], found: Iterable[object]) -
     counts = Counter(comparable(_written(request)) for request in writes if request.outcome != "failed")
     if counts.most_common(1)[0][1] > 1:
         return Finding("undecided", "two writes have the same input; pass `inputs` that all differ")
-    present = {comparable(value) for value in found}
+    inputs = [_written(request) for request in writes]
+    sent = set(map(comparable, inputs))
+    values = _without_other_runs(found, inputs)
+    present = Counter(map(comparable, values))
+    unsent = [value for value in values if comparable(value) not in sent]
+    if unsent and sent.isdisjoint(present) and _has_other_type(unsent[0], inputs):
+        return Finding("undecided", unsent_reason(unsent, inputs))
+
+    anomalies = []
+    if unsent:
+        anomalies.append(unsent_reason(unsent, inputs))
+    repeated = [value for value in inputs if present[comparable(value)] > 1]
+    if repeated and not allow_duplicates:
+        anomalies.append(
+            f"{len(repeated)} of the writes have duplicates, such as {repeated[0]!r}, from the client's "
+            "retries or an earlier run; pass allow_duplicates=True if the system may store a write twice"
+        )
     lost = tuple(request for request in acknowledged if comparable(_written(request)) not in present)
-    if not lost:
-        return Finding("holds")
-    reason = f"{len(lost)} of {len(acknowledged)} acknowledged writes were lost"
-    if present and present.isdisjoint(counts):
-        reason += ", and nothing that was found is an input; compare their types"
-    return Finding("violated", reason, lost[:1], lost)
+    if lost:
+        reason = f"{len(lost)} of {len(acknowledged)} acknowledged writes were lost"
+        return Finding("violated", "; ".join([*anomalies, reason]), lost[:1], lost)
+    if anomalies:
+        return Finding("undecided", "; ".join(anomalies))
+    return Finding("holds")
+
+
+def unsent_reason(unsent: Sequence[object], written: Sequence[object]) -> str:
+    """Explain values that were read although the history had not written them."""
+    what = f"this run had not sent {len(unsent)} of the values that were read, such as {unsent[0]!r}"
+    if written and _has_other_type(unsent[0], written):
+        return f"{what}, while it wrote values such as {written[0]!r}; compare their types"
+    return f"{what}; give each run its own keys or `unique_values()`, and pass every traffic that writes"
+
+
+def _has_other_type(value: object, written: Iterable[object]) -> bool:
+    return all(type(comparable(value)) is not type(comparable(one)) for one in written)
+
+
+def _without_other_runs(found: Iterable[object], inputs: Iterable[object]) -> list[object]:
+    """Leave out the values from other calls of `unique_values` than those that made the inputs."""
+    own_runs = {None, *map(_run_of, inputs)}
+    return [value for value in found if _run_of(value) in own_runs]
+
+
+def _run_of(value: object) -> str | None:
+    text = comparable(value)
+    match = _UNIQUE_VALUE.fullmatch(text) if isinstance(text, str) else None
+    return match[1] if match else None
 
 
 def _written(request: Request) -> object:
@@ -98,13 +146,18 @@ def _written(request: Request) -> object:
 
 
 def comparable(value: object) -> Hashable:
-    """Return a hashable stand-in that is equal when the values are, also for JSON documents."""
+    """Return a hashable stand-in that is equal when the values are, also for JSON documents.
+
+    Bytes equal the text that they encode, because many clients take text and return bytes.
+    """
+    if isinstance(value, bytes | bytearray | memoryview):
+        return bytes(value).decode(errors="surrogateescape")
     if isinstance(value, dict):
-        return dict, frozenset((key, comparable(item)) for key, item in value.items())
+        return dict, frozenset((comparable(key), comparable(item)) for key, item in value.items())
     if isinstance(value, list | tuple):
         return list, tuple(map(comparable, value))
-    if isinstance(value, set):
-        return frozenset(value)
+    if isinstance(value, set | frozenset):
+        return frozenset(map(comparable, value))
     try:
         hash(value)
     except TypeError:

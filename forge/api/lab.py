@@ -8,7 +8,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -17,13 +17,14 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
 from forge.api import verdicts
 from forge.api.addresses import Address, find_address
 from forge.api.bounds import Duration, MeasuredTime, invalid, seconds
+from forge.api.calls import await_now, function_name
 from forge.api.certificates import Certificate, find_certificate
 from forge.api.faults import Faults
 from forge.api.observations import CRASH, FAILED_WAIT, NOTE, WAIT, TimelineEvent
 from forge.api.report import render_page
 from forge.api.runner import OnEvent, Runner
 from forge.api.timeline import Timeline
-from forge.api.traffic import Traffic, function_name
+from forge.api.traffic import Traffic
 from forge.api.waiting import poll
 from forge.app import clusters, down, evidence, log_bundle, logs, services, stacks, status, stop, up
 from forge.app import lab as labs
@@ -100,7 +101,7 @@ class Lab:
         self._opened = ExitStack()
         self._sessions: dict[str, ApiSession] = {}
         self._forwards: dict[ServiceTarget, Address] = {}
-        self._fault = Faults(self._runner, self._timeline)
+        self._fault = Faults(self._runner, self._timeline, self.masker)
         self._crashes_reported = 0
         self.bounds: Mapping[str, float] = {}
 
@@ -341,6 +342,8 @@ class Lab:
             events=self._timeline.events,
             masker=self.masker,
             faults=self._timeline.inspect,
+            origin=self._timeline.started,
+            warn=self._timeline.warn,
         )
         self._timeline.find_crashes()
         self._timeline.traffic.append(traffic)
@@ -368,6 +371,10 @@ class Lab:
         if not measured.ok:
             raise AssertionError(measured.violation)
         return cast("T", waited.value)
+
+    def run_async(self, awaitable: Awaitable[T]) -> T:
+        """Await something on the event loop of `traffic` and `wait_until`, to use their async client."""
+        return cast("T", await_now(awaitable))
 
     def expect_crash(self, *services: str) -> None:
         """Let these services exit without a fault from now on, which otherwise fails the test."""

@@ -20,7 +20,7 @@ from dataclasses import dataclass, replace
 from itertools import accumulate
 from typing import Final
 
-from forge.api.history import CompareAndSet, Finding, Read, Write, comparable
+from forge.api.history import CompareAndSet, Finding, Read, Write, comparable, unsent_reason
 from forge.api.observations import Request
 
 BUDGET: Final = 10_000_000
@@ -63,7 +63,7 @@ def check_linearizable(
     """Check requests whose inputs are Read, Write and CompareAndSet. Each key starts as *initial*.
 
     A failed request had no effect. One with an unknown outcome may take effect at any later time, or never.
-    After *budget* steps the verdict is `undecided`.
+    The verdict is `undecided` after *budget* steps, or if a read returned a value that nobody had sent.
     """
     by_key: dict[Hashable, list[Request]] = defaultdict(list)
     for request in requests:
@@ -71,7 +71,14 @@ def check_linearizable(
             by_key[request.input.key].append(request)
         elif request.was_sent:
             return Finding("undecided", "every input must be a Read, a Write or a CompareAndSet")
+    unsent: list[Request] = []
+    for key, calls in by_key.items():
+        by_key[key], reads = _split_off_unsent(calls, initial)
+        unsent += reads
     undecided = ""
+    if unsent:
+        written = [r.input.value for r in requests if isinstance(r.input, Write | CompareAndSet)]
+        undecided = unsent_reason([read.value for read in unsent], written)
     left = _Budget(budget)
     for key, own in sorted(by_key.items(), key=lambda item: len(item[1])):
         operations = _operations(own, initial)
@@ -85,6 +92,8 @@ def check_linearizable(
         culprits = [read for calls in by_key.values() for read in _stale_reads(_operations(calls, initial))]
         observers = [one.request for one in smallest if one.needs != _NOTHING and one.end < math.inf]
         reason = f"key {key!r} is not linearizable: no order explains these operations"
+        if len(smallest) == 1:
+            reason += " (if an earlier run left that value, give each run its own keys, or pass `initial`)"
         return Finding(
             "violated", reason, tuple(one.request for one in smallest), tuple(culprits or observers[-1:])
         )
@@ -96,6 +105,23 @@ def check_linearizable(
             "undecided", "it takes a read and a write that succeeded, so there is nothing to judge"
         )
     return Finding("holds")
+
+
+def _split_off_unsent(requests: Sequence[Request], initial: object) -> tuple[list[Request], list[Request]]:
+    """Return the calls of one key that can be judged, and the reads of a value that nobody had sent.
+
+    Such a value comes from an earlier run or another writer, or the client changed its type.
+    """
+    sent = {comparable(initial), None}
+    sent.update(comparable(r.input.value) for r in requests if not isinstance(r.input, Read))
+    judged = []
+    unsent = []
+    for request in requests:
+        if request.ok and isinstance(request.input, Read) and comparable(request.value) not in sent:
+            unsent.append(request)
+        else:
+            judged.append(request)
+    return judged, unsent
 
 
 def _operations(requests: Sequence[Request], initial: object) -> list[_Operation]:

@@ -15,6 +15,7 @@ CRASH: Final = "crash"
 NOT_SENT: Final = "not sent"
 RETURNED_FALSE: Final = "returned False"
 NO_INPUT: Final = "the inputs raised an error"
+NO_AWAIT: Final = "a missing await"
 NO_CALL: Final = "returned something that it did not run"
 
 

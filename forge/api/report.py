@@ -39,6 +39,9 @@ def render_page(
     ]
     if failure:
         parts.append(f'<pre class="bad">{escape(_failure_text(failure, mask))}</pre>')
+    warning = timeline.undisturbed()
+    if warning and not any(one.marks for one in series):
+        parts.append(f"<p>Warning: {escape(warning)}.</p>")
     parts.append(draw_plot(f"timeline of {title}", start, time.time(), series, spans, markers))
     for one in series:
         parts += _failures(one, start, mask)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from random import Random
 from typing import Any, Final
 
 KINDS: Final = ("stop", "kill", "pause", "partition", "delay", "loss")
+
+Target = str | Callable[[], object]
+"""A target's name, or a function that returns the name when its round begins."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,13 +21,15 @@ class Round:
     """
 
     kind: str
-    target: str
+    target: Target
     settings: dict[str, Any]
     hold_s: float
     rest_s: float
 
 
-def draw(seed: int, targets: Sequence[str], kinds: Sequence[str], rounds: int, hold_s: float) -> list[Round]:
+def draw(
+    seed: int, targets: Sequence[Target], kinds: Sequence[str], rounds: int, hold_s: float
+) -> list[Round]:
     """Use only `random()`, the one method whose results Python keeps the same across versions."""
     random = Random(seed).random  # noqa: S311 - it must repeat
     schedule = []

@@ -8,9 +8,11 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 
+from forge.api import evidence
 from forge.api.bounds import MeasuredTime
-from forge.api.observations import CRASH, NOTE, FaultSpan, TimelineEvent
+from forge.api.observations import CRASH, NOTE, FaultSpan, Request, TimelineEvent
 from forge.api.runner import Runner
 from forge.api.spans import spans_from_log
 from forge.api.traffic import Traffic
@@ -19,6 +21,7 @@ from forge.app.faults.inject import active_faults
 from forge.plan.crashes import ServiceRun, crashes
 from forge.state.activity import INJECTED, Activity, ActivityLog, describe
 from forge.state.lock import current_holder
+from forge.threads import in_background
 
 _KEPT_FILES = 100
 
@@ -57,8 +60,22 @@ class Timeline:
 
     def settle(self, since: float) -> None:
         """Let each running traffic put the faults since then to the test, however short their block is."""
+        running = [traffic for traffic in self.traffic if traffic.is_running]
+        waits = [in_background(partial(traffic._settle, since)) for traffic in running]
+        for wait in waits:
+            wait.result()
+
+    def undisturbed(self, since: float = 0.0) -> str:
+        """Return a warning if the faults that began since then disturbed no call of any traffic."""
+        requests: list[Request] = []
         for traffic in self.traffic:
-            traffic._settle(since)
+            requests += traffic.requests
+        return evidence.undisturbed(requests, [span for span in self.faults() if span.at >= since])
+
+    def warn(self, text: str) -> None:
+        """Log a warning, unless it is empty."""
+        if text:
+            self.runner.note(f"warning: {text}")
 
     def faults(self) -> list[FaultSpan]:
         """Return the faults that were active at any time since the start, from any source."""

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
-import inspect
 import itertools
 import math
 import threading
 import time
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from concurrent.futures import Future
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -17,10 +14,12 @@ from typing import Self
 
 from forge.api import verdicts
 from forge.api.bounds import Duration, invalid, seconds
-from forge.api.evidence import Recording
+from forge.api.calls import call_now, function_name, is_not_run
+from forge.api.evidence import Recording, undisturbed
 from forge.api.history import Finding, check_no_lost_writes, history_json
 from forge.api.linearizability import BUDGET, check_linearizable
 from forge.api.observations import (
+    NO_AWAIT,
     NO_CALL,
     NO_INPUT,
     NOT_SENT,
@@ -30,6 +29,7 @@ from forge.api.observations import (
     TimelineEvent,
 )
 from forge.api.spans import spans_from_events
+from forge.api.unawaited import dropped_coroutines
 
 MAX_RATE = 1000
 _TIMED_OUT = "timed out"
@@ -65,6 +65,7 @@ class Traffic:
 
     Calls begin on schedule, however slow earlier ones are. A call fails if it raises, returns False or takes
     longer than *timeout*. One that is due while *concurrency* others still run fails as `not sent`.
+    All `async` functions run on one event loop, so they can share a client, and must not block.
 
     With *inputs*, each call gets the next of them, and the traffic ends with the last. The outcome of a call
     that fails is unknown, unless it returned False or raised one of the *no_effect* exceptions.
@@ -87,6 +88,8 @@ class Traffic:
         events: Sequence[TimelineEvent] = (),
         masker: Callable[[], verdicts.Mask] = lambda: str,
         faults: Callable[[], Sequence[FaultSpan]] | None = None,
+        origin: float | None = None,
+        warn: Callable[[str], None] = lambda _: None,
     ) -> None:
         if not 0 < rate <= MAX_RATE:
             raise invalid(f"rate={rate!r} is out of range", f"ask for up to {MAX_RATE} requests a second")
@@ -98,6 +101,8 @@ class Traffic:
         self._faults = faults or (lambda: spans_from_events(self._events))
         self._inputs = None if inputs is None else iter(inputs)
         self._no_effect = no_effect
+        self._origin = origin  # where the timeline's axis begins
+        self._warn = warn
         self._found: list[object] | None = None
         self._marks: dict[float, str] = {}  # by the start of a request, what a checker found wrong with it
         self._epoch = 0.0
@@ -185,16 +190,20 @@ class Traffic:
             raise invalid(f"percentile={percentile!r} is out of range", "write one such as 50, 99 or 100")
         self._check(verdicts.slowness(self._recording(), seconds(within, "within"), percentile))
 
-    def assert_no_lost_writes(self, found: Iterable[object], *others: Traffic) -> None:
+    def assert_no_lost_writes(
+        self, found: Iterable[object], *others: Traffic, allow_duplicates: bool = False
+    ) -> None:
         """Fail unless the input of each call that succeeded, here and in *others*, is among *found*.
 
-        Read *found* from the system after the traffic has ended and the system has settled.
+        Read *found* from the system after the traffic has ended and the system has settled. It also fails
+        if `check_no_lost_writes` is undecided, as for a value that nobody sent or that was found twice.
         """
         __tracebackhide__ = True
         if any(traffic.is_running for traffic in (self, *others)):
             raise invalid(f"the traffic {self.name} is still running", "read the writes back after its block")
         self._found = list(found)
-        self._judge(others, partial(check_no_lost_writes, found=self._found), "lost")
+        check = partial(check_no_lost_writes, found=self._found, allow_duplicates=allow_duplicates)
+        self._judge(others, check, "lost", needs_reads=False)
 
     def assert_linearizable(self, *others: Traffic, initial: object = None, budget: int = BUDGET) -> None:
         """Fail unless each key behaved as one register for these calls and those of *others*.
@@ -204,7 +213,8 @@ class Traffic:
         __tracebackhide__ = True
         if others and any(traffic.is_running for traffic in (self, *others)):
             raise invalid(f"the traffic {self.name} is still running", "check several after their blocks")
-        self._judge(others, partial(check_linearizable, initial=initial, budget=budget), "stale")
+        check = partial(check_linearizable, initial=initial, budget=budget)
+        self._judge(others, check, "stale", needs_reads=True)
 
     def save_history(self, path: str | Path, *others: Traffic, key: Hashable = None) -> Path:
         """Write these calls and those of *others* as Jepsen's JSON, masked. *key* keeps one key's calls."""
@@ -215,16 +225,25 @@ class Traffic:
         return Path(path)
 
     def _judge(
-        self, others: Sequence[Traffic], check: Callable[[Sequence[Request]], Finding], mark: str
+        self,
+        others: Sequence[Traffic],
+        check: Callable[[Sequence[Request]], Finding],
+        mark: str,
+        *,
+        needs_reads: bool,
     ) -> None:
         __tracebackhide__ = True
         everyone = list(dict.fromkeys((self, *others)))
         recordings = [traffic._recording() for traffic in everyone]
-        finding = check([request for recording in recordings for request in recording.requests])
+        requests = [request for recording in recordings for request in recording.requests]
+        finding = check(requests)
         culprits = {id(request) for request in finding.culprits}
         for traffic, recording in zip(everyone, recordings, strict=True):
             traffic._marks |= {request.at: mark for request in recording.requests if id(request) in culprits}
-        self._check(verdicts.of_history(finding, recordings, self._masker))
+        self._check(
+            verdicts.of_history(finding, recordings, self._masker, self._origin, needs_reads=needs_reads)
+        )
+        self._warn(undisturbed(requests, recordings[0].spans))
 
     def _recording(self) -> Recording:
         """Account for every call that has begun: inside the block, wait for those that are open."""
@@ -243,6 +262,7 @@ class Traffic:
             spans,
             tuple(self._events),
             tuple(self._late_successes),
+            self.name,
         )
 
     def _settle(self, since: float) -> None:
@@ -310,11 +330,16 @@ class Traffic:
         value, error, detail = None, "", ""
         no_effect = False
         try:
-            value = call_now(partial(self._call, *arguments))
+            with dropped_coroutines() as dropped:
+                value = call_now(partial(self._call, *arguments))
             if value is False:
                 error = RETURNED_FALSE
             elif is_not_run(value):
                 error = NO_CALL
+                detail = f"wait for the result of the {type(value).__name__} inside the function"
+            elif dropped:
+                error = NO_AWAIT
+                detail = dropped[0]
         except BaseException as raised:  # noqa: BLE001 - pytest.fail raises no Exception
             error, detail = type(raised).__name__, str(raised)[:_MAX_DETAIL]
             no_effect = isinstance(raised, self._no_effect)
@@ -351,26 +376,3 @@ class Traffic:
                         return
                     self._changed.wait(0.05)  # nobody announces a timeout
                     self._expire()
-
-
-def call_now(function: Callable[[], object]) -> object:
-    """Run an `async` function too, which would otherwise succeed without doing anything."""
-    value = function()
-    while inspect.iscoroutine(value):
-        value = asyncio.run(value)
-    return value
-
-
-def is_not_run(value: object) -> bool:
-    """Whether a function handed its work back undone, as `lambda: get` or a generator function does."""
-    is_lazy = (
-        inspect.isgenerator(value) or inspect.isasyncgen(value) or isinstance(value, Future | asyncio.Future)
-    )
-    return is_lazy or inspect.isroutine(value) or isinstance(value, partial)
-
-
-def function_name(function: Callable[..., object], given: str) -> str:
-    """Never the repr, which shows a partial's arguments. Raises UsageError FG0930."""
-    if not callable(function):
-        raise invalid("a function is needed", "pass the function itself, without calling it")
-    return given or str(getattr(getattr(function, "func", function), "__name__", type(function).__name__))

@@ -12,7 +12,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from forge.api.bounds import MeasuredTime
-from forge.api.evidence import HOLD_LONGER, LIKELY_MISTAKES, Recording, missed_rate, missing_evidence
+from forge.api.evidence import (
+    HOLD_LONGER,
+    LIKELY_MISTAKES,
+    Recording,
+    missed_rate,
+    missing_evidence,
+    unobserved_fault,
+)
 from forge.api.history import Finding
 from forge.api.observations import FaultSpan, Request
 
@@ -203,13 +210,27 @@ def slowness(recording: Recording, bound_s: float, percentile: float) -> str:
     return ""
 
 
-def of_history(finding: Finding, recordings: Sequence[Recording], masker: Callable[[], Mask]) -> str:
-    """Show a checker's counter-example. Without one, the history must still have its evidence."""
+def of_history(
+    finding: Finding,
+    recordings: Sequence[Recording],
+    masker: Callable[[], Mask],
+    origin: float | None = None,
+    *,
+    needs_reads: bool = False,
+) -> str:
+    """Show a checker's counter-example, in seconds since *origin*. Without one, require the evidence."""
     if finding.verdict != "violated":
         missing = next(filter(None, map(missing_evidence, recordings)), "")
-        return missing or (f"undecided: {finding.reason}" if finding.reason else "")
+        if missing:
+            return missing
+        if finding.reason:
+            return f"undecided: {masker()(finding.reason)}"
+        return unobserved_fault(recordings, needs_reads=needs_reads)
     mask = masker()
-    began = min(recording.began for recording in recordings)
+    began = origin or min(recording.began for recording in recordings)
+    senders = {}
+    for recording in recordings:
+        senders.update(dict.fromkeys(map(id, recording.requests), recording.name))
     lines = [
         mask(finding.reason)
         + _when(min(r.at for r in finding.culprits or finding.requests), recordings[0].spans)
@@ -217,6 +238,8 @@ def of_history(finding: Finding, recordings: Sequence[Recording], masker: Callab
     for request in finding.requests[:_OPERATIONS_SHOWN]:
         result = f"returned {request.value!r}" if request.ok else f"{request.outcome}: {request.error}"
         text = summary(f"{request.input!r} {result}", mask)
+        if len(recordings) > 1:
+            text = f"{senders[id(request)]}: {text}"
         lines.append(f"  {request.at - began:.3f} to {request.ended_at - began:.3f} s  {text}")
     if len(finding.requests) > _OPERATIONS_SHOWN:
         lines.append(f"  and {len(finding.requests) - _OPERATIONS_SHOWN} more")

@@ -6,8 +6,8 @@ import time
 from collections.abc import Callable
 from functools import partial
 
+from forge.api.calls import call_now, is_not_run
 from forge.api.observations import NO_CALL, Request
-from forge.api.traffic import call_now, is_not_run
 from forge.threads import CallAbandoned, call_until
 
 _POLL_S = 0.05

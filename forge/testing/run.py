@@ -20,6 +20,7 @@ from forge.app.lab import LabOptions, find
 from forge.errors import ForgeError
 from forge.render.problems import error_text
 from forge.testing.sharing import SharedLab
+from forge.testing.summary import WarningSummary
 
 _LAB = pytest.StashKey[Lab]()
 _TIMELINE, _LOGS = "forge_timeline", "forge_logs"
@@ -32,6 +33,7 @@ class Run:
         self._config = config
         self._shared: dict[Path, SharedLab] = {}
         self._broken: dict[Path, str] = {}
+        self._warnings = WarningSummary()
 
     def reserve(self, test_file: Path) -> None:
         with suppress(ForgeError):  # each test reports it
@@ -41,6 +43,7 @@ class Run:
     def turn(self, node: pytest.Item | pytest.Collector) -> Iterator[Lab]:
         """Yield a Lab of the node's own, so that its timeline has nothing from other tests."""
         with ExitStack() as stack:
+            stack.enter_context(self._warnings.reported_for(node))
             problem = self._begin(node, stack)
             if problem:
                 pytest.fail(problem, pytrace=False)

@@ -4,11 +4,12 @@ import os
 import secrets
 import signal
 import subprocess
+import threading
 
 import pytest
 import yaml
 
-from forge.api import open_lab
+from forge.api import open_lab, unique_values
 from tests.kit.praxis_forge import Forge
 from tests.kit.user_pytest import failure, run_pytest
 
@@ -131,3 +132,36 @@ def test_a_random_schedule_is_replayed_from_the_seed_that_it_printed(lab, capsys
     lab.fault.random("db", "cache", **settings)
     texts = [span.text for span in lab.fault.spans()]
     assert (len(texts), texts[:2], lab.fault.active()) == (4, texts[2:], ())
+
+
+def test_random_aims_at_what_a_function_returns_in_each_round(lab):
+    leaders = iter([None, "db", "cache"])
+    lab.fault.random(lambda: next(leaders), rounds=2, kinds=["pause"], hold=0)
+    assert [span.text for span in lab.fault.spans()] == ["pause service/db", "pause service/cache"]
+
+
+def test_a_client_that_never_reconnects_does_not_pass(lab):
+    stored = []
+    is_broken = threading.Event()
+
+    def add(value):
+        if is_broken.is_set():
+            raise ConnectionError
+        stored.append(value)
+
+    with lab.traffic(add, inputs=unique_values(), rate=50, timeout="1m") as writes:
+        writes.wait(1)
+        is_broken.set()
+        lab.fault.pause("db").restore()
+    with pytest.raises(AssertionError, match="no call succeeded during or after `pause service/db`"):
+        writes.assert_no_lost_writes(stored)
+
+
+def test_traffics_settle_side_by_side(lab, monkeypatch):
+    both_settle = threading.Barrier(2, timeout=60)
+    turns = []
+    with lab.traffic(bool) as first, lab.traffic(bool) as second:
+        for traffic in (first, second):
+            monkeypatch.setattr(traffic, "_settle", lambda _: turns.append(both_settle.wait()))
+        lab.fault.pause("db").restore()
+    assert sorted(turns) == [0, 1]

@@ -1,5 +1,6 @@
 """The history checkers, against tables, brute force and Porcupine's labelled logs."""
 
+import csv
 import itertools
 import json
 import re
@@ -11,6 +12,7 @@ import pytest
 
 from forge.api import (
     CompareAndSet,
+    FaultSpan,
     Read,
     Request,
     Traffic,
@@ -18,7 +20,9 @@ from forge.api import (
     check_linearizable,
     check_no_lost_writes,
     register_operations,
+    unique_values,
 )
+from forge.api.evidence import Recording, undisturbed, unobserved_fault
 from forge.api.schedule import KINDS, draw
 from tests.kit.histories import history
 from tests.kit.skips import CORPUS
@@ -43,6 +47,11 @@ def read(at, value, took_s=1):
         pytest.param([write(0, 1, "returned False"), write(2, 2), read(4, 1)], "violated", id="a failed write lands"),
         pytest.param([write(0, {"a": [1]}), read(2, {"a": [1]})], "holds", id="documents"),
         pytest.param([write(0, 1), replace(read(2, None), input=Read("y"))], "holds", id="keys are apart"),
+        pytest.param([write(0, "1"), read(2, b"1")], "holds", id="bytes for text"),
+        pytest.param([write(0, "1"), write(2, "2"), read(4, b"1")], "violated", id="stale bytes"),
+        pytest.param([write(0, 1), read(2, b"1")], "undecided", id="bytes for a number"),
+        pytest.param([read(0, 7), write(2, 1), read(4, 1)], "undecided", id="a value that nobody sent"),
+        pytest.param([read(0, 7), write(2, 1), read(4, None)], "violated", id="a stale read beside it"),
         pytest.param([write(0, 1), write(2, 2)], "undecided", id="nothing was read"),
         pytest.param([write(0, 1, "timed out"), read(2, None)], "undecided", id="nothing was written"),
         pytest.param([write(0, 1), read(2, 1), Request(3, 1)], "undecided", id="an input of another kind"),
@@ -127,17 +136,14 @@ def etcd_log(text):
 
 
 @pytest.mark.corpus
-@pytest.mark.long
+@pytest.mark.slow
 def test_porcupines_etcd_logs_get_their_labels():
-    folder = CORPUS / "data" / "porcupine"
-    if not folder.is_dir():
-        pytest.skip(f"this machine's corpus has no checkout of Porcupine in {folder}")
-    labels = re.findall(r"checkJepsen\(t, (\d+), (true|false)\)", (folder / "porcupine_test.go").read_text())
-    assert len(labels) >= 100
-    for number, label in labels:
-        text = (folder / "test_data" / "jepsen" / f"etcd_{int(number):03}.log").read_text()
-        verdict = check_linearizable(list(etcd_log(text))).verdict
-        assert verdict == {"true": "holds", "false": "violated"}[label], number
+    folder = CORPUS / "data" / "jepsen-etcd"
+    rows = list(csv.DictReader((folder / "labels.csv").read_text().splitlines()))
+    assert len(rows) >= 100
+    for row in rows:
+        verdict = check_linearizable(list(etcd_log((folder / row["file"]).read_text()))).verdict
+        assert verdict == {"true": "holds", "false": "violated"}[row["linearizable"]], row
 
 
 @pytest.mark.parametrize(
@@ -146,7 +152,11 @@ def test_porcupines_etcd_logs_get_their_labels():
         pytest.param(["", "timed out"], [1, 2], [1], "holds", "", id="an unknown write may be absent"),
         pytest.param(["", "timed out"], [1, 2], [1, 2], "holds", "", id="or present"),
         pytest.param(["", ""], [1, 2], [2], "violated", "1 of 2 acknowledged", id="one is lost"),
-        pytest.param([""], [1], [b"1"], "violated", "compare their types", id="another type"),
+        pytest.param([""], [1], [b"1"], "undecided", "compare their types", id="another type"),
+        pytest.param([""], ["é"], ["é".encode()], "holds", "", id="bytes for text"),
+        pytest.param([""], [1], [1, 2], "undecided", "had not sent 1", id="a longer run came first"),
+        pytest.param([""], [1], [2], "violated", "had not sent 1", id="a loss beside such a value"),
+        pytest.param(["", ""], [1, 2], [1, 2, 2], "undecided", "duplicates, such as 2", id="stored twice"),
         pytest.param(["timed out"], [1], [], "undecided", "no write was acknowledged", id="none is acknowledged"),
         pytest.param(["", ""], [None, None], [None], "undecided", "same input", id="no inputs"),
         pytest.param(["", "timed out"], [1, 1], [1], "undecided", "same input", id="one could stand in for another"),
@@ -156,6 +166,60 @@ def test_lost_writes(errors, inputs, found, verdict, reason):
     requests = [Request(0, 1, error, input=given) for error, given in zip(errors, inputs, strict=True)]
     finding = check_no_lost_writes(requests, found)
     assert (finding.verdict, reason in finding.reason) == (verdict, True)
+
+
+def test_duplicates_can_be_allowed():
+    assert check_no_lost_writes([Request(0, 1, input=1)], [1, 1], allow_duplicates=True)
+
+
+def test_unique_values_of_an_earlier_run_neither_hide_a_loss_nor_fail_the_check():
+    earlier = list(itertools.islice(unique_values(), 5))
+    *own, unsent = itertools.islice(unique_values(), 3)
+    requests = [Request(0, 1, input=value) for value in own]
+    assert check_no_lost_writes(requests, earlier).verdict == "violated"
+    assert check_no_lost_writes(requests, [value.encode() for value in earlier + own]).verdict == "holds"
+    assert check_no_lost_writes(requests, [*own, unsent]).verdict == "undecided"
+
+
+KILL = FaultSpan("service/db", "kill db", 10, 11, 20, 21)
+
+
+@pytest.mark.parametrize(
+    ("other_traffic", "needs_reads", "problem"),
+    [
+        pytest.param([], False, "no call succeeded during or after `kill db`", id="the client stays dead"),
+        pytest.param([write(9, 3, took_s=3)], False, "no call succeeded during or after `kill db`", id="sent before"),
+        pytest.param([write(15, 3)], False, "", id="another client writes meanwhile"),
+        pytest.param([write(25, 3)], True, "no read succeeded during or after `kill db`", id="nobody looks"),
+        pytest.param([read(25, 1)], True, "", id="a read afterwards"),
+    ],
+)  # fmt: skip
+def test_a_history_needs_a_success_during_or_after_each_fault(other_traffic, needs_reads, problem):
+    dead = Recording([write(0, 1), read(2, 1), write(15, 2, "ConnectionError")], spans=[KILL])
+    said = unobserved_fault([dead, Recording(other_traffic)], needs_reads=needs_reads)
+    assert said.partition(",")[0] == problem
+
+
+@pytest.mark.parametrize(
+    ("call", "is_warned"),
+    [
+        pytest.param(write(15, 2), True, id="as quick as ever"),
+        pytest.param(write(2, 2, "timed out"), True, id="failed before the fault"),
+        pytest.param(write(15, 2, "timed out"), False, id="failed"),
+        pytest.param(write(15, 2, took_s=6), False, id="slow"),
+    ],
+)
+def test_faults_that_disturb_no_call_are_named(call, is_warned):
+    assert bool(undisturbed([write(0, 1), call, write(30, 3)], [KILL])) is is_warned
+
+
+def test_a_counter_example_names_each_traffic_and_uses_the_timelines_axis():
+    with Traffic(bool, inputs=[Write("x", 1)], timeout="1m", name="east", origin=1.0) as writes:
+        pass
+    with Traffic(lambda _: None, inputs=[Read("x")], timeout="1m", name="west") as reads:
+        pass
+    with pytest.raises(AssertionError, match=rf"{reads.requests[0].at - 1:.3f} to \S+ s  west: Read"):
+        writes.assert_linearizable(reads)
 
 
 def test_traffic_records_inputs_and_outcomes_and_saves_them_for_jepsens_tools(tmp_path):

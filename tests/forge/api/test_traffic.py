@@ -1,9 +1,12 @@
 """Traffic and waits with calls that fail, hang or are asynchronous."""
 
+import asyncio
 import itertools
+import sys
 import threading
 
 import pytest
+import redis
 
 from forge.api import Traffic, open_lab
 from forge.errors import UsageError
@@ -28,6 +31,22 @@ async def refuse():
     raise ConnectionError
 
 
+async def leave():
+    sys.exit()
+
+
+class Awaitable:
+    def __await__(self):
+        return refuse().__await__()
+
+
+class Handle:
+    """A result that arrives later, as kazoo returns it."""
+
+    def successful(self):
+        return False
+
+
 @pytest.mark.parametrize(
     ("call", "error"),
     [
@@ -36,7 +55,12 @@ async def refuse():
         (lambda: False, "returned False"),
         (lambda: 1 / 0, "ZeroDivisionError"),
         (lambda: pytest.fail("no"), "Failed"),
+        (leave, "SystemExit"),
         (refuse, "ConnectionError"),
+        (Awaitable, "ConnectionError"),
+        (Handle, "returned something that it did not run"),
+        (lambda: [Handle()], "returned something that it did not run"),
+        (lambda: redis.Redis().pipeline().set("a", 1), "returned something that it did not run"),
         (lambda: refuse, "returned something that it did not run"),
         (lambda: (yield), "returned something that it did not run"),
     ],
@@ -46,6 +70,26 @@ def test_what_counts_as_a_failure(call, error):
         traffic.wait(2)
     assert len(traffic.requests) >= 3
     assert {request.error for request in traffic.requests} == {error}
+
+
+def test_traffics_and_waits_share_one_event_loop(lab):
+    async def loop():
+        return asyncio.get_running_loop()
+
+    with Traffic(loop, rate=200, timeout="1m") as traffic:
+        traffic.wait(2)
+    assert {request.value for request in traffic.requests} == {lab.run_async(loop())}
+    assert lab.wait_until(loop, within="1m") is lab.run_async(loop())
+
+
+def test_a_forgotten_await_is_a_mistake():
+    async def forget():
+        refuse()
+
+    with pytest.warns(RuntimeWarning, match="never awaited"), Traffic(forget, timeout="1m") as traffic:
+        pass
+    with pytest.raises(AssertionError, match="a missing await: coroutine 'refuse' was never awaited"):
+        traffic.assert_no_failures()
 
 
 def test_calls_begin_while_earlier_ones_still_run():

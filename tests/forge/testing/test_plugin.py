@@ -52,6 +52,14 @@ def test_no_other_worker_interferes(lab, round):
     assert lab.status().faults == own
     assert lab.fault.active() == own
 """
+UNDISTURBED = """
+import time
+
+def test_passes(lab):
+    with lab.traffic(lambda: time.sleep(1), timeout="1m"):
+        lab.fault.random("standby", rounds=1, kinds=["pause"], hold=0)
+    assert "no fault disturbed any call" in lab.save_report("report").read_text()
+"""
 MODULE = """
 import pytest
 
@@ -232,3 +240,10 @@ def test_the_guide_quotes_the_example(forge):
     example = (forge.folder / "test_failover.py").read_text()
     assert blocks("docs/guides/forge/failover-tests.md", "python")[0] in example
     assert blocks("README.md", "python")[0] in example
+
+
+@pytest.mark.usefixtures("lab")
+def test_a_warning_of_a_test_that_passes_reaches_the_summary_from_a_worker(forge):
+    (forge.folder / "test_failover.py").write_text(UNDISTURBED)
+    output, _ = run_pytest(forge, "-n1")
+    assert "LabWarning: no fault disturbed any call" in output.partition("warnings summary")[2]

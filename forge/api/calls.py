@@ -1,0 +1,101 @@
+"""Call a test's function to its end, whether it is `async` or not, and notice work that it left undone.
+
+An async client keeps its connections on the event loop that first used it, and a fixture may keep the client
+for many tests. So everything is awaited on one loop, which runs in a thread for the life of the process.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import os
+import threading
+from collections.abc import Awaitable, Callable
+from concurrent.futures import Future
+from functools import cache, partial
+
+from forge.api.bounds import invalid
+
+_LOOP_THREAD = "forge async calls"
+_LOOP_LOCK = threading.Lock()
+
+_HANDLE_METHODS = ("add_done_callback", "add_callback", "addCallback", "successful", "wait_for_publish")
+"""Methods of a result that arrives later: futures and gRPC; Cassandra and Kafka; Twisted; kazoo, gevent and
+Celery; MQTT."""
+
+_LAZY_CLASSES = {
+    "builtins": ("map", "filter"),
+    "contextlib": ("_GeneratorContextManager", "_AsyncGeneratorContextManager"),
+    "pymongo": ("Cursor", "AsyncCursor"),
+    "redis": ("Pipeline", "ClusterPipeline"),
+    "valkey": ("Pipeline", "ClusterPipeline"),
+}
+"""By package, the classes that send nothing until they are iterated, entered or executed."""
+
+
+def call_now(function: Callable[[], object]) -> object:
+    """Call a function, and await its result for as long as that can be awaited."""
+    value = function()
+    while inspect.isawaitable(value) and not _belongs_to_another_loop(value):
+        awaited = value
+        value = await_now(awaited)
+        if value is awaited:  # as a connection pool returns itself
+            break
+    return value
+
+
+def await_now(awaitable: Awaitable[object]) -> object:
+    """Block until the shared event loop has awaited this. Raises UsageError FG0930 on that loop itself."""
+    if threading.current_thread().name == _LOOP_THREAD:
+        raise invalid("an async function cannot block on its own event loop", "use `await` there")
+    result: Future[object] = Future()
+
+    async def run() -> None:
+        try:
+            result.set_result(await awaitable)
+        except BaseException as error:  # noqa: BLE001 - raised in the caller; SystemExit would end the loop
+            result.set_exception(error)
+
+    asyncio.run_coroutine_threadsafe(run(), _shared_loop()).result()
+    return result.result()
+
+
+def is_not_run(value: object) -> bool:
+    """Whether a function handed its work back undone, as `lambda: get` or a generator function does."""
+    if isinstance(value, list | tuple):  # a batch, whose first item stands for the others
+        return bool(value) and _is_pending(value[0])
+    return _is_pending(value) or inspect.isroutine(value) or isinstance(value, partial)
+
+
+def function_name(function: Callable[..., object], given: str) -> str:
+    """Never the repr, which shows a partial's arguments. Raises UsageError FG0930."""
+    if not callable(function):
+        raise invalid("a function is needed", "pass the function itself, without calling it")
+    return given or str(getattr(getattr(function, "func", function), "__name__", type(function).__name__))
+
+
+def _is_pending(value: object) -> bool:
+    if inspect.iscoroutine(value) or inspect.isgenerator(value) or inspect.isasyncgen(value):
+        return True
+    kind = type(value)
+    package = kind.__module__.partition(".")[0]
+    if kind.__name__ in _LAZY_CLASSES.get(package, ()):
+        return True
+    return any(callable(getattr(kind, name, None)) for name in _HANDLE_METHODS)
+
+
+def _belongs_to_another_loop(value: object) -> bool:
+    return isinstance(value, asyncio.Future) and value.get_loop() is not _shared_loop()
+
+
+def _shared_loop() -> asyncio.AbstractEventLoop:
+    with _LOOP_LOCK:
+        return _start_loop(os.getpid())
+
+
+@cache
+def _start_loop(_pid: int) -> asyncio.AbstractEventLoop:
+    """Start a loop for each process, because a fork does not copy its thread."""
+    loop = asyncio.new_event_loop()
+    threading.Thread(target=loop.run_forever, name=_LOOP_THREAD, daemon=True).start()
+    return loop

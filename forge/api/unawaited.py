@@ -1,0 +1,51 @@
+"""Notice a forgotten `await` inside a traffic's function, which then succeeds without sending anything.
+
+Python's only sign of it is a RuntimeWarning, at the moment when the function drops the coroutine.
+"""
+
+from __future__ import annotations
+
+import warnings
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass
+from pathlib import PurePath
+
+_dropped: ContextVar[list[str] | None] = ContextVar("dropped", default=None)
+
+
+@contextmanager
+def dropped_coroutines() -> Iterator[list[str]]:
+    """Collect the warnings about coroutines that this block, or a task that it starts, never awaited."""
+    if not isinstance(warnings.showwarning, _Observer):  # pytest puts the original back for each test
+        warnings.showwarning = _Observer(warnings.showwarning)
+    found: list[str] = []
+    token = _dropped.set(found)
+    try:
+        yield found
+    finally:
+        _dropped.reset(token)
+
+
+@dataclass(frozen=True, slots=True)
+class _Observer:
+    """A `warnings.showwarning` that passes every warning on."""
+
+    show: Callable[..., None]
+
+    def __call__(
+        self,
+        message: Warning | str,
+        category: type[Warning],
+        filename: str,
+        lineno: int,
+        file: object = None,
+        line: str | None = None,
+    ) -> None:
+        found = _dropped.get()
+        # Libraries drop coroutines of their own, for example when they cancel a slower attempt to connect.
+        is_library = not {"site-packages", "dist-packages", "asyncio"}.isdisjoint(PurePath(filename).parts)
+        if found is not None and str(message).endswith("was never awaited") and not is_library:
+            found.append(str(message))
+        self.show(message, category, filename, lineno, file, line)

@@ -1,0 +1,48 @@
+"""Show Forge's warnings in pytest's summary. pytest hides the log of a test that passes."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from contextlib import contextmanager
+from warnings import WarningMessage
+
+import pytest
+
+
+class LabWarning(UserWarning):
+    """Something about a lab that makes its test prove less."""
+
+
+class WarningSummary(logging.Handler):
+    """Hands the warnings of the logger `forge` to pytest directly, so that `-W error` fails no test."""
+
+    def __init__(self) -> None:
+        super().__init__(logging.WARNING)
+        self._pending: list[str] = []
+
+    def emit(self, record: logging.LogRecord) -> None:
+        self._pending.append(record.getMessage().removeprefix("warning: "))
+
+    @contextmanager
+    def reported_for(self, node: pytest.Item | pytest.Collector) -> Iterator[None]:
+        """Report each warning of the block once. A test's block may lie inside its module's."""
+        logger = logging.getLogger("forge")
+        is_outermost = self not in logger.handlers
+        logger.addHandler(self)
+        try:
+            yield
+        finally:
+            if is_outermost:
+                logger.removeHandler(self)
+            for text in dict.fromkeys(self._pending):
+                warning = WarningMessage(LabWarning(text), LabWarning, "praxis-forge", 0)
+                node.ihook.pytest_warning_recorded.call_historic(
+                    kwargs={
+                        "warning_message": warning,
+                        "when": "runtest",
+                        "nodeid": node.nodeid,
+                        "location": None,
+                    }
+                )
+            self._pending.clear()
