@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any, Final
 
+from forge.errors import ToolMissing
 from forge.plan import links
 from forge.plan.fingerprint import fingerprint
 from forge.plan.impairment import CLEAR, Impairment, LinkResource
@@ -63,7 +64,13 @@ def _desired(first: Key, second: Key, paths: links.Paths, ends: list[Key]) -> De
 
 
 def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> str:
-    context.apply_links(links.ends_of(links.decode(desired.settings)))
+    paths = links.decode(desired.settings)
+    context.apply_links(links.ends_of(paths))
+    try:
+        context.lab.links.prepare(paths)  # only a service that runs shows whether it escapes the link
+    except ToolMissing as error:
+        what = f"cannot apply {desired.key}"
+        raise ToolMissing(error.code, what, why=error.why, hint=error.hint, changed=True) from error
     return desired.key.name
 
 

@@ -153,7 +153,8 @@ class Observed:
     of the last run. address: on the lab network. detail: a one-line explanation. kept: it outlives
     `down`, as an `existing` cluster does. image_id: the image that a container was created from. volumes:
     mount path -> engine volume. needs_lab: removing it takes the rest of the lab, because it is a step with
-    an undo command, or a cluster whose kubeconfig a step writes.
+    an undo command, or a cluster whose kubeconfig a step writes. unpaused: the processes of a paused
+    service that run nevertheless.
     """
 
     key: Key
@@ -171,6 +172,7 @@ class Observed:
     image_id: str = ""
     volumes: Mapping[str, str] = field(default_factory=dict)
     needs_lab: bool = False
+    unpaused: int = 0
 
 
 class RecordPhase(StrEnum):
@@ -192,6 +194,7 @@ class Recorded:
     was about to create (objects without a UID), as `outputs` does for a step's files and DNS zones.
     pending: the step must run again even if nothing changes. secret: its captures are stored apart from
     the state. resume: it ran until the lab's `stop`. settings: as in `Desired`.
+    A service is `pending` if its health gate waits for the lab's faults to end.
     refused: what its last run did not delete, because the plan had not named it.
     """
 

@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from forge.api import open_lab
-from forge.errors import ToolMissing
+from forge.errors import ToolMissing, Unhealthy
 from tests.kit.praxis_forge import processes_left
+from tests.kit.runtime_labs import running_lab, write_lab
 
 pytestmark = pytest.mark.slow
 
@@ -129,10 +130,39 @@ def test_loss_drops_a_share_of_the_datagrams_and_no_byte_of_a_stream(peers):
         peers.times("n1", "n2", ["open", "blocking"])
 
 
-def test_a_dead_peer_still_refuses(peers):
+def test_a_dead_peer_is_silent_like_a_stopped_container(peers):
     with peers.lab.fault.kill("n3"):
-        answers = peers.tries("n1", "n3", 60, ["connect", "blocking"])
-    assert [answer.split()[0] for answer in answers.values()] == ["ConnectionRefusedError"] * 2
+        answers = peers.tries("n1", "n3", 0.4, ["connect", "blocking"])
+    assert list(answers.values()) == ["silence"] * 2
+
+
+def test_a_link_that_would_miss_a_service_fails_up_before_any_change(tmp_path):
+    services = [{"name": "a", **SERVICE}, {"name": "b", **SERVICE, "env": {"FORGE_DIRECT_NETWORK": 1}}]
+    network = {"links": [{"between": ["a", "b"], "delay": "50ms"}]}
+    write_lab(tmp_path, images=[{"name": "app", "process": []}], services=services, network=network)
+    with open_lab(tmp_path, runtime="embedded") as lab:
+        with pytest.raises(ToolMissing, match=r"FG0795.*cannot apply link/a:b.*service b sets"):
+            lab.up()
+        assert not lab.is_up
+
+
+def test_a_health_gate_waits_for_the_other_faults_to_end(request, tmp_path, caplog):
+    quorum = tmp_path / "quorum"
+    quorum.touch()
+    check = {"type": "exec", "command": ["test", "-e", str(quorum)], "interval": "50ms", "timeout": "30s"}
+    services = [{"name": "a", **SERVICE, "healthCheck": check}, {"name": "b", **SERVICE}]
+    write_lab(tmp_path, images=[{"name": "app", "process": []}], services=services)
+    with running_lab(request, "embedded", tmp_path, None) as lab:
+        with lab.fault.partition("a") as partition:
+            quorum.unlink()
+            lab.fault.kill("a").restore()
+            assert lab.fault.active() == partition.faults
+            assert "service/a runs again, but is not healthy" in caplog.text
+            quorum.touch()
+        quorum.unlink()
+        with pytest.raises(Unhealthy, match="service/a did not come up"), lab.fault.pause("b"):
+            lab.fault.kill("a").restore()
+        assert lab.fault.active() == ()
 
 
 def test_a_fault_that_would_miss_a_service_is_refused_by_name(peers):

@@ -38,21 +38,28 @@ def postgres_image(engine: Engine, tag: str) -> None:
     if home is None:
         pytest.skip("PostgreSQL is not installed; `make test-real` installs it")
     home = home.parents[1]
-    own = [home / "bin" / name for name in ("postgres", "initdb", "psql", "pg_isready")]
-    own += [home / "lib" / name for name in ("plpgsql.so", "dict_snowball.so")]
+    own = [home / "bin" / name for name in ("postgres", "initdb", "psql", "pg_isready", "pg_basebackup")]
+    own += [home / "lib" / name for name in ("plpgsql.so", "dict_snowball.so", "libpqwalreceiver.so")]
     shared = [path for path in Path("/usr/share/postgresql", home.name).rglob("*") if path.is_file()]
     files = {str(path): path for path in (*own, *shared)} | library_files(own)
-    files |= _programs("sh", "id", "chown", "setpriv", "locale") | {"/var/run/postgresql/.keep": b""}
+    files |= _programs("sh", "id", "chown", "setpriv", "locale", "rm", "sleep") | {
+        "/var/run/postgresql/.keep": b""
+    }
     files["/start"] = _START_POSTGRES.encode()
     changes = (f"ENV PATH={home}/bin:/bin PGDATA={_DATA} TZ=GMT", f"VOLUME {_DATA}", "STOPSIGNAL SIGINT")
     import_tree(engine, tag, _tree(files), *changes, 'ENTRYPOINT ["/start"]')
+
+
+def program_image(engine: Engine, tag: str, *programs: str) -> None:
+    """It has only these programs, each a path or the name of a Debian program, and starts in /tmp."""
+    import_tree(engine, tag, _tree(_programs(*programs)), "WORKDIR /tmp")
 
 
 def _programs(*names: str) -> dict[str, Path]:
     found = {name: shutil.which(name, path="/usr/sbin:/usr/bin:/bin") for name in names}
     if not all(found.values()):
         pytest.skip(f"one of {', '.join(names)} is not installed; `make test-real` installs it")
-    files = {f"/bin/{name}": Path(str(path)) for name, path in found.items()}
+    files = {f"/bin/{Path(name).name}": Path(str(path)) for name, path in found.items()}
     return files | library_files(files.values())
 
 

@@ -25,6 +25,8 @@ def lapses(lab: Lab, request: RunOptions = DEFAULTS) -> dict[str, str]:
         live = services.get(fault.key.name)
         if live is not None and live.phase is Phase.RUNNING:
             found[fault.name] = f"{fault.key} runs again"
+        elif live is not None and live.unpaused:
+            found[fault.name] = f"{live.unpaused} of the processes of {fault.key} are not paused"
     paths = {fault.name: fault.traffic.paths for fault in state.faults if fault.traffic}
     if not paths:
         return found

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection
+from contextlib import suppress
 from dataclasses import replace
 
 from forge.app.lab import Lab, now
@@ -36,6 +37,10 @@ class _EditedError(Exception):
     """A partial `up` would apply an edit of forge.yaml."""
 
 
+class _NewFaultError(Exception):
+    """Another command injected a fault meanwhile, whose restore takes over the wait."""
+
+
 def end_faults(
     lab: Lab,
     faults: Collection[Fault],
@@ -44,8 +49,45 @@ def end_faults(
     request: RunOptions,
     once_locked: Callable[[], None] = lambda: None,
 ) -> tuple[Plan, RunOutcome]:
-    """End the faults and wait for their targets. *once_locked* runs before any change, and may raise."""
+    """End the faults and wait for their targets. *once_locked* runs before any change, and may raise.
+
+    A service may be unhealthy while other faults last, for example without its quorum. The restore of the
+    last fault waits for it.
+    """
     keys = tuple(dict.fromkeys(fault.key for fault in faults))
+    plan, outcome = _restore(lab, keys, listener, cancel, request, once_locked)
+    state = lab.store.read()
+    if state is None or not outcome.is_complete:
+        return plan, outcome
+    deferred = tuple(
+        key
+        for key, record in state.resources.items()
+        if key.kind == "service" and record.pending and not record.stopped
+    )
+    if state.faults:
+        for key in set(deferred).intersection(keys):
+            listener.note(f"warning: {key} runs again, but is not healthy while other faults last")
+    elif deferred:
+
+        def require_no_faults() -> None:
+            if lab.state().faults:
+                raise _NewFaultError
+
+        with suppress(_NewFaultError):
+            waits, waited = _restore(lab, deferred, listener, cancel, request, require_no_faults)
+            if not waited.is_complete:
+                return waits, waited
+    return plan, outcome
+
+
+def _restore(
+    lab: Lab,
+    keys: tuple[Key, ...],
+    listener: RunListener,
+    cancel: Cancel,
+    request: RunOptions,
+    once_locked: Callable[[], None],
+) -> tuple[Plan, RunOutcome]:
     has_begun = False
 
     def check(plan: Plan) -> None:

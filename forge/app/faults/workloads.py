@@ -35,6 +35,7 @@ READY_S: Final = 300.0
 _SCALE_DOWN_S: Final = 5.0
 """How long frozen pods wait for their controller to act on the new replica count."""
 
+UNREADY_S: Final = 60.0
 _KUBELET_S: Final = 20.0
 """How long frozen pods wait for a kubelet that is down or cut off."""
 
@@ -78,12 +79,13 @@ def inject(fault: Fault, context: ApplyContext) -> None:
     _await_termination(kube, fault, selector, context)
 
 
-def restore(fault: Fault, context: ApplyContext) -> int | None:
+def restore(fault: Fault, context: ApplyContext, *, faults_remain: bool = False) -> int | None:
     """Heal a partition, or resume or scale up a workload and wait until it is available.
 
     Returns its generation, or None if someone else changed it. A workload that was deleted or scaled up in
-    the meantime is left alone.
+    the meantime is left alone. faults_remain: other faults may keep its pods from becoming ready.
     """
+    await_workload = _await_running if faults_remain else _await_available
     if fault.mode is FaultMode.PARTITION:
         context.clusters.set_partitioned(fault.target.name, partitioned=False)
         return None
@@ -91,10 +93,10 @@ def restore(fault: Fault, context: ApplyContext) -> int | None:
     workload = find(fault, kube)
     if workload is not None and fault.mode is FaultMode.PAUSE:
         _suspend(kube, fault, workload, context, suspended=False)
-        _await_available(kube, fault, context)
+        await_workload(kube, fault, context)
         return None
     if workload is not None and replicas(workload) and _replace_marked(kube, fault, workload, context):
-        _await_available(kube, fault, context)
+        await_workload(kube, fault, context)
         return None
     if workload is None or replicas(workload):
         context.progress(
@@ -103,7 +105,7 @@ def restore(fault: Fault, context: ApplyContext) -> int | None:
         return None
     untouched = generation(workload) == fault.generation + 1
     scaled = generation(_scale(kube, workload, fault.replicas))
-    _await_available(kube, fault, context)
+    await_workload(kube, fault, context)
     return scaled if untouched else None
 
 
@@ -251,7 +253,22 @@ def _is_late(context: ApplyContext) -> bool:
     return bool(getattr(context.cancel, "is_late", False))
 
 
-def _await_available(kube: Kube, fault: Fault, context: ApplyContext) -> None:
+def _await_running(kube: Kube, fault: Fault, context: ApplyContext) -> None:
+    """Give a workload some time to become available, and then accept that all of its pods run."""
+    try:
+        _await_available(kube, fault, context, UNREADY_S)
+    except Unhealthy:
+        workload = find(fault, kube)
+        if workload is None:
+            return
+        running = sum(map(_is_running, _pods(kube, fault, pod_selector(workload))))
+        if running < replicas(workload):
+            _await_available(kube, fault, context)
+        else:
+            context.progress("its pods run, but are not ready while other faults last")
+
+
+def _await_available(kube: Kube, fault: Fault, context: ApplyContext, timeout_s: float | None = None) -> None:
     target, reported, begun = fault.target, "", time.monotonic()
     updates = kube.watch(
         API_VERSION,
@@ -259,7 +276,7 @@ def _await_available(kube: Kube, fault: Fault, context: ApplyContext) -> None:
         target.namespace or "",
         target.name,
         cancel=context.cancel,
-        timeout_s=READY_S,
+        timeout_s=timeout_s or READY_S,
     )
     for workload in updates:
         if workload is None:

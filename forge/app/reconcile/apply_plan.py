@@ -79,12 +79,14 @@ def apply_plan(
         prepared.restarts.is_outdated,
         prepared.forced,
         prepared.partial,
-        handlers={FAULT: partial(restore_fault, journal, links)},
+        handlers={FAULT: partial(restore_fault, journal, links, faults_remain=_leaves_faults(prepared))},
         apply_links=links.apply,
         is_secret=is_secret,
     )
     executor = Executor(tools, journal, desired_state.resources, prepared.observed, cancel, timeout_s)
-    gates = ServiceGates(prepared.host, journal, executor.desired, cancel, timeout_s)
+    gates = ServiceGates(
+        prepared.host, journal, executor.desired, cancel, timeout_s, faults_remain=_leaves_faults(prepared)
+    )
     executor.begin(plan.actions)
     prepared.restarts.begin(plan.actions, cancel, timeout_s)
 
@@ -151,6 +153,13 @@ def _title(prepared: PreparedPlan) -> str:
     return "restore" if restores else "partial up"
 
 
+def _leaves_faults(prepared: PreparedPlan) -> bool:
+    """Whether this run restores some of the lab's faults, and leaves others in place."""
+    faults = prepared.state.faults if prepared.partial and prepared.state is not None else ()
+    restored = [fault for fault in faults if fault.key in prepared.plan.desired]
+    return 0 < len(restored) < len(faults)
+
+
 def _is_no_op(prepared: PreparedPlan) -> bool:
     """Whether the plan is empty and the last run succeeded, so that this run needs no journal entry."""
     state, desired_state = prepared.state, prepared.desired_state
@@ -164,13 +173,16 @@ def _is_no_op(prepared: PreparedPlan) -> bool:
     )
 
 
-def restore_fault(journal: Journal, links: LinkSync, key: Key, context: ApplyContext) -> None:
+def restore_fault(
+    journal: Journal, links: LinkSync, key: Key, context: ApplyContext, *, faults_remain: bool = False
+) -> None:
     """End a fault of a workload or the network. The change to a workload is recorded, so it is not drift."""
     for fault in (f for f in journal.state.faults if f.key == key):
         if fault.traffic is not None:
             links.end(fault)
             continue
-        if retry_transient(partial(workload_faults.restore, fault, context), context) is not None:
+        restore = partial(workload_faults.restore, fault, context, faults_remain=faults_remain)
+        if retry_transient(restore, context) is not None:
             records = journal.state.resources.values()
             refs = {ref for record in records for ref in record.objects if ref.uid == fault.uid}
             journal.refresh_objects(observe_objects(context.kube(fault.target.cluster), refs))

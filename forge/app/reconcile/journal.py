@@ -157,7 +157,7 @@ class Journal:
         self._change(key, lambda record: replace(record, refused=(*record.refused, name)))
 
     def mark_ready(self, key: Key) -> None:
-        self._change(key, lambda record: replace(record, ready=True, at=self._now()))
+        self._change(key, lambda record: replace(record, ready=True, pending=False, at=self._now()))
 
     def mark_started(self, key: Key) -> None:
         self._change(key, lambda record: replace(record, stopped=False, resume=False))

@@ -57,9 +57,13 @@ def unsupported_link(plan: Plan, spec: Environment, host: Host) -> ForgeError | 
 
 
 def unsupported_paths(paths: Mapping[str, links.Paths], spec: Environment, host: Host) -> ForgeError | None:
-    """Return the error for the first link or fault, by name, that lacks a kernel module."""
+    """Return the error for the first link or fault, by name, that this machine cannot apply."""
     if not traits_of(host.runtime).shapes_in_kernel:
-        return None
+        with IMPORT_LOCK:
+            from forge.host.embedded.link_tables import refusal
+
+        refusals = (refusal(what, own, spec) for what, own in paths.items())
+        return next(filter(None, refusals), None)
     missing = host.missing_modules(tool_images(spec)) or ()
     for what, own in paths.items():
         if lacking := links.needed_modules(own).intersection(missing):

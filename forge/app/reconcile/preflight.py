@@ -21,7 +21,6 @@ from forge.stack.inventory import identities
 from forge.stack.lint import lint_steps
 from forge.stack.other_labs import other_lab
 from forge.state.model import State
-from forge.threads import IMPORT_LOCK
 
 
 def preflight(
@@ -60,20 +59,10 @@ def preflight(
 def _ignored_settings(spec: Environment, runtime: str) -> Iterator[str]:
     if runtime != "embedded":
         return
-    with IMPORT_LOCK:
-        from forge.host.embedded.link_tables import why_services_cannot_link
-
     if spec.spec.network is not None and spec.spec.network.subnet is not None:
         yield "the embedded runtime ignores network.subnet and uses loopback addresses"
     if spec.spec.registry is not None:
         yield "the embedded runtime ignores registry"
-    services = {s.name for s in spec.spec.services} - {c.name for c in spec.spec.clusters}
-    services |= {f"service/{s.name}" for s in spec.spec.services}
-    for link in spec.spec.network.links if spec.spec.network is not None else ():
-        pair = next((pair for pair in link.directions if services.issuperset(pair)), None)
-        why = why_services_cannot_link() if pair else ""
-        if pair and why:
-            yield f"the embedded runtime ignores the link between {' and '.join(pair)}: {why}"
     for image in spec.spec.images:
         if image.push is not None:
             yield f"the embedded runtime ignores push of image {image.name}"

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from concurrent.futures import Future
 from dataclasses import replace
 from functools import partial
+from ipaddress import ip_address, ip_network
 
 from forge.app.reconcile.executor import interrupt_error
 from forge.app.reconcile.journal import Journal
@@ -29,11 +30,22 @@ _REINSPECT_S = 0.8
 
 
 class ServiceGates:
-    """Waits for the services of one run, for up to `timeout_s` each."""
+    """Waits for the services of one run, for up to `timeout_s` each.
+
+    faults_remain: the run leaves faults in place, which may keep a service that runs from being healthy.
+    """
 
     def __init__(
-        self, host: Host, journal: Journal, desired: Mapping[Key, Desired], cancel: Cancel, timeout_s: float
+        self,
+        host: Host,
+        journal: Journal,
+        desired: Mapping[Key, Desired],
+        cancel: Cancel,
+        timeout_s: float,
+        *,
+        faults_remain: bool = False,
     ) -> None:
+        self._faults_remain = faults_remain
         self._host = host
         self._journal = journal
         self._desired = desired
@@ -50,6 +62,9 @@ class ServiceGates:
         if not isinstance(resource, ServiceResource):
             return
         gate = self._wait(key, resource, condition, progress)
+        if gate.state is GateState.FAILED and gate.failures and self._faults_remain:
+            self._journal.mark_pending([key])
+            return
         if gate.state is GateState.FAILED:
             raise self._unhealthy(key, resource, gate)
         if condition is Condition.HEALTHY or not desired.gated:
@@ -72,7 +87,7 @@ class ServiceGates:
                 raise interrupt_error(key)
             if time.monotonic() - started > self._timeout_s:
                 detail = f"not ready within {self._timeout_s:g} s (--timeout): {reported}"
-                return GateResult(GateState.FAILED, detail)
+                return GateResult(GateState.FAILED, detail, gate.failures)
             poll = min(poll * 1.5, _MAX_POLL_S)
 
     def _unhealthy(self, key: Key, resource: ServiceResource, gate: GateResult) -> Unhealthy:
@@ -168,6 +183,13 @@ def _is_up(observed: Observed | None) -> bool:
     return observed is not None and observed.phase is Phase.RUNNING
 
 
+def _is_lab_address(value: str, resource: ServiceResource) -> bool:
+    try:
+        return ip_address(value) in ip_network(f"{resource.address}/16", strict=False)
+    except ValueError:
+        return False
+
+
 def _last_log_lines(host: Host, key: Key, resource: ServiceResource) -> tuple[str, ...]:
     """Return a service's last log lines with its `env` values redacted."""
     observed = host.inspect_service(key, resource.container)
@@ -179,5 +201,8 @@ def _last_log_lines(host: Host, key: Key, resource: ServiceResource) -> tuple[st
         return ()
     places = tuple(mount.target for mount in resource.mounts)  # these paths help with debugging
     values = (secret.reveal() for secret in resource.env.values())
-    redactor = LogRedactor(value.encode(errors="replace") for value in values if not value.startswith(places))
+    private = [
+        value for value in values if not value.startswith(places) and not _is_lab_address(value, resource)
+    ]
+    redactor = LogRedactor(value.encode(errors="replace") for value in private)
     return tuple(redactor.text("\n".join(lines), patterns=False).splitlines())

@@ -18,7 +18,7 @@ from collections.abc import Mapping
 from dataclasses import asdict
 from typing import Any
 
-from forge.embedded.process import wire
+from forge.embedded.process import members, wire
 from forge.embedded.process.socket_calls import take_descriptor
 from forge.embedded.process.spec import ProcessSpec, ProcessStatus, to_json
 from forge.embedded.process.supervisor import Supervisor
@@ -123,7 +123,7 @@ class SupervisorDaemon:
                     self._switch.reload()
                 return self._switch.report()
             case "adopt":
-                return self._switch.adopt(request["name"], take_descriptor(request["pid"], request["fd"]))
+                return self._adopt(request["name"], request["pid"], request["fd"])
             case "end":
                 return self._end()
             case _:
@@ -136,6 +136,13 @@ class SupervisorDaemon:
                 if client.at_eof():  # after a killed `up`, a late start would escape the `down` that follows
                     raise ConnectionError("the client has left")
             return await self._change(request)
+
+    def _adopt(self, name: str, pid: int, listener: int) -> None:
+        """Make a command part of a service, so that the service's faults reach it."""
+        self._switch.adopt(name, take_descriptor(pid, listener))
+        status = self._supervisor.status(name)
+        if status is not None and status.pid is not None:
+            members.add(pid, status.pid)
 
     async def _change(self, request: Mapping[str, Any]) -> Any:
         if self._shutdown.is_set():

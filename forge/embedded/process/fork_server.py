@@ -33,6 +33,7 @@ import time
 from pathlib import Path
 from typing import Any
 
+_PR_SET_CHILD_SUBREAPER = 36
 _IMPORT_TIMEOUT_S = 60
 _PR_SET_PDEATHSIG, _PR_SET_NAME, _PR_SET_MM, _PR_SET_MM_MAP = 1, 15, 35, 14
 _libc = ctypes.CDLL(None)
@@ -157,6 +158,7 @@ def _reap(peer: socket.socket, pid: int) -> None:
 def _become(program: str, imports: Imports, server: int, given: list[int]) -> None:
     """Turn this child into the requested process, or exit before any of the program runs."""
     _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+    _prctl(_PR_SET_CHILD_SUBREAPER, 1)
     os.setsid()
     with socket.socket(fileno=given[2]) as channel, channel.makefile("rb") as lines:
         job = json.loads(lines.readline())

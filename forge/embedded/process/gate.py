@@ -11,7 +11,8 @@ import socket
 from collections import deque
 
 from forge.embedded.process.lanes import DIRECT, Route
-from forge.embedded.process.relay import Address, Connection, open_listener
+from forge.embedded.process.peer_connection import PeerConnection, Side
+from forge.embedded.process.relay import Address, open_listener
 
 _BACKLOG = 4096
 _ACCEPT_PAUSE_S = 0.1
@@ -19,10 +20,10 @@ _IP_BIND_ADDRESS_NO_PORT = 24
 
 
 class Gate:
-    """Relays to *endpoint* from the address *source*, which is empty for any. Raises OSError.
+    """Relays to *endpoint* from the address *source*. Raises OSError.
 
-    It listens on the endpoint's address, so a client sees only another port. While its route is cut, its
-    backlog is full, so the kernel ignores new connections as a broken network would.
+    It listens on the endpoint's address, so a client sees only another port. While its route is cut or the
+    server is down, its backlog is full, so the kernel ignores new connections as a broken network would.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, source: str, endpoint: Address) -> None:
@@ -34,7 +35,8 @@ class Gate:
         self._listener.listen(_BACKLOG)
         self._plug: socket.socket | None = None
         self._dialed: deque[socket.socket] = deque()
-        self._connections: set[Connection] = set()
+        self._connections: set[PeerConnection] = set()
+        self._is_server_down = False
         loop.add_reader(self._listener, self._accept)
 
     def connect(self, client: socket.socket) -> int:
@@ -56,7 +58,8 @@ class Gate:
 
     def follow(self, route: Route) -> None:
         """Change how the open and new connections travel. Raises OSError."""
-        if route.stalls_streams and self._plug is None:
+        is_unreachable = route.stalls_streams or self._is_server_down
+        if is_unreachable and self._plug is None:
             self._accept()
             self._plug = socket.socket()
             self._plug.settimeout(0)
@@ -66,12 +69,28 @@ class Gate:
         self._route = route
         for connection in tuple(self._connections):
             connection.follow(route)
-        if not route.stalls_streams and self._plug is not None:
+        if not is_unreachable and self._plug is not None:
             self._listener.listen(_BACKLOG)
             self._accept()
             self._plug.close()
             self._plug = None
             self._loop.add_reader(self._listener, self._accept)
+
+    def on_exit(self, side: Side) -> None:
+        """Note that the service at one end has exited."""
+        if side is Side.SERVER:
+            self._is_server_down = True
+            self.follow(self._route)
+        for connection in tuple(self._connections):
+            connection.on_exit(side)
+
+    def on_start(self, side: Side) -> None:
+        """Note that the service at one end runs again."""
+        if side is Side.SERVER:
+            self._is_server_down = False
+            self.follow(self._route)
+        for connection in self._connections:
+            connection.on_start()
 
     def close(self) -> None:
         self._loop.remove_reader(self._listener)
@@ -95,10 +114,7 @@ class Gate:
     def _new_socket(self) -> socket.socket:
         server = socket.socket()
         server.settimeout(0)
-        if self._source:
-            with contextlib.suppress(OSError):
-                server.setsockopt(socket.IPPROTO_IP, _IP_BIND_ADDRESS_NO_PORT, 1)
-                server.bind((self._source, 0))
+        bind_source(server, self._source)
         return server
 
     def _accept(self) -> None:
@@ -119,7 +135,7 @@ class Gate:
             except OSError:
                 client.close()
                 continue
-            connection = Connection(
+            connection = PeerConnection(
                 self._loop, client, peer, server, self._endpoint, self._connections.discard
             )
             connection.follow(self._route)
@@ -130,6 +146,22 @@ class Gate:
             self._loop.add_reader(self._listener, self._accept)
 
 
+def bind_source(client: socket.socket, source: str) -> None:
+    """Let a socket connect from this address, unless it is bound already."""
+    if is_wildcard(client):
+        with contextlib.suppress(OSError):  # it has a port
+            client.setsockopt(socket.IPPROTO_IP, _IP_BIND_ADDRESS_NO_PORT, 1)
+            client.bind(in_family(client, (source, 0)))
+
+
+def is_wildcard(user: socket.socket) -> bool:
+    return user.getsockname()[0] in ("0.0.0.0", "::", "::ffff:0.0.0.0")  # noqa: S104 - compared, not bound
+
+
 def in_family(user: socket.socket, address: Address) -> Address:
     """Write an IPv4 address as this socket takes it."""
-    return (f"::ffff:{address[0]}", address[1]) if user.family == socket.AF_INET6 else address
+    return (
+        (f"::ffff:{address[0]}", address[1])
+        if user.family == socket.AF_INET6 and ":" not in address[0]
+        else address
+    )

@@ -22,6 +22,7 @@ _SYS_PIDFD_SEND_SIGNAL = 424
 _SYS_PIDFD_OPEN = 434
 _SYS_PIDFD_GETFD = 438
 _PR_SET_PDEATHSIG = 1
+_PR_SET_CHILD_SUBREAPER = 36
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -83,6 +84,11 @@ def parent_death_hook() -> Callable[[], None] | None:
             os._exit(1)
 
     return in_child
+
+
+def adopt_orphans() -> None:
+    """Become the parent of each descendant whose own parent exits. This lasts across exec."""
+    _libc.prctl(_PR_SET_CHILD_SUBREAPER, *map(ctypes.c_ulong, (1, 0, 0, 0)))
 
 
 def _is_linux() -> bool:

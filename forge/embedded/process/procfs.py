@@ -11,7 +11,7 @@ import contextlib
 import os
 import signal
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -40,13 +40,37 @@ def boot_id() -> str:
 
 def start_ticks(pid: int) -> int | None:
     """Return a process's start time in clock ticks since boot, or None if it does not exist."""
-    fields = _text(_PROC / str(pid) / "stat").rpartition(")")[2].split()
+    fields = _stat(pid)
     return int(fields[19]) if len(fields) > 19 else None
 
 
 def is_zombie(pid: int) -> bool:
     """Return whether the process has exited but has not been reaped."""
-    return _text(_PROC / str(pid) / "stat").rpartition(")")[2].split()[:1] == ["Z"]
+    fields = _stat(pid)
+    return fields[:1] == [b"Z"] and int(fields[17]) <= 1  # its other threads may still hold its files
+
+
+def is_stopped(pid: int) -> bool:
+    """Return whether a process runs no more of its program until SIGCONT."""
+    state = _stat(pid)[:1]
+    if state == [b"D"]:  # it takes the signal on leaving the kernel, and after vfork that needs its child
+        pending = read(f"/proc/{pid}/status").partition(b"\nShdPnd:")[2].partition(b"\n")[0]
+        return bool(int(pending or b"0", 16) & 1 << (signal.SIGSTOP - 1))
+    return state == [b"T"]
+
+
+def with_descendants(pids: Iterable[int]) -> Iterator[int]:
+    """Yield each process and its descendants once, parents first."""
+    seen = set()
+    waiting = list(pids)[::-1]
+    while waiting:
+        pid = waiting.pop()
+        if pid in seen:
+            continue
+        seen.add(pid)
+        yield pid
+        for task in names_in(f"/proc/{pid}/task"):
+            waiting += map(int, read(f"/proc/{pid}/task/{task}/children").split())
 
 
 def is_alive(who: ProcessIdentity) -> bool:
@@ -145,6 +169,11 @@ def read(path: str) -> bytes:
             os.close(descriptor)
     except OSError:
         return b""
+
+
+def _stat(pid: int) -> list[bytes]:
+    """The fields of /proc/PID/stat after the program's name."""
+    return read(f"/proc/{pid}/stat").rpartition(b")")[2].split()
 
 
 def _text(path: Path) -> str:

@@ -15,8 +15,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from forge import atomic
-from forge.embedded.process import procfs
-from forge.embedded.process.spec import ProcessPhase, ProcessStatus, to_json
+from forge.embedded.process import members, procfs
+from forge.embedded.process.spec import ProcessPhase, ProcessStatus, is_container, to_json
 
 _FILE = "record.json"
 
@@ -73,6 +73,10 @@ def recover(folder: Path, scope: str) -> list[ProcessRecord]:
     records = list(load(folder))
     own = [record for record in records if record.scope == scope]
     known = [procfs.ProcessIdentity(s.pid, s.ticks, r.boot) for r in own if (s := r.status).pid and s.ticks]
+    for record in own:
+        status = record.status
+        if status.pid and status.ticks and record.boot == procfs.boot_id() and is_container(status.labels):
+            members.kill(status.pid, status.ticks)
     procfs.kill_all(f"{scope}/", known)
     kept = {record.status.id for record in records}
     for location in folder.iterdir():

@@ -15,6 +15,8 @@ import socket
 import struct
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Self
 
 from forge.embedded.process.lanes import DIRECT, Lane, Route
 
@@ -173,7 +175,7 @@ class Connection:
         peer: Address,
         server: socket.socket,
         endpoint: Address,
-        ended: Callable[[Connection], None],
+        ended: Callable[[Self], None],
     ) -> None:
         self._loop = loop
         self.peer = peer
@@ -181,7 +183,7 @@ class Connection:
         self._pumps: list[_Pump] = []
         self._client = client
         self._server = server
-        self._ended = ended
+        self._ended = partial(ended, self)
         self._flowing = 2
         self._closed = False
         for end in (client, server):
@@ -198,7 +200,7 @@ class Connection:
         """Change how the data travels, or stop it. None is lost."""
         self._route = route
         for pump, lane in zip(self._pumps, route, strict=False):
-            pump.follow(lane, route)
+            pump.follow(lane, route.round_trip_s, is_held=route.stalls_streams)
 
     def reset(self) -> None:
         """Reset both sides, discarding data in flight."""
@@ -238,7 +240,7 @@ class Connection:
             self._loop.remove_reader(end)
             self._loop.remove_writer(end)
             end.close()
-        self._ended(self)
+        self._ended()
 
 
 class _Pump:
@@ -266,16 +268,19 @@ class _Pump:
         self._round_trip_s = 0.0
         self._queue: deque[tuple[float, memoryview | None]] = deque()
         self._queued = 0
+        self.is_finished = False
         self._timer: asyncio.TimerHandle | None = None
         self._held = self._closed = self._at_eof = self._reading = self._writing = False
 
-    def follow(self, lane: Lane | None, route: Route) -> None:
+    def follow(self, lane: Lane | None, round_trip_s: float, *, is_held: bool) -> None:
         if lane is not self._lane:  # what waits for a fault must not outlast it
             now = self._loop.time()
             latest = now + (lane.delay_s if lane else 0.0)
             self._queue = deque((min(due, latest), data) for due, data in self._queue)
-            self._opens_at = min(self._opens_at, now + 2 * route.round_trip_s)
-        self._lane, self._round_trip_s, self._held = lane, route.round_trip_s, route.stalls_streams
+            self._opens_at = min(self._opens_at, now + 2 * round_trip_s)
+        self._lane = lane
+        self._round_trip_s = round_trip_s
+        self._held = is_held
         self._flush()
 
     def close(self) -> None:
@@ -324,6 +329,7 @@ class _Pump:
         if not data:
             self._queue.clear()
             self._sink.shutdown(socket.SHUT_WR)
+            self.is_finished = True
             self._finished()
             return True
         try:

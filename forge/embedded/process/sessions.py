@@ -1,35 +1,41 @@
-"""Pause, resume and find the sockets of a supervised process and its descendants.
-
-Every supervised process leads its own session and process group, which its children inherit.
-"""
+"""Pause, resume and find the sockets of a supervised process and its descendants."""
 
 from __future__ import annotations
 
 import contextlib
 import os
 import signal
-from collections.abc import Iterable, Iterator
-from pathlib import Path
+from collections.abc import Iterable
 
-from forge.embedded.process import procfs
+from forge.embedded.process import members, procfs
 from forge.embedded.process.socket_inodes import Address, Tables, find_inodes
-from forge.embedded.process.spec import ProcessStatus
-
-_PROC = Path("/proc")
+from forge.embedded.process.spec import ProcessStatus, is_container
 
 
 def pause(status: ProcessStatus) -> None:
-    """Send SIGSTOP to the process group, if it still exists."""
+    """Send SIGSTOP to all of its processes, if it still runs."""
+    if status.pid is not None and status.ticks is not None and is_container(status.labels):
+        members.freeze(status.pid, status.ticks)
     _signal(status, signal.SIGSTOP)
 
 
 def resume(status: ProcessStatus) -> None:
-    """Send SIGCONT to the process group, if it still exists."""
+    """Send SIGCONT to all of its processes, if it still runs."""
+    if status.pid is not None and status.ticks is not None and is_container(status.labels):
+        members.thaw(status.pid, status.ticks)
     _signal(status, signal.SIGCONT)
 
 
 def is_paused(status: ProcessStatus) -> bool:
-    return status.pid is not None and _stat(status.pid)[:1] == ["T"]
+    """Whether its first process is stopped."""
+    return status.pid is not None and procfs.is_stopped(status.pid)
+
+
+def count_running(status: ProcessStatus) -> int:
+    """Count its processes that are not stopped."""
+    if status.pid is None or status.ticks is None:
+        return 0
+    return sum(not procfs.is_stopped(pid) for pid in members.find(status.pid, status.ticks))
 
 
 class OwnedSockets:
@@ -40,13 +46,16 @@ class OwnedSockets:
     """
 
     def __init__(self, pids: Iterable[int], tables: Tables | None = None) -> None:
-        self._unread = map(_descriptors, _with_descendants(pids))
+        self._unread = map(_descriptors, procfs.with_descendants(pids))
         self._links: set[str] = set()
         self._tables = {} if tables is None else tables
 
     def has(self, protocol: str, client: Address, server: Address) -> bool:
         """Whether one of them is the `tcp` or `udp` socket that talks from *client* to *server*."""
-        wanted = {f"socket:[{inode}]" for inode in find_inodes(protocol, client, server, self._tables)}
+        return self.has_any(find_inodes(protocol, client, server, self._tables))
+
+    def has_any(self, inodes: Iterable[int]) -> bool:
+        wanted = {f"socket:[{inode}]" for inode in inodes}
         if not wanted or wanted & self._links:
             return bool(wanted)
         for links in self._unread:
@@ -60,20 +69,6 @@ def _signal(status: ProcessStatus, number: int) -> None:
     if status.pid is not None and procfs.start_ticks(status.pid) == status.ticks:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(status.pid, number)
-
-
-def _stat(pid: int) -> list[str]:
-    try:
-        return (_PROC / str(pid) / "stat").read_text(errors="replace").rpartition(")")[2].split()
-    except OSError:
-        return []
-
-
-def _with_descendants(pids: Iterable[int]) -> Iterator[int]:
-    for pid in pids:
-        yield pid
-        for task in procfs.names_in(f"/proc/{pid}/task"):
-            yield from _with_descendants(map(int, procfs.read(f"/proc/{pid}/task/{task}/children").split()))
 
 
 def _descriptors(pid: int) -> set[str]:

@@ -55,7 +55,7 @@ class SocketCall:
         return seccomp.SYSCALLS is not None and self._number == seccomp.SYSCALLS.connect
 
     def destination(self) -> Address | None:
-        """The IPv4 address of a `connect`."""
+        """The address of a `connect`, if it is IPv4 or `::1`."""
         return self._address(self._arguments[1], self._arguments[2])
 
     def messages(self) -> list[Message]:
@@ -125,7 +125,7 @@ class SocketCall:
         return Message(self._address(name, name_length), parts, (control[0], control[1]))
 
     def _address(self, pointer: int, length: int) -> Address | None:
-        """Read a sockaddr_in, or a sockaddr_in6 with an IPv4 address."""
+        """Read a sockaddr_in, or a sockaddr_in6 with an IPv4 address or `::1`."""
         raw = self._read(pointer, min(length & 0xFFFFFFFF, 24)) if pointer else b""
         if len(raw) < 8:
             return None
@@ -135,6 +135,8 @@ class SocketCall:
             return socket.inet_ntoa(raw[4:8]), port
         if family == socket.AF_INET6 and len(raw) == 24 and raw[8:20] == _MAPPED:
             return socket.inet_ntoa(raw[20:]), port
+        if family == socket.AF_INET6 and raw[8:] == socket.inet_pton(family, "::1"):
+            return "::1", port
         return None
 
     def _read(self, pointer: int, length: int) -> bytes:

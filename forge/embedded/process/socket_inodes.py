@@ -13,11 +13,13 @@ import struct
 import sys
 from pathlib import Path
 
+from forge.embedded.process import procfs
+
 Address = tuple[str, int]
 Tables = dict[str, list[str]]
 
 _ANY = "0.0.0.0"  # noqa: S104 - compared, not bound
-_LOCAL, _REMOTE, _INODE = 1, 2, 9
+_LOCAL, _REMOTE, _STATE, _INODE = 1, 2, 3, 9
 _NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY, _NLM_F_REQUEST = 4, 20, 1
 _LOOPBACK_INDEX, _TCP_LISTEN, _ALL = 1, 10, 0xFFFFFFFF
 _REQUEST = struct.Struct("=IHH8x BB2xI 4s16s16sIII")  # nlmsghdr, inet_diag_req_v2, inet_diag_sockid
@@ -51,6 +53,19 @@ def read_inodes(protocol: str, client: Address, server: Address, tables: Tables)
         if inodes := {int(row[_INODE]) for row in found} - {0}:
             return inodes
     return set()
+
+
+def localhost_listeners() -> dict[int, set[int]]:
+    """Return, by port, the inodes of the TCP sockets that take connections to localhost."""
+    hosts = (_hex((_ANY, 0))[:8], _hex(("127.0.0.1", 0))[:8], _hex(("0.0.0.1", 0))[:8])  # the last is ::1
+    found: dict[int, set[int]] = {}
+    for name in ("tcp", "tcp6"):
+        for line in procfs.read(f"/proc/net/{name}").decode().splitlines()[1:]:
+            row = line.split()
+            host, _, port = row[_LOCAL].partition(":")
+            if int(row[_STATE], 16) == _TCP_LISTEN and host.endswith(hosts):
+                found.setdefault(int(port, 16), set()).add(int(row[_INODE]))
+    return found
 
 
 @functools.cache

@@ -17,7 +17,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from forge.embedded.process import linux, seccomp
+from forge.embedded.process import linux, members, procfs, seccomp
 from forge.errors import OperationFailed
 
 if TYPE_CHECKING:
@@ -34,6 +34,8 @@ class Child:
     def __init__(self, popen: subprocess.Popen[bytes] | Fork, exited: int, stdout: int, stderr: int) -> None:
         self._popen = popen
         self.pid = popen.pid
+        self.ticks = procfs.start_ticks(popen.pid)
+        self.is_container = False
         self.exited = exited
         self.stdout = stdout
         self.stderr = stderr
@@ -46,9 +48,14 @@ class Child:
                 os.kill(self.pid, number)
 
     def kill_group(self) -> None:
-        """Send SIGKILL to the whole process group."""
+        """Send SIGKILL to the whole process group, and to every other process of a container."""
+        self.kill_members()
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self.pid, signal.SIGKILL)
+
+    def kill_members(self) -> bool:
+        """Send SIGKILL to what is left of a container, and return whether there was anything."""
+        return self.is_container and self.ticks is not None and members.kill(self.pid, self.ticks)
 
     def collect(self) -> int:
         """Reap the process and return its exit code, 128 + N for signal N. Call once `exited` is readable."""
@@ -66,10 +73,12 @@ def start(
     *,
     fork: Fork | None = None,
     filtered: bool = False,
+    is_container: bool = False,
 ) -> Child:
     """Start *argv*, searching the PATH in *env*, through *fork* if that succeeds.
 
     filtered: with the filter of seccomp.py, if the kernel allows it.
+    is_container: all that it starts ends with it; see members.py.
 
     Raises OperationFailed, leaving nothing running.
     """
@@ -87,8 +96,11 @@ def start(
         popen: subprocess.Popen[bytes] | Fork
         if fork and fork.start(argv, env, cwd, all_groups, output, filtered=filtered):
             popen, listener = fork, fork.listener
+            members.add(fork.pid, fork.pid)
         else:
-            popen, listener = _execute(program, argv, env, cwd, all_groups, output, filtered=filtered)
+            popen, listener = _execute(
+                program, argv, env, cwd, all_groups, output, filtered=filtered, is_container=is_container
+            )
         exited = _watch(popen)
     except (OSError, ValueError) as error:  # ValueError: a NUL byte in argv or env
         for fd in ends:
@@ -101,6 +113,7 @@ def start(
         os.set_blocking(fd, False)
     child = Child(popen, exited, stdout, stderr)
     child.listener = listener
+    child.is_container = is_container
     return child
 
 
@@ -120,15 +133,19 @@ def _execute(
     output: tuple[int, int],
     *,
     filtered: bool,
+    is_container: bool,
 ) -> tuple[subprocess.Popen[bytes], int | None]:
     """Return the process, and the listener of its filter."""
     die_with_parent = linux.parent_death_hook()
     ours, theirs = socket.socketpair()
 
-    def enter_filter() -> None:
+    def prepare() -> None:
         if die_with_parent is not None:
             die_with_parent()
-        seccomp.enter_and_tell(theirs, b"+")
+            if is_container:
+                members.lead()
+        if filtered:
+            seccomp.enter_and_tell(theirs, b"+")
 
     with ours, theirs, linux.quiet_fork():
         popen = subprocess.Popen(
@@ -140,7 +157,7 @@ def _execute(
             stdout=output[0],
             stderr=output[1],
             start_new_session=True,
-            preexec_fn=enter_filter if filtered else die_with_parent,  # noqa: PLW1509 - see parent_death_hook
+            preexec_fn=prepare if die_with_parent else None,  # noqa: PLW1509 - see parent_death_hook
             extra_groups=groups,
         )
         theirs.close()

@@ -160,6 +160,11 @@ class ProcessStatus:
         return cls(**own)
 
 
+def is_container(labels: Mapping[str, str]) -> bool:
+    """Whether all descendants belong to a process. A cluster's daemon starts fork servers for others too."""
+    return labels.get("kind") != "cluster"
+
+
 def to_json(value: ProcessSpec | ProcessStatus) -> dict[str, Any]:
     """Convert to JSON-compatible data. A spec includes its environment, so never log or store it."""
     return asdict(value)

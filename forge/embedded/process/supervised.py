@@ -3,8 +3,7 @@
 A RUNNING process that exits becomes STARTING during back-off, or COMPLETED or FAILED if its policy does not
 restart it. `stop` makes it STOPPED.
 
-As with a container, an exit kills the process group and every process with the run's marker before the next
-run starts.
+As with a container, an exit kills every other process of the run before the next run starts.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ from typing import Any
 from forge.embedded.process import logs, mounts, nested_mounts, procfs, record, restart, spawn
 from forge.embedded.process.fork_client import Fork
 from forge.embedded.process.relay import TcpRelay
-from forge.embedded.process.spec import PortForward, ProcessPhase, ProcessSpec, ProcessStatus
+from forge.embedded.process.spec import PortForward, ProcessPhase, ProcessSpec, ProcessStatus, is_container
 from forge.embedded.process.switch import Switch
 from forge.embedded.process.udp_relay import PublishedUdpPort
 from forge.errors import OperationFailed
@@ -126,13 +125,14 @@ class SupervisedProcess:
             if self.status.phase is ProcessPhase.STARTING:
                 self._set(phase=ProcessPhase.STOPPED, detail="")
             return
+        child = self._child
         if grace_s > 0:
-            self._child.signal(signal.SIGTERM)
-        self._timer = self._loop.call_later(grace_s, self._child.kill_group)
+            child.signal(signal.SIGTERM)
+        self._timer = self._loop.call_later(grace_s, child.kill_group)
         try:
             async with asyncio.timeout(grace_s + _KILL_TIMEOUT_S):
                 await self._ended.wait()
-                while procfs.kill_once(self._marker):  # noqa: ASYNC110 - non-child processes must be polled
+                while child.kill_members() or procfs.kill_once(self._marker):  # noqa: ASYNC110 - non-child processes must be polled
                     await asyncio.sleep(0.005)
         except TimeoutError as error:
             why = f"process {self.status.pid} is still running {_KILL_TIMEOUT_S:g} s after SIGKILL"
@@ -154,7 +154,14 @@ class SupervisedProcess:
         env = {**command.env, procfs.MARKER: self._marker}
         filtered = self._switch is not None and self._switch.wants(self.spec)
         child = spawn.start(
-            self.spec.name, command.argv, env, command.cwd, self.spec.groups, fork=fork, filtered=filtered
+            self.spec.name,
+            command.argv,
+            env,
+            command.cwd,
+            self.spec.groups,
+            fork=fork,
+            filtered=filtered,
+            is_container=is_container(self.spec.labels),
         )
         if self._switch is not None:
             self._switch.attach(self.spec, child.pid, child.listener)
@@ -167,7 +174,7 @@ class SupervisedProcess:
         self._set(
             phase=ProcessPhase.RUNNING,
             pid=child.pid,
-            ticks=procfs.start_ticks(child.pid),
+            ticks=child.ticks,
             run=self.status.run + 1,
             started_at=time.time(),
             detail=self._port_error,

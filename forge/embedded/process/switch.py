@@ -3,8 +3,8 @@
 All processes share the loopback interface, so the kernel cannot tell whose a packet is. Instead, a service
 asks before it connects or sends to an address (seccomp.py). A connection to another service always goes
 through a relay, so that a later fault reaches it. A datagram for an impaired peer is dropped, or sent later
-on its behalf. Every other call proceeds untouched. Unlike a network namespace, this leaves a service its
-address, its user and its view of this machine.
+on its behalf. Both come from the sender's own address. Every other call proceeds untouched. Unlike a network
+namespace, this leaves a service its user and its view of this machine.
 """
 
 from __future__ import annotations
@@ -12,22 +12,25 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import itertools
 import json
 import logging
 import os
 import select
 import socket
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from forge.embedded.process import procfs
-from forge.embedded.process.gate import Gate, in_family
+from forge.embedded.process.datagrams import Datagrams
+from forge.embedded.process.gate import Gate, bind_source, in_family
 from forge.embedded.process.lanes import Lane, Route
+from forge.embedded.process.peer_connection import Side
 from forge.embedded.process.sessions import OwnedSockets
 from forge.embedded.process.socket_calls import Address, SocketCall, why_unsupported
+from forge.embedded.process.socket_inodes import localhost_listeners
 from forge.embedded.process.spec import ProcessSpec
-from forge.embedded.process.udp_relay import UdpRelay
 
 log = logging.getLogger(__name__)
 
@@ -40,7 +43,6 @@ Paths = Mapping[str, Mapping[str, Mapping[str, float]]]
 _HOST = "127.0.0.1"
 _TCP_CLOSE = 7
 _OWNER_S = 1.0
-_MAX_DELAYED = 10_000
 
 
 @dataclass(slots=True)
@@ -50,6 +52,7 @@ class _Member:
     pid: int
     is_filtered: bool = False
     unseen: str = ""
+    localhost_ports: set[int] = field(default_factory=set)  # that it has connected to
 
 
 class Switch:
@@ -61,12 +64,12 @@ class Switch:
         self._paths: Paths = {}
         self._lanes: dict[tuple[str, str], Lane] = {}
         self._names: dict[str, str] = {}  # by address
+        self._addresses: dict[str, str] = {}  # by name
         self._members: dict[str, _Member] = {}
         self._escapes: dict[str, str] = {}  # what commands in a service did unseen under the present paths
         self._gates: dict[tuple[str, str, str, Address], Gate] = {}
-        self._datagram_gates: dict[tuple[str, str, Address], UdpRelay] = {}
+        self._datagrams = Datagrams(self._route, self._receiver_at)
         self._owners: dict[Address, str | None] = {}
-        self._delayed = 0
         self.reload()
 
     def wants(self, spec: ProcessSpec) -> bool:
@@ -78,6 +81,9 @@ class Switch:
         if not _is_on_network(spec):
             return
         self._names[str(spec.address)] = spec.name
+        self._addresses[spec.name] = str(spec.address)
+        for gate, side in self._gates_of(spec.name):
+            gate.on_start(side)
         self._members[spec.name] = _Member(pid, is_filtered=listener is not None)
         if listener is not None:
             self.adopt(spec.name, listener, is_command=False)
@@ -104,14 +110,21 @@ class Switch:
     def detach(self, name: str) -> None:
         """Note that a service has exited. Its address and paths stay, for its next run."""
         self._members.pop(name, None)
+        for gate, side in self._gates_of(name):
+            with contextlib.suppress(OSError):  # without a free descriptor, its port refuses instead
+                gate.on_exit(side)
+
+    def _gates_of(self, name: str) -> Iterator[tuple[Gate, Side]]:
+        for (sender, receiver, _, _), gate in self._gates.items():
+            if name in (sender, receiver):
+                yield gate, Side.CLIENT if name == sender else Side.SERVER
 
     def forget(self, name: str) -> None:
         """Release the relays of a service that is removed."""
         self._names = {address: known for address, known in self._names.items() if known != name}
         for key in [key for key in self._gates if key[1] == name]:
             self._gates.pop(key).close()
-        for pair in [pair for pair in self._datagram_gates if pair[1] == name]:
-            self._datagram_gates.pop(pair).close()
+        self._datagrams.forget(name)
 
     def reload(self) -> None:
         """Apply the file, also to the open connections. A path that stays keeps its queue."""
@@ -132,13 +145,16 @@ class Switch:
         self._lanes = lanes
         for (sender, receiver, _, _), gate in self._gates.items():
             gate.follow(self._route(sender, receiver))
-        for relay in self._datagram_gates.values():
-            relay.recheck()
+        self._datagrams.recheck()
 
     def report(self) -> dict[str, object]:
         """The paths in effect, and by service, why some of its traffic escapes them."""
         unseen = {name: member.unseen for name, member in self._members.items() if member.unseen}
-        return {"paths": self._paths, "unseen": self._escapes | unseen}
+        return {
+            "paths": self._paths,
+            "unseen": self._escapes | unseen,
+            "localhost": self._localhost_connections(),
+        }
 
     def _route(self, sender: str, receiver: str) -> Route:
         return Route(self._lanes.get((sender, receiver)), self._lanes.get((receiver, sender)))
@@ -156,7 +172,10 @@ class Switch:
             return
         is_answered = False
         try:
-            is_answered = self._connect(name, call, report) if call.is_connect else self._send(name, call)
+            if call.is_connect:
+                is_answered = self._connect(name, call, report)
+            else:
+                is_answered = self._datagrams.send(name, self._addresses[name], call)
         except PermissionError:
             report("the kernel does not let the supervisor inspect one of its processes")
         except (
@@ -171,20 +190,28 @@ class Switch:
     def _connect(self, sender: str, call: SocketCall, report: Callable[[str], None]) -> bool:
         """Lead a connection to another service through a relay. Returns whether the call was answered."""
         endpoint = call.destination()
-        receiver = self._names.get(endpoint[0]) if endpoint else None
-        if endpoint is None or receiver is None or receiver == sender:
+        if endpoint is None:
+            return False
+        receiver = self._names.get(endpoint[0])
+        if receiver is None:
+            if endpoint[0] in (_HOST, "::1") and sender in self._members:
+                self._members[sender].localhost_ports.add(endpoint[1])
             return False
         with call.socket() as client:
+            source = _bound_address(client) or self._addresses[sender]
+            bind_source(client, source)
+            if receiver == sender:
+                return False
             if client.type == socket.SOCK_DGRAM:
                 if _has_fixed_port(client):  # its peer may send to that port, which a relay would break
                     report("it has connected a UDP socket with a fixed port to another service")
                     return False
-                relay = self._datagram_gate(sender, receiver, endpoint)
+                relay = self._datagrams.relay(sender, source, receiver, endpoint)
                 call.finish(client.connect_ex(in_family(client, relay.address)))
                 return True
             if client.type != socket.SOCK_STREAM or not _is_unconnected(client):
                 return False
-            code = self._gate(sender, receiver, _bound_address(client), endpoint).connect(client)
+            code = self._gate(sender, receiver, source, endpoint).connect(client)
             if code == errno.EINPROGRESS and os.get_blocking(client.fileno()):
                 return False  # the kernel now only waits for the connection that has begun
         call.finish(code)
@@ -195,62 +222,30 @@ class Switch:
         if key not in self._gates:
             self._gates[key] = Gate(self._loop, source, endpoint)
             self._gates[key].follow(self._route(sender, receiver))
+            if receiver not in self._members:
+                self._gates[key].on_exit(Side.SERVER)
         return self._gates[key]
 
-    def _datagram_gate(self, sender: str, receiver: str, endpoint: Address) -> UdpRelay:
-        key = (sender, receiver, endpoint)
-        if key not in self._datagram_gates:
-            relay = UdpRelay(self._loop, (endpoint[0], 0), lambda _: self._route(sender, receiver))
-            relay.set_endpoints([endpoint])
-            self._datagram_gates[key] = relay
-        return self._datagram_gates[key]
+    def _receiver_at(self, address: Address) -> str | None:
+        if address[0] == _HOST and self._lanes:
+            return self._owner(address)
+        return self._names.get(address[0])
 
-    def _send(self, sender: str, call: SocketCall) -> bool:
-        """Drop or delay a datagram for an impaired peer. Returns whether the call was answered."""
-        if not any(pair[0] == sender for pair in self._lanes):
-            return False
-        messages = call.messages()
-        lanes = [self._lane_to(sender, message.to) for message in messages]
-        if not any(lanes):
-            return False
-        first = messages[0]
-        with call.socket() as own:
-            data = call.payload(first) if own.type == socket.SOCK_DGRAM else None
-            if data is None:
-                return False
-            now = self._loop.time()
-            due = lanes[0].datagram_arrival(len(data), now) if lanes[0] else now
-            if due is not None and self._delayed < _MAX_DELAYED:
-                to = (in_family(own, first.to),) if first.to else ()
-                ancillary = call.ancillary(first)
-                self._loop.call_at(
-                    due, self._deliver, socket.socket(fileno=own.detach()), data, ancillary, to
-                )
-                self._delayed += 1
-        call.finish_first(len(data))
-        return True
-
-    def _deliver(
-        self,
-        own: socket.socket,
-        data: bytes,
-        ancillary: list[tuple[int, int, bytes]],
-        to: tuple[Address, ...],
-    ) -> None:
-        self._delayed -= 1
-        with own, contextlib.suppress(OSError):
-            own.sendmsg([data], ancillary, socket.MSG_DONTWAIT, *to)
-
-    def _lane_to(self, sender: str, to: Address | None) -> Lane | None:
-        if to is None:
-            return None
-        if any(relay.address == to for relay in self._datagram_gates.values()):
-            return None  # that relay applies the lane
-        receiver = self._owner(to) if to[0] == _HOST else self._names.get(to[0])
-        return self._lanes.get((sender, receiver)) if receiver else None
+    def _localhost_connections(self) -> list[tuple[str, str, int]]:
+        """Return who has connected to whose port by way of localhost, where no relay lies between them."""
+        if not any(member.localhost_ports for member in self._members.values()):
+            return []
+        listeners = localhost_listeners()
+        sockets = {name: OwnedSockets([member.pid]) for name, member in self._members.items()}
+        found = []
+        for sender, receiver in itertools.permutations(self._members, 2):
+            for port in self._members[sender].localhost_ports & listeners.keys():
+                if sockets[receiver].has_any(listeners[port]):
+                    found.append((sender, receiver, port))
+        return found
 
     def _owner(self, address: Address) -> str | None:
-        """The service with the UDP socket at this address. One that is not bound sends from 127.0.0.1."""
+        """The service with the UDP socket at this port of localhost."""
         if address not in self._owners:
             tables: dict[str, list[str]] = {}
             self._owners[address] = None

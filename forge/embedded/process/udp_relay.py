@@ -26,7 +26,8 @@ _MAX_DELAYED = 10_000
 class UdpRelay:
     """A UDP relay on one address. It listens only while it has endpoints.
 
-    *route* returns the lanes that delay or drop a client's datagrams.
+    *route* returns the lanes that delay or drop a client's datagrams. The endpoints see them come from the
+    address *source*, if it is given.
     """
 
     def __init__(
@@ -34,7 +35,9 @@ class UdpRelay:
         loop: asyncio.AbstractEventLoop,
         listen: Address,
         route: Callable[[Address], Route] = lambda _: DIRECT,
+        source: str = "",
     ) -> None:
+        self.source = source
         self._route = route
         self._loop = loop
         self._listen = listen
@@ -59,6 +62,10 @@ class UdpRelay:
         elif self._socket is None:
             self._socket = self._open()
             self._loop.add_reader(self._socket, self._on_datagram)
+
+    def has_address(self, address: Address) -> bool:
+        """Whether it listens there, or takes an endpoint's replies there."""
+        return address == self.address or any(client.local == address for client in self._clients.values())
 
     def recheck(self) -> None:
         """Apply *route* to the known clients again."""
@@ -159,10 +166,12 @@ class _UdpSession:
         self._socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self._socket.settimeout(0)
         try:
+            self._socket.bind((relay.source, 0))
             self._socket.connect(endpoint)
         except OSError:
             self._socket.close()
             raise
+        self.local: Address = self._socket.getsockname()
         loop.add_reader(self._socket, self._on_reply)
         self._active_at = loop.time()
         self._timer = loop.call_later(_IDLE_S, self._check_idle)

@@ -17,7 +17,6 @@ import os
 import shutil
 import socket
 import sys
-import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -37,7 +36,6 @@ from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, Pr
 from forge.plan.values import PAUSED, Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
 
-_PAUSE_S = 5.0
 _TRIAL_ADDRESS = "127.200.200.1"
 """Linux can bind all of 127.0.0.0/8 without setup; other systems only 127.0.0.1."""
 
@@ -206,12 +204,9 @@ class EmbeddedHost:
         self._client.stop(observed.key.name, _scope(observed), grace_s)
 
     def pause_service(self, observed: Observed) -> None:
-        if (status := self._client.status(observed.key.name)) is None:
-            return
-        sessions.pause(status)
-        deadline = time.monotonic() + _PAUSE_S  # the signal takes effect when the process is next scheduled
-        while status.pid and not sessions.is_paused(status) and time.monotonic() < deadline:
-            time.sleep(0.005)
+        status = self._client.status(observed.key.name)
+        if status is not None:
+            sessions.pause(status)
 
     def _resume(self, observed: Observed) -> None:
         """Let a paused service run, so that it can also handle SIGTERM."""
@@ -325,7 +320,9 @@ class EmbeddedHost:
 
 def _observe_service(status: ProcessStatus) -> Observed:
     found = processes.observe_service(status)
-    return replace(found, phase=Phase.STOPPED, detail=PAUSED) if sessions.is_paused(status) else found
+    if not sessions.is_paused(status):
+        return found
+    return replace(found, phase=Phase.STOPPED, detail=PAUSED, unpaused=sessions.count_running(status))
 
 
 def _image(key: Key, name: str) -> Observed:

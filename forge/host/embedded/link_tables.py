@@ -12,12 +12,14 @@ from forge import atomic
 from forge.embedded.lb import impairments, partition
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.socket_calls import why_unsupported
+from forge.embedded.process.switch import OPT_OUT
 from forge.embedded.process.wire import SupervisorPaths
 from forge.errors import OperationFailed, ToolMissing
 from forge.host.clusters import embedded_faults
 from forge.plan.impairment import CLEAR
 from forge.plan.links import Paths, Topology
 from forge.plan.values import Key
+from forge.spec.model import Environment
 
 
 class EmbeddedLinks:
@@ -31,11 +33,11 @@ class EmbeddedLinks:
             return
         report = self._report()
         unseen = [f"service {name}: {why}" for name, why in report["unseen"].items() if name in names]
+        unseen += _bypasses(report, paths).values()
         why = report.get("error") or "; ".join(unseen)
         if why:
             what = "cannot impair the traffic between two services"
-            hint = "see `praxis-forge explain FG0795`, or use --runtime docker"
-            raise ToolMissing("FG0795", what, why=why, hint=hint, changed=False)
+            raise ToolMissing("FG0795", what, why=why, hint=_hint(), changed=False)
 
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:  # noqa: ARG002 - everything is rewritten
         clusters = embedded_faults.embedded_clusters(self._state_dir)
@@ -70,12 +72,11 @@ class EmbeddedLinks:
         return found
 
     def _service_drift(self, wanted: Topology) -> dict[frozenset[Key], str]:
-        """Where no supervisor can apply links between services, they are ignored, as `up` warns."""
         paths = _between_services(wanted.paths)
         report = self._report() if paths else {}
-        if "paths" not in report or why_services_cannot_link():
+        if "paths" not in report:
             return {}
-        found = {}
+        found = _bypasses(report, paths)
         for (sender, receiver), how in paths.items():
             pair = frozenset((sender, receiver))
             if report["paths"].get(sender.name, {}).get(receiver.name) != asdict(how):
@@ -110,6 +111,37 @@ class EmbeddedLinks:
             folder = embedded_faults.data_folder(self._state_dir, peer.name) / partition.PROCESSES
             return {"records": str(folder), "process": ""}
         return {"records": str(self._supervisor.services), "process": peer.name}
+
+
+def refusal(link: str, paths: Paths, spec: Environment) -> ToolMissing | None:
+    """Return the error for a declared link that this runtime would not apply."""
+    direct = {service.name for service in spec.spec.services if str(service.env.get(OPT_OUT)) == "1"}
+    for pair in _between_services(paths):
+        opted_out = [f"service {end.name} sets {OPT_OUT}" for end in pair if end.name in direct]
+        why = why_unsupported() or "; ".join(opted_out)
+        if why:
+            return ToolMissing("FG0795", f"cannot apply {link}", why=why, hint=_hint(), changed=False)
+    return None
+
+
+def _hint() -> str:
+    if why_unsupported():
+        return "in a container, add the capability SYS_PTRACE; or use --runtime docker"
+    return "see `praxis-forge explain FG0795`, or use --runtime docker"
+
+
+def _bypasses(report: Mapping[str, Any], paths: Paths) -> dict[frozenset[Key], str]:
+    """Describe the paths whose services talk by way of localhost."""
+    wanted = set(map(frozenset, paths))
+    found = {}
+    for sender, receiver, port in report.get("localhost", ()):
+        pair = frozenset((Key("service", sender), Key("service", receiver)))
+        if pair in wanted:
+            found[pair] = (
+                f"service {sender} reaches {receiver} at localhost:{port} "
+                f"instead of at {{{{ services.{receiver}.address }}}}"
+            )
+    return found
 
 
 def why_services_cannot_link() -> str:

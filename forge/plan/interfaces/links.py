@@ -11,7 +11,7 @@ from forge.plan.values import Key
 
 class Links(Protocol):
     def prepare(self, paths: Paths) -> None:
-        """Get what these paths need, before a fault is recorded. Raises ForgeError if that is impossible."""
+        """Get what the paths of a fault or a link need. Raises ForgeError if that is impossible."""
         ...
 
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:

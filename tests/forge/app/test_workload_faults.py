@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from contextlib import nullcontext
 
 import pytest
 
@@ -172,6 +173,22 @@ def test_restore_reports_an_exceeded_progress_deadline(place: Place) -> None:
     with pytest.raises(Unhealthy, match="ProgressDeadlineExceeded") as raised:
         faults.restore(fault, place.site)
     assert raised.value.code == "FG0782"
+
+
+@pytest.mark.parametrize("state", ["running", "waiting"])
+def test_beside_other_faults_a_restore_accepts_unready_pods_only_if_they_run(place: Place, state) -> None:
+    fault = place.fault(FaultMode.PAUSE)
+    place.frozen = True
+    late = {"type": "Progressing", "status": "False", "reason": "ProgressDeadlineExceeded"}
+    place.cluster.objects[SIM]["status"] = {"conditions": [late]}
+    for name in place.pods():
+        place.cluster.objects["v1", "Pod", "shop", name]["status"] = {
+            "containerStatuses": [{"state": {state: {}}}]
+        }
+    with pytest.raises(Unhealthy):
+        faults.restore(fault, place.site)
+    with nullcontext() if state == "running" else pytest.raises(Unhealthy):
+        faults.restore(fault, place.site, faults_remain=True)
 
 
 def test_an_unreachable_cluster_is_a_retryable_error(place: Place) -> None:

@@ -1,0 +1,93 @@
+"""Carry the datagrams between the services of a switch."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import struct
+from collections.abc import Callable
+
+from forge.embedded.process.gate import in_family, is_wildcard
+from forge.embedded.process.lanes import Lane, Route
+from forge.embedded.process.socket_calls import Address, SocketCall
+from forge.embedded.process.udp_relay import UdpRelay
+
+_MAX_DELAYED = 10_000
+_IP_PKTINFO = 8
+
+
+class Datagrams:
+    """route: the lanes from one service to another and back. receiver_at: the service at an address."""
+
+    def __init__(
+        self, route: Callable[[str, str], Route], receiver_at: Callable[[Address], str | None]
+    ) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._route = route
+        self._receiver_at = receiver_at
+        self._relays: dict[tuple[str, str, Address], UdpRelay] = {}
+        self._delayed = 0
+
+    def relay(self, sender: str, source: str, receiver: str, endpoint: Address) -> UdpRelay:
+        """Return the relay for a connected socket, whose `send` the filter does not see."""
+        key = (sender, receiver, endpoint)
+        if key not in self._relays:
+            relay = UdpRelay(self._loop, (endpoint[0], 0), lambda _: self._route(sender, receiver), source)
+            relay.set_endpoints([endpoint])
+            self._relays[key] = relay
+        return self._relays[key]
+
+    def recheck(self) -> None:
+        for relay in self._relays.values():
+            relay.recheck()
+
+    def forget(self, receiver: str) -> None:
+        for key in [key for key in self._relays if key[1] == receiver]:
+            self._relays.pop(key).close()
+
+    def send(self, sender: str, source: str, call: SocketCall) -> bool:
+        """Send a datagram to a service from *source*, now, later or never. Returns whether it answered."""
+        messages = call.messages()
+        if not any(message.to and self._receiver_at(message.to) for message in messages):
+            return False
+        first = messages[0]
+        lanes = [self._lane_to(sender, message.to) for message in messages]
+        with call.socket() as own:
+            if own.type != socket.SOCK_DGRAM or not (any(lanes) or is_wildcard(own)):
+                return False
+            data = call.payload(first)
+            if data is None:
+                return False
+            ancillary = call.ancillary(first)
+            if first.to and self._receiver_at(first.to) and is_wildcard(own):  # else it sends from 127.0.0.1
+                packet_info = struct.pack("4x4s4x", socket.inet_aton(source))
+                ancillary.insert(0, (socket.IPPROTO_IP, _IP_PKTINFO, packet_info))
+            to = (in_family(own, first.to),) if first.to else ()
+            if lanes[0] is None:
+                own.sendmsg([data], ancillary, socket.MSG_DONTWAIT, *to)
+            else:
+                due = lanes[0].datagram_arrival(len(data), self._loop.time())
+                if due is not None and self._delayed < _MAX_DELAYED:
+                    kept = socket.socket(fileno=own.detach())
+                    self._loop.call_at(due, self._deliver, kept, data, ancillary, to)
+                    self._delayed += 1
+        call.finish_first(len(data))
+        return True
+
+    def _deliver(
+        self,
+        own: socket.socket,
+        data: bytes,
+        ancillary: list[tuple[int, int, bytes]],
+        to: tuple[Address, ...],
+    ) -> None:
+        self._delayed -= 1
+        with own, contextlib.suppress(OSError):
+            own.sendmsg([data], ancillary, socket.MSG_DONTWAIT, *to)
+
+    def _lane_to(self, sender: str, to: Address | None) -> Lane | None:
+        if to is None or any(relay.has_address(to) for relay in self._relays.values()):
+            return None  # a relay applies the lane itself
+        receiver = self._receiver_at(to)
+        return self._route(sender, receiver).inbound if receiver else None

@@ -1,0 +1,96 @@
+"""Find and signal every process of one run, as a cgroup does for a container.
+
+A process group is not enough. Each PostgreSQL backend starts a session of its own and writes its title over
+its environment, and a daemon also leaves its parent. So a run is tied together in two ways, without root:
+
+- Its first process adopts the orphans among its descendants, as PID 1 of a container does.
+- Each process inherits a tag, which finds it after the first one has exited. The tag is the value of
+  RLIMIT_LOCKS, which Linux has ignored since 2.4.25, and is made of the first process's PID and start time.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import resource
+import signal
+import time
+from collections.abc import Iterable
+
+from forge.embedded.process import linux, procfs
+
+_RLIMIT_LOCKS = 10
+_PID_BITS = 22
+_TAG_BASE = 1 << 62
+"""Far above any limit that someone would set."""
+_FREEZE_S = 5.0
+
+
+def lead() -> None:
+    """Make this process the first of a run. It takes no lock, so it may be called between fork and exec."""
+    linux.adopt_orphans()
+    add(os.getpid(), os.getpid())
+
+
+def add(pid: int, leader: int) -> None:
+    """Make a process, and the children that it starts from now on, part of a leader's run."""
+    ticks = procfs.start_ticks(leader)
+    if ticks is not None:
+        with contextlib.suppress(OSError, ValueError):  # it has exited, or has a hard limit
+            resource.prlimit(pid, _RLIMIT_LOCKS, (_tag(leader, ticks), resource.RLIM_INFINITY))
+
+
+def find(leader: int, ticks: int) -> list[int]:
+    """Return the living processes of a run, parents first. The leader itself may have exited."""
+    roots = [leader] if procfs.start_ticks(leader) == ticks else []
+    tag = b" %d " % _tag(leader, ticks)
+    for name in procfs.names_in("/proc"):
+        if name.isdigit() and tag in procfs.read(f"/proc/{name}/limits"):
+            roots.append(int(name))
+    return [pid for pid in procfs.with_descendants(roots) if not procfs.is_zombie(pid)]
+
+
+def freeze(leader: int, ticks: int) -> None:
+    """Stop every process, and wait for that, because a signal takes effect when its target is scheduled."""
+    deadline = time.monotonic() + _FREEZE_S
+    before: list[int] = []
+    while time.monotonic() < deadline:
+        were_stopped = all(map(procfs.is_stopped, before))
+        found = find(leader, ticks)
+        if were_stopped and found == before:  # otherwise one of them may have forked meanwhile
+            return
+        _signal(found, signal.SIGSTOP)
+        before = found
+        time.sleep(0.002)
+
+
+def thaw(leader: int, ticks: int) -> None:
+    """Continue the children first, so that no parent sees them stopped."""
+    _signal(reversed(find(leader, ticks)), signal.SIGCONT)
+
+
+def kill(leader: int, ticks: int) -> bool:
+    """Kill every process without waiting, and return whether there was any.
+
+    They are all stopped first, so that none reacts to the end of another.
+    """
+    stopped: dict[int, None] = {}
+    while True:
+        new = [pid for pid in find(leader, ticks) if pid not in stopped]
+        stopped.update(dict.fromkeys(new))
+        if not _signal(new, signal.SIGSTOP):
+            return _signal(reversed(stopped), signal.SIGKILL)
+
+
+def _tag(leader: int, ticks: int) -> int:
+    return _TAG_BASE + (ticks << _PID_BITS) + leader
+
+
+def _signal(pids: Iterable[int], number: int) -> bool:
+    """Return whether the signal reached any of them."""
+    has_reached = False
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.kill(pid, number)
+            has_reached = True
+    return has_reached

@@ -1,0 +1,94 @@
+"""A relayed connection between two services, which fails as a connection between two machines does.
+
+A relay's kernel would acknowledge whatever a service sends, so neither keepalives nor TCP_USER_TIMEOUT would
+notice a cut. While a direction is cut, the relay's socket therefore discards the sender's packets.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from enum import IntEnum
+
+from forge.embedded.process.lanes import BLOCKED, Lane, Route
+from forge.embedded.process.relay import Connection
+
+_IP_MINTTL = 21
+_SO_MEMINFO = 55
+_DROPS = struct.Struct("32xI")  # SK_MEMINFO_DROPS
+_TEARDOWN_S = 0.2
+"""About how long a container's interface outlives its program, and still sends delayed packets."""
+_POLL_S = 0.2
+_HALF_OPEN_S = 900.0
+"""After so long, the relay resets a silent half-open connection to get its descriptors back."""
+
+
+class Side(IntEnum):
+    """An end of a connection, and the index in a Route of the lane that it sends on."""
+
+    CLIENT = 0
+    SERVER = 1
+
+
+class PeerConnection(Connection):
+    """If a service exits before its last packets got through, they are lost, its FIN included.
+
+    The other end then has a half-open connection. It hears nothing until one of its own packets reaches the
+    service's next run, which answers with a reset.
+    """
+
+    _gone: Side | None = None
+    _is_back = False
+
+    def follow(self, route: Route) -> None:
+        self._route = route
+        if self._closed:
+            return
+        lanes = route if self._gone is None else BLOCKED
+        for end, lane in zip((self._client, self._server), lanes, strict=True):
+            # No packet on loopback has so high a TTL. Unlike a firewall rule, this needs no privilege.
+            end.setsockopt(socket.IPPROTO_IP, _IP_MINTTL, 255 if _is_cut(lane) else 0)
+        for pump, lane in zip(self._pumps, lanes, strict=False):
+            pump.follow(lane, route.round_trip_s, is_held=_is_cut(lane))
+
+    def on_exit(self, side: Side) -> None:
+        """Note that the service at one end has exited."""
+        self._is_back = False
+        if self._gone is not None or _is_cut(self._route[side]):
+            self._abandon(side)
+        else:
+            self._loop.call_later(_TEARDOWN_S, self._abandon, side)
+
+    def on_start(self) -> None:
+        """Note that the service that had exited runs again."""
+        self._is_back = True
+
+    def _abandon(self, side: Side) -> None:
+        if self._closed or self._gone is side:
+            return
+        if self._gone is not None or not self._pumps:
+            self.reset()
+        elif self._route[side] is not None and not self._pumps[side].is_finished:
+            self._gone = side
+            self.follow(self._route)
+            self._await_packet(self._survivors_packets(), self._loop.time() + _HALF_OPEN_S)
+
+    def _await_packet(self, counted: int, deadline: float) -> None:
+        if self._closed:
+            return
+        count = self._survivors_packets()
+        is_reachable = self._is_back and not self._route.stalls_streams
+        if (is_reachable and count > counted) or self._loop.time() > deadline:
+            self.reset()
+        else:
+            self._loop.call_later(_POLL_S, self._await_packet, count, deadline)
+
+    def _survivors_packets(self) -> int:
+        """Count the discarded packets of the end that still runs. Its keepalives count too."""
+        end = self._server if self._gone is Side.CLIENT else self._client
+        count: int = _DROPS.unpack(end.getsockopt(socket.SOL_SOCKET, _SO_MEMINFO, _DROPS.size))[0]
+        return count
+
+
+def _is_cut(lane: Lane | None) -> bool:
+    return lane is not None and lane.loss == 1
