@@ -39,6 +39,7 @@ nav:
           - guides/forge/faults.md
           - guides/forge/failover-tests.md
           - guides/forge/histories.md
+          - guides/forge/findings.md
           - guides/forge/ui.md
       - Reference:
           - reference/forge-yaml.md

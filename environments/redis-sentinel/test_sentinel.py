@@ -19,8 +19,9 @@ def write_across_a_partition(lab, nodes, replicas):
         writes.wait(20)
         with lab.fault.partition(primary):
             lab.wait_until(lambda: len(nodes.primaries()) == 2, within="90s", name="failover")
-        survivor = lab.wait_until(nodes.settled, within="90s")
-    return writes, [int(number) for number in nodes[survivor].smembers(key)]
+        primary = lab.wait_until(nodes.settled, within="90s")  # the client follows the failover
+        writes.wait(10)
+    return writes, [int(number) for number in nodes[primary].smembers(key)]
 
 
 def test_sentinel_loses_acknowledged_writes(lab, nodes):
