@@ -156,9 +156,9 @@ def test_xdist_workers_take_turns_on_one_lab_and_the_last_removes_it(forge, lab)
 def test_a_sabotaged_example_goes_red_and_leaves_its_evidence(forge, lab):
     lab.up()  # the run must apply the edit
     edit(lab, '        - "{{ services.standby.address }}"\n', "")
-    output, cases = run_pytest(forge, "--forge-bound=failover=0.2", "-ojunit_logging=system-out", code=1)
+    output, cases = run_pytest(forge, "--forge-bound=failover=2", "-ojunit_logging=system-out", code=1)
     killed, frozen = cases.values()
-    assert "failover did not hold within 0.2 s: HTTPStatusError" in failure(killed)
+    assert "failover did not hold within 2 s: HTTPStatusError" in failure(killed)
     assert "requests failed, the first" in failure(frozen)
     links = {link.get("name"): Path(link.get("value")) for link in frozen.iter("property")}
     assert f"timeline: {links['forge_timeline']}" in output
