@@ -10,7 +10,7 @@ import socket
 import struct
 from enum import IntEnum
 
-from forge.embedded.process.lanes import BLOCKED, Lane, Route
+from forge.embedded.process.lanes import BLOCKED, DIRECT, Lane, Route
 from forge.embedded.process.relay import Connection
 
 _IP_MINTTL = 21
@@ -68,7 +68,7 @@ class PeerConnection(Connection):
             return
         if self._gone is not None or not self._pumps:
             self.reset()
-        elif self._route[side] is not None and not self._pumps[side].is_finished:
+        elif self._route != DIRECT and not self._pumps[side].is_finished:
             self._gone = side
             self.follow(self._route)
             self._await_packet(self._survivors_packets(), self._loop.time() + _HALF_OPEN_S)

@@ -76,9 +76,14 @@ class Stream:
     sender: str
     is_sent: bool = False
     is_delivered: bool = False
+    is_unacknowledged: bool = False
+
+    def is_half_open(self, model):
+        """Whether the sender exited unheard. Its FIN also waits behind a word without acknowledgement."""
+        return self.sender in model.vanished or (self.sender in model.dead and self.is_unacknowledged)
 
     def received_during(self, model):
-        is_closed = self.sender in model.dead - model.vanished
+        is_closed = self.sender in model.dead and not self.is_half_open(model)
         return ["during"] * self.is_delivered + ["closed"] * is_closed
 
     def received_after(self, model):
@@ -174,6 +179,7 @@ def test_who_answers_and_which_bytes_arrive(witnesses, faults):
                     witnesses.ask(stream.sender, "send", stream.name, "during")
                     stream.is_sent = True
                     stream.is_delivered = stream.sender not in model.cut
+                    stream.is_unacknowledged = bool(model.cut)
             witnesses.expect_answers(model)
             for stream in streams:
                 receiver = OTHER[stream.sender]
@@ -182,8 +188,8 @@ def test_who_answers_and_which_bytes_arrive(witnesses, faults):
 
     witnesses.expect_answers(Model())
     for stream, survivor in itertools.product(streams, OTHER.keys() - model.dead):
-        if stream.sender in model.vanished:  # half-open until the survivor sends
-            assert witnesses.ask(survivor, "received", stream.name) == []
+        if stream.is_half_open(model):  # until the survivor sends
+            assert witnesses.ask(survivor, "received", stream.name) == stream.received_during(model)
         witnesses.ask(survivor, "send", stream.name, "after")
     for stream in streams:
         if OTHER[stream.sender] not in model.dead:
