@@ -41,6 +41,11 @@ MODULES = {
         *("edge/overlay_reload.py", "edge/shared_memory.py", "edge/filters/circuit_breaker/*.py"),
     ),
     "0.3.0": (*ALWAYS, "forge/api/__init__.py", "forge/api/lab.py", "forge/testing/plugin.py"),
+    "0.4.0": (
+        *ALWAYS,
+        *("forge/api/lab.py", "forge/api/faults.py", "forge/api/history.py", "forge/api/linearizability.py"),
+        *("forge/api/traffic.py", "forge/api/observations.py", "forge/testing/plugin.py"),
+    ),
 }
 PROGRAMS = (
     *("forge", "forge.embedded", "forge.embedded.process", "grid.reconcile.main", "grid.sync.main"),

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-COMMITS = {"0.1.0": "1ec2a10", "0.2.0": "a47c2d8", "0.3.0": "1c9654ef"}
+COMMITS = {"0.1.0": "1ec2a10", "0.2.0": "a47c2d8", "0.3.0": "1c9654ef", "0.4.0": "4e28afab"}
 ROOT = Path(__file__).resolve().parents[2]
 
 
