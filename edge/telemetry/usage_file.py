@@ -145,7 +145,7 @@ def _connect(file: Path) -> Iterator[sqlite3.Connection]:
     except ImportError:
         raise UsageFileError(f"{file} needs a Python with the sqlite3 module") from None
     try:
-        with closing(sqlite3.connect(file, _LOCK_WAIT_S, isolation_level=None)) as database:
+        with closing(sqlite3.connect(file, timeout=_LOCK_WAIT_S, isolation_level=None)) as database:
             yield database
     except sqlite3.Error as error:
         raise UsageFileError(f"{file} cannot be used as the usage file: {error}") from None
