@@ -166,7 +166,7 @@ class Exchange(Handler):
         self.usage: UsageReader | None = None  # quota; otherwise set when a model's response begins
         self.unsent = False  # the response is local and no byte reached a backend
 
-        self.body_limit = 10 * 1024 * 1024
+        self.body_limit = 1 << 30  # the engine lowers it to the listener's
         self.is_forwarded = False
         self.connect_s = 0.0
         self.excerpt = b""

@@ -100,6 +100,7 @@ def expand_short_form(short: ShortForm, document: YamlDocument, folder: PurePath
         "listeners": [listener],
         "filter_chains": [{"name": "main", "filters": filters}],
         "clusters": [cluster_of(upstream, short.timeout_secs) for upstream in upstreams],
+        "body_limits": {"max_request_bytes": short.max_request_bytes},
         "shutdown_timeout_secs": short.timeout_secs,
         **copied,
     }
@@ -125,7 +126,12 @@ def _admission(short: ShortForm) -> Iterator[Plain]:
         "headers": [{"name": "Content-Type", "value": "application/json"}],
         "body": json.dumps({"error": _NO_ROUTE}),
     }
-    yield {"filter": "json_body_field", "field": "model", "header": "X-Model"}
+    yield {
+        "filter": "json_body_field",
+        "field": "model",
+        "header": "X-Model",
+        "max_body_bytes": short.max_request_bytes,
+    }
     for name, window_s in QUOTA_WINDOWS_S.items():
         if limits := getattr(short, name):
             tenants = {tenant: {"tokens": tokens} for tenant, tokens in limits.items()}

@@ -159,6 +159,7 @@ class ShortForm(StrictModel):
         Any other tenant's prompts match only its own.
     timeout_secs: seconds allowed for a place in the queue, for the answer to start, between its parts, and
         to finish after SIGTERM.
+    max_request_bytes: a request body of more bytes gets 413. Each body is held in memory.
     usage_file: the file that keeps usage across restarts. If unset, it is beside this file, with the ending
         `.usage.db`. Null keeps none.
     stream_keepalive_secs: seconds of silence after which a stream gets a comment line, so that proxies in
@@ -178,6 +179,7 @@ class ShortForm(StrictModel):
     prefix_affinity: bool | None = None
     prefix_scopes: dict[TenantName, TenantName] = Field(default_factory=dict)
     timeout_secs: Annotated[int, Field(ge=1, le=3600)] = 600
+    max_request_bytes: Annotated[int, Field(ge=1, le=1 << 30)] = 50 * 1024 * 1024
     usage_file: FilePath | None = None
     stream_keepalive_secs: Annotated[int, Field(ge=1, le=3600)] | None = 15
     keepalive_before_headers: bool = False

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from edge.wire.encoder import CONTINUE
-from edge.wire.faults import LocalFault
+from edge.wire.faults import LocalFault, too_large
 from edge.wire.forwarder import Forwarder
 from edge.wire.handler import WAIT
 from edge.wire.messages import Response
@@ -19,7 +19,6 @@ from edge.wire.response_writer import ResponseWriter
 from edge.wire.sse import asks_for_stream
 from edge.wire.timer_wheel import NEVER
 
-TOO_LARGE: Final = LocalFault(413, "request_too_large", "The request body is larger than allowed.")
 STOPPING: Final = LocalFault(503, "draining", "The gateway is stopping. Try again.", retry_after_s=1)
 
 
@@ -57,7 +56,7 @@ class ActiveRequest(ResponseWriter):
         if request.fault is not None:
             self.respond(self.handler.refuse(request.fault))
         elif max(request.declared_length, request.received) > self._limit:
-            self.respond(self.handler.refuse(TOO_LARGE))
+            self.respond(self.handler.refuse(too_large(self._limit)))
         elif request.complete:
             self.wants_body = False
             self._proceed(self.handler.on_body())

@@ -32,6 +32,8 @@ OVERLOADED: Final = LocalFault(503, "overloaded", "The gateway has too many conn
 _TLS_CLOSE_S: Final = 1.0
 _MAX_LINGER_BYTES: Final = 1024 * 1024
 """Input discarded while closing. A peer that sends more is not waiting for the response."""
+_MAX_UPLOAD_BYTES: Final = 256 * 1024 * 1024
+_UPLOAD_LINGER_S: Final = 30.0  # nginx's lingering_time
 
 
 class ConnectionTracker(Protocol):
@@ -58,6 +60,7 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
         "_timing_head",
         "_tracker",
         "_transport",
+        "_upload_bytes",
         "is_over_limit",
     )
 
@@ -76,6 +79,7 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
         self._reading_paused = False
         self._served = 0
         self._lingered = 0
+        self._upload_bytes = 0
         self._body_deadline = NEVER
 
     # Event loop callbacks.
@@ -225,6 +229,8 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
             if reset and self._transport is not None:
                 reset_on_close(self._transport)
                 self.abort()
+            if not request.complete:
+                self._let_upload_finish(request)
             self._close(linger=not request.complete or self._parser.closed)
         elif requests:
             if not self._advancing:
@@ -369,10 +375,18 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
             transport.close()
             self._arm(self.listener.limits.stall_s)
 
+    def _let_upload_finish(self, request: IncomingRequest) -> None:
+        """Many clients send their whole body before they read, and would see a broken pipe, not the error."""
+        if 0 < request.declared_length <= _MAX_UPLOAD_BYTES:
+            self._upload_bytes = request.declared_length
+            self._body_deadline = self.listener.dispatcher.wheel.now + _UPLOAD_LINGER_S
+
     def _discard(self, nbytes: int) -> None:
         self._lingered += nbytes
-        if self._lingered > _MAX_LINGER_BYTES:
+        if self._lingered > self._upload_bytes + _MAX_LINGER_BYTES:
             self.abort()
+        elif self._lingered < self._upload_bytes and self.listener.dispatcher.wheel.now < self._body_deadline:
+            self._arm(self.listener.limits.linger_s)
 
     def _client_gone(self) -> None:
         if self._active is not None:

@@ -103,3 +103,8 @@ class End(StrEnum):
     CLIENT_STALLED = "client_stalled"  # the client stopped reading and timed out
     UPSTREAM_BROKE = "upstream_broke"  # after the head was sent
     DRAINED = "drained"  # aborted at the drain deadline
+
+
+def too_large(limit: int) -> LocalFault:
+    why = f"The request body is larger than the gateway's limit of {limit} bytes."
+    return LocalFault(413, "request_too_large", why)

@@ -5,9 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import ClassVar
 
-from edge.chain import Exchange, Response, Traits, refuse
+from edge.chain import Exchange, Response, Traits
 from edge.filters.body_limit.options import Options
 from edge.filters.context import FilterContext
+from edge.wire.faults import too_large
 
 
 class _FilterMetadata:
@@ -31,7 +32,7 @@ class BodyLimit(_FilterMetadata):
 
     def on_head(self, exchange: Exchange) -> Response | None:
         if exchange.request.declared_length > self.max_bytes:
-            return refuse(exchange, 413, "request_too_large")
+            return exchange.refuse(too_large(self.max_bytes))
         if self.max_bytes < exchange.body_limit:  # noqa: PLR1730 - as bound_body, without its call
             exchange.body_limit = self.max_bytes
         return None

@@ -28,6 +28,7 @@ from edge.filters.json_body_field.other_models import (
 )
 from edge.filters.multipart import find_field, is_multipart
 from edge.routing.response_ids import match_path
+from edge.wire.faults import too_large
 
 _MAX_VALUE: Final = 256  # bytes; model names are an index key and a header here
 _CACHE_SIZE: Final = 1024
@@ -199,7 +200,7 @@ class JsonBodyField(_FilterMetadata):
             request.body = b""
             return None
         if len(body) > self.max_body_bytes:
-            return refuse(exchange, 413, "request_too_large")
+            return exchange.refuse(too_large(self.max_body_bytes))
         if exchange.mcp is not None:
             return None
         if b"content-encoding" in request.fields:
@@ -255,7 +256,7 @@ def _decompress(exchange: Exchange, limit: int) -> Response | None:
     except zlib.error:
         body = b""
     if len(body) > limit:
-        return refuse(exchange, 413, "request_too_large")
+        return exchange.refuse(too_large(limit))
     if not decoder.eof or decoder.unused_data:
         return refuse(exchange, 400, "invalid_body", "The body is not a single valid gzip stream.")
     request.body = body
