@@ -47,7 +47,8 @@ class Server(StrictModel):
         `api-key` with an `api-version`.
     ca_file: the CA for `https://`; the system's CAs if unset.
     weight: its share of the requests, relative to the other servers.
-    max_concurrency: the requests that it runs at once. More go to another server, or wait.
+    max_concurrency: the requests that it runs at once. More go to another server, or wait. If its models
+        set different numbers, each is held to its own, and all together to the highest.
     retry_when_busy: its refusals for load, or while it loads the model, prove that it did no work, so such a
         request goes to another server.
     set_params: top-level fields that every request to it gets, in place of the client's.

@@ -145,7 +145,16 @@ class ActiveAttempt:
     streams_for: the candidate's stable ID, once its stream has begun.
     """
 
-    __slots__ = ("_answered_at", "_backend", "_is_first", "_load", "_prefill", "sent_at", "streams_for")
+    __slots__ = (
+        "_answered_at",
+        "_backend",
+        "_is_first",
+        "_load",
+        "_model_count",
+        "_prefill",
+        "sent_at",
+        "streams_for",
+    )
 
     def __init__(self, load: Load, backend: Backend, now: float, is_stream: bool) -> None:
         self._load, self._backend, self.sent_at = load, backend, now
@@ -153,6 +162,7 @@ class ActiveAttempt:
         self._is_first = not backend.unanswered
         self.streams_for: str | None = None
         self._prefill: Prefill | None = None
+        self._model_count: Backend | None = None
         load.count(backend, 1)
         backend.open[self] = None
         backend.last_sent_at = now
@@ -160,6 +170,11 @@ class ActiveAttempt:
             if backend.is_backed_up(now, _SCOUT_AFTER_S) and backend.current_scout(now) is None:
                 backend.scout = self
             backend.unanswered[self] = None
+
+    def count_for_model(self, stable_id: str) -> None:
+        """Also count it for its model alone, at a server whose models have different ceilings."""
+        self._model_count = self._load.backend(stable_id)
+        self._load.count(self._model_count, 1)
 
     def count_prompt(self, demand: Demand) -> None:
         """Queue the tokens that the backend lacks, until the first event."""
@@ -213,6 +228,8 @@ class ActiveAttempt:
             self._backend.prefill.remove(self._prefill, now)
             self._load.publish_tokens(self._backend)
         self._load.count(self._backend, -1)
+        if self._model_count is not None:
+            self._load.count(self._model_count, -1)
         self._backend.unanswered.pop(self, None)
         self._backend.open.pop(self, None)
         if self._backend.scout is self:

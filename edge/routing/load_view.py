@@ -25,6 +25,7 @@ class LoadView:
     draw: returns a random number from 0 to 1.
     suspects: the stable IDs that take no work until a probe has been answered.
     demand: the request's prompt.
+    server_ceilings: for each cluster whose models' ceilings differ, the highest.
     """
 
     load: Load
@@ -34,6 +35,7 @@ class LoadView:
     draw: Callable[[], float]
     suspects: Collection[str] = ()
     demand: Demand = _NO_PROMPT
+    server_ceilings: dict[str, float] | None = None
 
     def backend(self, candidate: Candidate) -> Backend:
         return self.load.backend(candidate.stable_id if candidate.cluster in self.hops else candidate.cluster)
@@ -80,7 +82,15 @@ class LoadView:
 
     def _reached(self, candidate: Candidate, backend: Backend, ceiling: int) -> bool:
         return ceiling > 0 and (
-            self.load.in_flight(backend) >= ceiling
+            self._is_at_ceiling(candidate, backend, ceiling)
             or self.now < backend.full_until
             or candidate.stable_id in self.refused
         )
+
+    def _is_at_ceiling(self, candidate: Candidate, backend: Backend, ceiling: int) -> bool:
+        """A lower ceiling counts only its own model, or a busier one would keep it full for ever."""
+        at_server = self.load.in_flight(backend)
+        if not self.server_ceilings or candidate.cluster not in self.server_ceilings:
+            return at_server >= ceiling
+        for_model = self.load.in_flight(self.load.backend(candidate.stable_id))
+        return for_model >= ceiling or at_server >= self.server_ceilings[candidate.cluster]

@@ -146,3 +146,18 @@ async def test_a_session_and_a_stored_response_find_their_server_through_another
     assert sum(map(len, topics)) == 48
     assert sum(len(set(each)) for each in topics) == 24
     assert sum(map(bool, topics)) > 1
+
+
+@pytest.mark.parametrize("other_ceiling", [4, None])
+@in_virtual_time
+async def test_a_model_with_a_low_ceiling_gets_its_turn_beside_a_busier_one(tmp_path, other_ceiling):
+    async with Office(tmp_path) as office:
+        own = await office.add(max_concurrency=1)
+        other = {"name": "other", "servers": [{"url": own.url, "max_concurrency": other_ceiling}]}
+        await office.start(models=[office.model, other])
+        flood = [office.later(f"work {seconds}", model="other") for seconds in (2, 3, 60, 60)]
+        await asyncio.sleep(1)
+        small = [office.later("work 10") for _ in range(2)]
+        done, _ = await asyncio.wait(small, timeout=15)
+        assert len(done) == 1
+        assert {reply.status for reply in await asyncio.gather(*flood, *small)} == {200}

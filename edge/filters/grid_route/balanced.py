@@ -229,7 +229,16 @@ class BalancedFailover(RequestFailover):
     def _view(self) -> LoadView:
         routing, balancing = self._routing, self._balancing
         now = routing.now()
-        return LoadView(balancing.load, routing.hops, now, self._refused, balancing.draw, (), self._demand)
+        return LoadView(
+            balancing.load,
+            routing.hops,
+            now,
+            self._refused,
+            balancing.draw,
+            (),
+            self._demand,
+            balancing.server_ceilings,
+        )
 
     def _send_to(self, target: RouteTarget, now: float) -> None:
         """Also count the attempt, and tell a provider gateway at which load to refuse it."""
@@ -238,6 +247,8 @@ class BalancedFailover(RequestFailover):
         backend = self._view().backend(candidate)
         attempt = ActiveAttempt(self._balancing.load, backend, now, asks_for_stream(request.body))
         attempt.count_prompt(self._demand)
+        if target.cluster in self._balancing.server_ceilings and not target.is_hop:
+            attempt.count_for_model(target.stable_id)
         exchange.active_attempt = attempt
         has_choice = exchange.decision is not _BOUND and exchange.decision is not _CROWDED
         ceiling = candidate.max_concurrency or (candidate.learned_concurrency if has_choice else 0)

@@ -27,7 +27,7 @@ from edge.filters.grid_route.options import AffinityOptions, Options, StoredResp
 from edge.filters.grid_route.queue_scheduler import QueueScheduler
 from edge.filters.grid_route.refusals import over_budget, refusal
 from edge.filters.grid_route.shared_bindings import BindingBacklog, SharedBindings
-from edge.filters.grid_route.sources import overlay_file, read_secrets, static_snapshot
+from edge.filters.grid_route.sources import overlay_file, read_secrets, server_ceilings, static_snapshot
 from edge.filters.grid_route.state import Balancing, RoutingState
 from edge.filters.grid_route.stored_responses import StoredResponses
 from edge.filters.grid_route.targets import RouteTarget
@@ -342,6 +342,7 @@ def _build_balancing(options: Options, context: FilterContext) -> Balancing:
         options.prefix_min_bytes,
         options.prefix_scopes,
         random.random,
+        server_ceilings(options),
     )
 
 

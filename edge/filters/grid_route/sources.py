@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import secrets
 from pathlib import Path
 from typing import Final
@@ -89,6 +90,14 @@ def static_snapshot(options: Options, context: FilterContext) -> Snapshot:
     overlay = Overlay(Format.FLAT, "", "", options.local_site, "static", found)
     register_labels(context.metrics, overlay)
     return index(overlay, context.clusters, context.wall())
+
+
+def server_ceilings(options: Options) -> dict[str, float]:
+    """Return the highest `max_concurrency` of each cluster whose candidates do not agree on one."""
+    ceilings: dict[str, set[float]] = {}
+    for given in options.candidates:
+        ceilings.setdefault(given.cluster, set()).add(given.max_concurrency or math.inf)
+    return {cluster: float(max(found)) for cluster, found in ceilings.items() if len(found) > 1}
 
 
 def _static_tier(given: StaticCandidate, options: Options) -> Tier | None:

@@ -35,6 +35,7 @@ class Balancing:
 
     prefixes: None without `prefix_affinity`.
     prefix_scopes: the scope of each tenant that shares one.
+    server_ceilings: for each cluster whose models' ceilings differ, the highest.
     """
 
     load: Load
@@ -45,6 +46,7 @@ class Balancing:
     prefix_min_bytes: int
     prefix_scopes: Mapping[str, str]
     draw: Callable[[], float]
+    server_ceilings: dict[str, float]
 
 
 @dataclass(slots=True, repr=False)
