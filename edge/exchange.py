@@ -21,7 +21,7 @@ from edge.wire.sse import is_event_stream
 
 log = logging.getLogger("edge.chain")
 
-_READ_STATUSES: Final = (404, 429, 503, 529)
+_READ_STATUSES: Final = (400, 403, 404, 429, 503, 529)
 
 NextUpstream = Callable[[RemoteFault], Response | Cluster | None]
 

@@ -4,6 +4,8 @@ vLLM, SGLang   503 with "queue is full" or a prefill backlog, or an error event 
 Ollama         503 "server busy, please try again.  maximum pending requests exceeded"
 llama.cpp      503 "Loading model" or "no slot available"; older versions stream an `error:` line
 Anthropic      529 or an error event, with the type `overloaded_error`
+
+An empty account is 402 at OpenRouter and DeepSeek, 400 at Anthropic, and 429 `insufficient_quota` at OpenAI.
 """
 
 from __future__ import annotations
@@ -18,6 +20,13 @@ _LOAD: Final = re.compile(
     rb"|at capacity|rate.?limit",
     re.IGNORECASE,
 )
+_NO_CREDIT: Final = re.compile(
+    rb"insufficient.(?:quota|credit|balance|funds)|credit.balance|billing.(?:error|hard.limit|not.active)"
+    rb"|API usage limits|spend(?:ing)?.limit"
+    rb"|(?:account|organization).{1,20}(?:disabled|deactivated|suspended)",
+    re.IGNORECASE,
+)
+_BAD_KEY: Final = re.compile(rb"API.key.(?:not valid|invalid|expired)|incorrect API key", re.IGNORECASE)
 _LOADING: Final = re.compile(rb"loading model|model is (?:currently |still )?loading", re.IGNORECASE)
 # Generated text is inside JSON strings, where line breaks and quotes are escaped, so it cannot match.
 _ERROR_EVENT: Final = re.compile(
@@ -31,13 +40,15 @@ _CLIENTS_FAULT: Final = re.compile(rb"invalid_request|BadRequest")
 
 def status_sign(status: int, text: bytes) -> Sign | None:
     """Classify an error response by its status and the start of its body; None if it is the client's."""
+    if status == 402 or (status in (400, 403, 429) and _NO_CREDIT.search(text)):
+        return Sign.NO_CREDIT
     if status in (429, 529):
         return Sign.SHED
     if status == 503:
         if _LOADING.search(text):
             return Sign.NOT_READY
         return Sign.SHED if _LOAD.search(text) else Sign.UNAVAILABLE
-    if status == 401:
+    if status == 401 or (status == 400 and _BAD_KEY.search(text)):
         return Sign.UNAUTHORIZED
     if status == 504:
         return Sign.SILENCE
@@ -59,6 +70,8 @@ def event_sign(event: bytes) -> Sign | None:
     code = _CODE.search(event)
     if code is not None:
         return status_sign(int(code[1]), event)
+    if _NO_CREDIT.search(event):
+        return Sign.NO_CREDIT
     if _CLIENTS_FAULT.search(event):
         return None
     return Sign.SHED if _LOAD.search(event) else Sign.ERROR

@@ -47,6 +47,7 @@ class Sign(StrEnum):
     UNAVAILABLE = "unavailable"  # a 503 without a known reason
     NOT_READY = "not_ready"  # it is loading the model, or a provider gateway does not serve the candidate
     UNAUTHORIZED = "unauthorized"  # it refuses the gateway's own credential
+    NO_CREDIT = "no_credit"  # it refuses for the gateway's account, such as an empty balance
     ERROR = "error"
     SILENCE = "silence"  # no answer or event within the timeout
     ABANDONED = "abandoned"  # the client left before any answer or event
@@ -150,8 +151,8 @@ class ServerHealth:
             self._avoid(State.BUSY, evidence, now, BRIEFLY_S)
         elif sign is Sign.NOT_READY:
             self._avoid(State.FAILING, evidence, now, BRIEFLY_S)
-        elif sign is Sign.UNAUTHORIZED:
-            self._avoid(State.FAILING, evidence, now, _AFTER_SILENCE_S)
+        elif sign is Sign.UNAUTHORIZED or sign is Sign.NO_CREDIT:
+            self._observe_refused_account(evidence, now)
         elif sign is Sign.UNAVAILABLE:
             self._observe_unavailable(evidence, now)
         elif sign is Sign.ERROR:
@@ -227,6 +228,13 @@ class ServerHealth:
         self.doubts.clear()
         self._errors = 0
         self._abandoned = 0
+
+    def _observe_refused_account(self, evidence: Evidence, now: float) -> None:
+        """A client's header can cause a 401, and its output limit a 402, so get a second opinion if any."""
+        if evidence.can_probe or not evidence.is_only_tenant:
+            self._suspect(evidence, now, _AFTER_SILENCE_S)
+        else:
+            self._avoid(State.FAILING, evidence, now, _AFTER_SILENCE_S)
 
     def _observe_unavailable(self, evidence: Evidence, now: float) -> None:
         works_for_others = evidence.has_company or self.progress_at > evidence.sent_at

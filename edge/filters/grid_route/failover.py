@@ -276,6 +276,7 @@ class RequestFailover:
         if routing.retried_clusters or exchange.take_back is not None:
             may_retry = target.cluster in routing.retried_clusters and not self._is_pinned
             exchange.take_back = routing.judge.did_no_work if may_retry else None
+        exchange.request.fields.pop(b"origin", None)  # Ollama and Anthropic refuse requests from web pages
         if exchange.is_external and not target.is_hop:
             for name in CLIENT_DETAILS:
                 exchange.request.fields.pop(name, None)

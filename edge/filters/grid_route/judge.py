@@ -120,7 +120,7 @@ class Judge:
         else:
             first = exchange.excerpt.lstrip()
             sign = event_sign(first) if first and error_event(first) == first else None
-        if sign is not Sign.SHED and sign is not Sign.NOT_READY:
+        if sign not in (Sign.SHED, Sign.NOT_READY, Sign.NO_CREDIT):
             return False
         self._record_refusal(exchange, reply, sign)
         return True
@@ -130,6 +130,8 @@ class Judge:
             # A probe can tell a wrong URL from a client's wrong ID. An MCP server's 404 is about a session.
             sign = Sign.ERROR if self._probe_path(exchange) else sign
             sign = sign if exchange.mcp is None else None
+        elif reply.status == 403 and sign is None and self._probe_path(exchange):
+            sign = Sign.ERROR  # a probe can tell a refused prompt from a server that refuses everything
         retry_after_s = parse_retry_after(reply.get(b"retry-after") or b"", self._wall())
         cause = f"status {reply.status}" if reply.status >= 300 else "error event"
         self._record(exchange, sign, cause, retry_after_s or 0.0)

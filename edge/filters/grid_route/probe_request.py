@@ -77,6 +77,8 @@ def build_probe(target: ProbeTarget, path: bytes, now: Callable[[], float]) -> t
     request = Request(path)
     request.method = b"POST"
     request.fields = {b"content-type": b"application/json", b"user-agent": b"praxis-edge-probe"}
+    if path.endswith(b"/messages"):
+        request.fields[b"anthropic-version"] = b"2023-06-01"
     request.body = json.dumps({"model": target.model, **_BODIES[api_of(path)]}).encode()
     if route_target.is_hop:
         route_target.address_hop(request.fields, str(uuid.uuid4()))

@@ -21,7 +21,7 @@ from edge.wire.own_request import Outbound, OwnRequest
 _PATIENCE_S: Final = 10.0
 _PATIENCE_AFTER_ABANDONED_S: Final = 30.0  # no request has waited for its whole timeout
 _LONGEST_PAUSE_S: Final = 4.0  # less than the time for which a failed probe keeps clients away
-_FORBIDDEN: Final = 403  # from a provider gateway: it does not accept this edge or candidate
+_FORBIDDEN: Final = 403
 _NO_SUCH_PATH: Final = (404, 405, 501)
 
 
@@ -132,7 +132,7 @@ class Prober:
                 self._send(other_paths, failure)
             else:
                 self._conclude(failure)
-        elif outcome == _FORBIDDEN and self.target.is_behind_gateway():
+        elif outcome == _FORBIDDEN:
             self._conclude(self._failure(Sign.NOT_READY, f"status {outcome}"))
         else:
             sign = event_sign(event) if event else status_sign(outcome, body)

@@ -23,7 +23,6 @@ REQUEST_ID: Final = _HOP + b"request-id"
 REVISION: Final = _HOP + b"revision"
 CLIENT_DETAILS: Final = (
     b"forwarded",
-    b"origin",
     b"referer",
     b"x-forwarded-for",
     b"x-forwarded-host",

@@ -25,7 +25,7 @@ PROBED_ERROR = seen(Sign.ERROR, can_probe=True)
         pytest.param([seen(Sign.SUCCESS), seen(Sign.UNAVAILABLE)], State.BUSY, False, id="503 beside a success"),
         pytest.param([seen(Sign.UNAVAILABLE)] * 50, State.SERVING, False, id="one tenant's 503 from an idle server"),
         pytest.param([seen(Sign.UNAVAILABLE), seen(Sign.UNAVAILABLE, tenant="other")], State.FAILING, False, id="two tenants' 503"),
-        pytest.param([seen(Sign.UNAUTHORIZED, can_probe=True)], State.FAILING, False, id="no client causes a 401"),
+        pytest.param([seen(Sign.UNAUTHORIZED, can_probe=True)], State.SERVING, True, id="a header can cause a 401"),
         pytest.param([seen(Sign.SILENCE)] * 50, State.SERVING, False, id="one tenant's timeouts, without probes"),
         pytest.param([seen(Sign.SILENCE), seen(Sign.SILENCE, tenant="other")], State.FAILING, False, id="two tenants' timeouts"),
         pytest.param([PROBED_ERROR, seen(Sign.CIRCUIT_OPEN, can_probe=True)], State.SERVING, True, id="an error opened a circuit"),
@@ -53,7 +53,7 @@ def test_what_the_evidence_amounts_to(evidence, state, is_suspect):
 
 def test_an_answer_that_was_asked_for_before_the_failure_does_not_undo_it():
     server = ServerHealth("own", "llama")
-    server.observe(seen(Sign.UNAUTHORIZED), 5.0)
+    server.observe(seen(Sign.NOT_READY), 5.0)
     server.observe(seen(Sign.SUCCESS, sent_at=4.0), 6.0)
     assert server.state is State.FAILING
     server.observe(seen(Sign.SUCCESS, sent_at=7.0), 8.0)

@@ -153,7 +153,7 @@ async def test_a_refused_key_is_logged_once_with_its_server(tmp_path, caplog):
         "WARNING",
         cluster,
         "failing",
-        "status 401",
+        "status 401 to a probe",
     )
     assert f'praxis_server_state{{cluster="{cluster}",state="failing"}} 1.0' in scraped
     assert f'praxis_circuit_breaker_transitions_total{{cluster="{cluster}",state="open"}} 1' in scraped
