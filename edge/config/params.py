@@ -29,9 +29,13 @@ SetParams = Annotated[dict[ParamName, Any], Field(max_length=128), AfterValidato
 DropParams = Annotated[list[ParamName], Field(max_length=128)]
 
 
+def output_ceiling(set_params: dict[str, Any]) -> int:
+    """Return the output limit that the operator sets, under any of its names; 0 for none."""
+    limits = [set_params.get(name) for name in OUTPUT_LIMITS]
+    return min((limit for limit in limits if type(limit) is int and limit > 0), default=0)
+
+
 def output_limit(set_params: dict[str, Any], drop_params: list[str]) -> int | None:
-    """Return the output limit that replaces the client's: 0 for no limit, or None if the client's stays."""
-    limits = [set_params[name] for name in OUTPUT_LIMITS if type(set_params.get(name)) is int]
-    if limits:
-        return max(0, *limits)
-    return 0 if "max_tokens" in drop_params else None
+    """Return the ceiling on the client's output limit: 0 if that may be removed, or None if it stays."""
+    is_changed = any(name in set_params or name in drop_params for name in OUTPUT_LIMITS)
+    return output_ceiling(set_params) if is_changed else None

@@ -51,7 +51,8 @@ class Server(StrictModel):
         set different numbers, each is held to its own, and all together to the highest.
     retry_when_busy: its refusals for load, or while it loads the model, prove that it did no work, so such a
         request goes to another server.
-    set_params: top-level fields that every request to it gets, in place of the client's.
+    set_params: top-level fields that replace the client's, except in requests that only count tokens. An
+        output limit such as `max_tokens` is a ceiling, and is sent under the name that the request's API has.
     drop_params: top-level fields that are removed from JSON requests to it.
     request_usage: ask it for the usage of streams, which is otherwise estimated if it reports none. If
         unset, true for your `http://` servers, OpenAI, OpenRouter, DeepSeek and Azure's v1 API.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from edge.config.params import OUTPUT_LIMITS
 from edge.config.paths import normalise
 from edge.wire.messages import Request
 
@@ -18,6 +19,29 @@ _FREE: Final = (
     b"/cancel",
 )
 MODEL_APIS: Final = (b"/completions", b"/embeddings", b"/responses", b"/responses/compact", b"/v1/messages")
+NO_TEXT_OUTPUT: Final = (
+    b"/embeddings",
+    b"/rerank",
+    b"/score",
+    b"/moderations",
+    b"/audio/speech",
+    b"/images/generations",
+    b"/images/edits",
+    b"/images/variations",
+)
+
+
+def output_limit_names(path: bytes) -> tuple[str, ...]:
+    """Return the fields that limit the output of the API at *path*; all of them for an unknown API."""
+    if path.endswith(b"/chat/completions"):
+        return ("max_tokens", "max_completion_tokens")
+    if path.endswith((b"/completions", b"/messages")):
+        return ("max_tokens",)
+    if path.endswith(b"/responses"):
+        return ("max_output_tokens",)
+    if path.endswith(NO_TEXT_OUTPUT) or path.endswith(b"/responses/compact"):
+        return ()
+    return OUTPUT_LIMITS
 
 
 def api_path(request: Request) -> bytes:

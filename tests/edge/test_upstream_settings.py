@@ -161,3 +161,35 @@ async def test_a_model_with_a_low_ceiling_gets_its_turn_beside_a_busier_one(tmp_
         done, _ = await asyncio.wait(small, timeout=15)
         assert len(done) == 1
         assert {reply.status for reply in await asyncio.gather(*flood, *small)} == {200}
+
+
+@pytest.mark.parametrize(
+    ("name", "api", "asked", "sent"),
+    [
+        ("max_tokens", "chat/completions", {}, {"max_tokens": 4000}),
+        ("max_tokens", "chat/completions", {"max_completion_tokens": 9000}, {"max_tokens": 4000}),
+        ("max_tokens", "chat/completions", {"max_tokens": -1, "n_predict": 9000}, {"max_tokens": 4000}),
+        ("max_completion_tokens", "chat/completions", {"max_tokens": 8}, {"max_completion_tokens": 8}),
+        ("max_completion_tokens", "messages", {"max_tokens": 9000}, {"max_tokens": 4000}),
+        ("max_output_tokens", "completions", {"max_tokens": None}, {"max_tokens": 4000}),
+        ("max_tokens", "responses", {"max_output_tokens": 9000}, {"max_output_tokens": 4000}),
+        ("max_tokens", "responses/compact", {}, {}),
+        ("max_tokens", "responses/input_tokens", {}, {}),
+        ("max_tokens", "messages/count_tokens", {}, {}),
+        ("max_tokens", "embeddings", {}, {}),
+        (
+            "max_tokens",
+            "messages",
+            {"max_tokens": 9000, "thinking": {"type": "enabled", "budget_tokens": 8000}},
+            {"max_tokens": 4000, "thinking": {"type": "enabled", "budget_tokens": 2000}},
+        ),
+    ],
+)
+@in_virtual_time
+async def test_the_output_limit_is_a_ceiling_under_each_apis_own_name(tmp_path, name, api, asked, sent):
+    async with backend() as server, Office(tmp_path) as office:
+        office.model["servers"] = [{"url": f"http://127.0.0.1:{server.port}", "set_params": {name: 4000}}]
+        await office.start()
+        await office.ask(path=f"/v1/{api}".encode(), **asked)
+    common = {"model": "llama", "messages": [{"role": "user", "content": "hi"}]}
+    assert json.loads(server.received[0].body) == common | sent

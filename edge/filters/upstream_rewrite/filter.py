@@ -4,16 +4,14 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-import msgspec
-
 from edge.chain import Exchange, Response, Traits, refuse
 from edge.config.conditions import has_path_prefix
 from edge.config.paths import normalise
 from edge.filters.context import FilterConfigError, FilterContext
-from edge.filters.json_object import encoded, fold_key, read_members
 from edge.filters.model_field import replace_model_or_refuse
 from edge.filters.multipart import is_multipart
-from edge.filters.upstream_rewrite.options import Options, Params
+from edge.filters.upstream_rewrite.options import Options
+from edge.filters.upstream_rewrite.params import with_params
 
 
 class UpstreamRewrite:
@@ -59,17 +57,8 @@ class UpstreamRewrite:
         params = rule.params.get(exchange.model or "") or rule.params.get("*")
         if params is not None and request.body and not is_multipart(request.fields.get(b"content-type", b"")):
             try:
-                request.body = _with_params(request.body, params)
+                request.body = with_params(request, params)
             except (ValueError, RecursionError):
                 return refuse(exchange, 400, "invalid_body", "The body is not a valid JSON object.")
         model = rule.models.get(exchange.model or "")
         return None if model is None else replace_model_or_refuse(exchange, model)
-
-
-def _with_params(body: bytes | bytearray, params: Params) -> bytes:
-    """Also drop other spellings of the fields, which a lenient parser could prefer. Raises ValueError."""
-    replaced = {fold_key(name) for name in (*params.set, *params.drop)}
-    members = {key: value for key, value in read_members(body).items() if fold_key(key) not in replaced}
-    for name, value in params.set.items():
-        members[name] = encoded(value)
-    return msgspec.json.encode(members)

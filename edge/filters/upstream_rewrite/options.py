@@ -17,7 +17,8 @@ ModelName = Annotated[str, Field(pattern=r"^[!-~]{1,256}$")]
 class Params(StrictModel):
     """Changes to the top level of a JSON body.
 
-    set: the fields to add or replace.
+    set: the fields to add or replace, except in requests that only count tokens. An output limit such as
+        `max_tokens` is a ceiling on the client's, and is sent under the name that the request's API has.
     drop: the fields to remove.
     """
 

@@ -1,0 +1,58 @@
+"""Apply the operator's parameters to a request's body, in the terms of the request's API."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from edge.chain import Request
+from edge.config.params import OUTPUT_LIMITS, output_ceiling
+from edge.filters.json_object import Members, encoded, fold_key, read_members
+from edge.filters.upstream_rewrite.options import Params
+from edge.telemetry.model_calls import api_path, is_free, output_limit_names
+
+_LIMIT_KEYS: Final = frozenset(map(fold_key, (*OUTPUT_LIMITS, "n_predict")))  # llama.cpp prefers its own
+_MIN_THINKING_BUDGET: Final = 1024
+_MAX_DIGITS: Final = 18
+
+
+def with_params(request: Request, params: Params) -> bytes:
+    """Return the changed body. A request that only counts tokens gains no field. Raises ValueError."""
+    given = read_members(request.body)
+    added = {} if is_free(request) else params.set
+    # Other spellings go too, since a lenient parser could prefer them.
+    replaced = {fold_key(name) for name in (*added, *params.drop)}
+    members = {key: value for key, value in given.items() if fold_key(key) not in replaced}
+    for name, value in added.items():
+        members[name] = encoded(value)
+
+    ceiling = output_ceiling(added)
+    if ceiling:
+        members = {key: value for key, value in members.items() if fold_key(key) not in _LIMIT_KEYS}
+        names = output_limit_names(api_path(request))
+        if names:
+            # Chat has two names, and only the operator knows which one the upstream obeys.
+            name = next((each for each in names if each in added), names[0])
+            asked = max(_count(given, each) for each in names)
+            limit = min(asked or ceiling, ceiling)
+            members[name] = encoded(limit)
+            if limit < asked:
+                _fit_thinking_budget(members, limit)
+    return msgspec.json.encode(members)
+
+
+def _fit_thinking_budget(members: Members, limit: int) -> None:
+    """Anthropic refuses a budget that is not below the output limit. Half is left for the answer."""
+    if not bytes(members.get("thinking", b"")).startswith(b"{"):
+        return
+    thinking = read_members(members["thinking"])
+    if _count(thinking, "budget_tokens") >= limit > _MIN_THINKING_BUDGET:
+        thinking["budget_tokens"] = encoded(max(_MIN_THINKING_BUDGET, limit // 2))
+        members["thinking"] = msgspec.Raw(msgspec.json.encode(thinking))
+
+
+def _count(members: Members, name: str) -> int:
+    """Return a member that is a whole number, or else 0."""
+    text = bytes(members.get(name, b""))
+    return int(text) if len(text) <= _MAX_DIGITS and text.isdigit() else 0
