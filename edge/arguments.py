@@ -79,6 +79,8 @@ def _add_usage_options(usage: argparse.ArgumentParser) -> None:
         "--usage-file", type=Path, metavar="FILE", help="the usage file, in place of the configuration's"
     )
     usage.add_argument("--since", type=_day, default="", metavar="DAY", help="the first day to count, in UTC")
+    usage.add_argument("--until", type=_day, default="", metavar="DAY", help="the last day to count, in UTC")
+    usage.add_argument("--daily", action="store_true", help="print separate rows for each day")
     usage.add_argument("--json", action="store_true", help=_JSON_HELP)
 
 

@@ -44,6 +44,7 @@ __all__ = [
     "Response",
     "Step",
     "Traits",
+    "recheck",
     "refuse",
 ]
 
@@ -81,6 +82,27 @@ class Chain(Hooks):
 
     def _phase(self, method: str) -> tuple[Callable[..., Any], ...]:
         return tuple(_wrap_hook(step, method) for step in self.steps if hasattr(step.filter, method))
+
+
+def recheck(exchange: Exchange, chain: Chain) -> Response | None:
+    """Check the client's identity and grants again, and return the refusal if they no longer hold."""
+    admitted_as = _take_tenant(exchange)
+    try:
+        for on_recheck in chain.recheck:
+            refusal = on_recheck(exchange)
+            if refusal is not None:
+                return refusal
+        if exchange.tenant not in (None, admitted_as):  # another tenant's limits apply
+            return refuse(exchange, 503, "configuration_changed", retry_after_s=1)
+    finally:
+        exchange.tenant = admitted_as
+    return None
+
+
+def _take_tenant(exchange: Exchange) -> str | None:
+    tenant = exchange.tenant
+    exchange.tenant = None
+    return tenant
 
 
 def _wrap_hook(step: Step, method: str) -> Callable[..., Any]:

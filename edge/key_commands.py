@@ -50,9 +50,12 @@ def _warn_of_unknown_models(models: list[str], config: Path) -> None:
 
 
 def show_usage(args: argparse.Namespace, config: Path) -> int:
+    if args.until and args.until < args.since:
+        raise UsageFileError(f"--until {args.until} is before --since {args.since}")
     file = args.usage_file or configured_usage_file(config, os.environ)
     if not file.exists():
         if args.usage_file:
             raise UsageFileError(f"{file} does not exist")
         sys.stderr.write(f"No usage has been saved in {file} yet.\n")
-    return print_text(usage_report(read_totals(file, args.since), as_json=args.json))
+    totals = read_totals(file, args.since, args.until, daily=args.daily)
+    return print_text(usage_report(totals, as_json=args.json, daily=args.daily))

@@ -49,19 +49,24 @@ def configured_usage_file(config: Path, environ: Mapping[str, str]) -> Path:
     return Path(files.pop())
 
 
-def usage_report(totals: Mapping[Account, Amounts], *, as_json: bool) -> str:
+def usage_report(totals: Mapping[Account, Amounts], *, as_json: bool, daily: bool = False) -> str:
     """Render one row for each key and model. The paid tokens are part of the input and output."""
-    whole: dict[tuple[str, str, str], Amounts] = {}
-    paid: dict[tuple[str, str, str], Amounts] = {}
+    whole: dict[tuple[str, str, str, str], Amounts] = {}
+    paid: dict[tuple[str, str, str, str], Amounts] = {}
     for account, amounts in totals.items():
-        names = (account.tenant, account.key, account.model)
+        names = (account.day if daily else "", account.tenant, account.key, account.model)
         whole.setdefault(names, Amounts()).add(amounts)
         if account.is_paid:
             paid[names] = amounts
-    rows = [_usage_row(names, amounts, paid.get(names, Amounts())) for names, amounts in whole.items()]
+    rows = []
+    for names, amounts in whole.items():
+        row = _usage_row(names[1:], amounts, paid.get(names, Amounts()))
+        rows.append({"day": names[0], **row} if daily else row)
     if as_json:
         return json.dumps({"usage": rows}) + "\n"
     total = _usage_row(("TOTAL", "", ""), _sum(whole.values()), _sum(paid.values()))
+    if daily:
+        return _table({"day": "DAY"} | _USAGE_COLUMNS, [*rows, total | {"day": "TOTAL", "tenant": None}])
     return _table(_USAGE_COLUMNS, [*rows, total])
 
 

@@ -224,9 +224,7 @@ def short_form():
     own = {"ShortForm": schema}
     for name in ("Model", "Server", "Fallback", "Spending"):
         own[name] = schema["$defs"][name]
-    own["Fallback"] = own["Fallback"] | {
-        "properties": {"spending": own["Fallback"]["properties"]["spending"]}
-    }
+    own["Fallback"] = own["Fallback"] | {"properties": {}}
     for name, node in own.items():
         text = section(name, split_docstring(node)[0], FIELDS, fields(node, {}, linked=schema["$defs"]))
         yield re.sub(r"\]\(#(?!model|server|fallback|spending)", "](gateway-config.md#", text)

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from pathlib import PurePath
 
 from edge.config.document import YamlDocument
-from edge.config.params import output_limit
 from edge.config.problems import ConfigProblem, Path
 from edge.config.short_form import QUOTA_WINDOWS_S, ShortForm, default_usage_file
 from edge.config.short_upstreams import (
@@ -23,6 +22,7 @@ from edge.config.short_upstreams import (
     cluster_of,
     find_upstreams,
     forwarding_filters,
+    priced_models,
 )
 
 _MIN_ATTEMPTS_S = 120
@@ -177,14 +177,12 @@ def _usage(short: ShortForm, upstreams: list[Upstream], default_file: str) -> Pl
         usage["file"] = Sourced(("usage_file",), default_file)
     elif short.usage_file is not None:
         usage["file"] = Sourced(("usage_file",), short.usage_file)
-    paid = {}
-    for model in short.models:
-        if model.fallback is not None and model.fallback.spending is not None:
-            paid[model.name] = model.fallback.spending.model_dump(exclude_none=True)
-            limit = output_limit(model.fallback.set_params, model.fallback.drop_params)
-            if limit is not None:
-                usage.setdefault("output_limits", {})[model.name] = limit
-    return usage | {"paid": paid} if paid else usage
+    paid: list[Plain] = []
+    for upstream in upstreams:
+        paid += priced_models(upstream)
+    if paid:
+        usage |= {"upstreams": paid, "wait_secs": short.timeout_secs}
+    return usage
 
 
 def _unwrap(value: object, path: Path, sources: dict[Path, Path]) -> object:

@@ -51,6 +51,7 @@ class Server(StrictModel):
         set different numbers, each is held to its own, and all together to the highest.
     retry_when_busy: its refusals for load, or while it loads the model, prove that it did no work, so such a
         request goes to another server.
+    spending: its prices, and the most that may be spent on it for this model.
     set_params: top-level fields that replace the client's, except in requests that only count tokens. An
         output limit such as `max_tokens` is a ceiling, and is sent under the name that the request's API has.
     drop_params: top-level fields that are removed from JSON requests to it.
@@ -71,6 +72,7 @@ class Server(StrictModel):
     weight: Annotated[int, Field(ge=1, le=MAX_WEIGHT)] = 1
     max_concurrency: Annotated[int, Field(ge=1, le=MAX_CONCURRENCY)] | None = None
     retry_when_busy: bool = False
+    spending: Spending | None = None
     set_params: SetParams = Field(default_factory=dict)
     drop_params: DropParams = Field(default_factory=list)
     request_usage: bool | None = None
@@ -86,7 +88,9 @@ class Server(StrictModel):
             raise ValueError("must not contain api_key: set api_key_file or api_key_env")
         return {"url": given} if isinstance(given, str) else given
 
-    _require_values = field_validator("api_key_file", "api_key_env", mode="before")(_require_value)
+    _require_values = field_validator("api_key_file", "api_key_env", "spending", mode="before")(
+        _require_value
+    )
 
     @field_validator("url")
     @classmethod
@@ -107,14 +111,7 @@ class Server(StrictModel):
 
 
 class Fallback(Server):
-    """A third party's API. It has the settings of a server, and one more.
-
-    spending: its price, and the most that may be spent on it for this model.
-    """
-
-    spending: Spending | None = None
-
-    _require_spending = field_validator("spending", mode="before")(_require_value)
+    """A third party's API. It has the settings of a server."""
 
 
 class Model(StrictModel):
@@ -140,6 +137,10 @@ class Model(StrictModel):
         if self.fallback is not None:
             yield ("fallback",), self.fallback
 
+    @property
+    def has_prices(self) -> bool:
+        return any(server.spending for _, server in self.upstreams())
+
     def name_at(self, server: Server) -> str:
         return server.model or self.model or self.name
 
@@ -159,8 +160,8 @@ class ShortForm(StrictModel):
         it applies to requests of 1 KiB or more; `true` includes shorter ones.
     prefix_scopes: a scope's name for each tenant that may share cached prompts with the others of that scope.
         Any other tenant's prompts match only its own.
-    timeout_secs: seconds allowed for a place in the queue, for the answer to start, between its parts, and
-        to finish after SIGTERM.
+    timeout_secs: seconds allowed for a place in the queue or under a cap, for the answer to start, between
+        its parts, and to finish after SIGTERM.
     max_request_bytes: a request body of more bytes gets 413. Each body is held in memory.
     usage_file: the file that keeps usage across restarts. If unset, it is beside this file, with the ending
         `.usage.db`. Null keeps none.
@@ -241,9 +242,9 @@ def conflicts(short: ShortForm) -> Iterator[tuple[Path, str]]:
         yield ("prefix_scopes",), "needs prefix_affinity, and keys_file, whose keys identify the tenants"
     if short.keepalive_before_headers and short.stream_keepalive_secs is None:
         yield ("keepalive_before_headers",), "needs stream_keepalive_secs"
-    has_prices = any(model.fallback and model.fallback.spending for model in short.models)
+    has_prices = any(model.has_prices for model in short.models)
     if has_prices and short.usage_file is None and "usage_file" in short.model_fields_set:
-        yield ("usage_file",), "is needed for a fallback's spending, or a restart would forget what was spent"
+        yield ("usage_file",), "is needed for spending, or a restart would forget what was spent"
     names = set[str]()
     for index, model in enumerate(short.models):
         if model.name in names:

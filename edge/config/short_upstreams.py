@@ -6,9 +6,11 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from pathlib import PurePath
 from typing import Any
 
 from edge.config.base_url import parse_base_url
+from edge.config.params import output_limit
 from edge.config.problems import Path
 from edge.config.proxy_url import FROM_ENVIRONMENT
 from edge.config.short_form import Server, ShortForm
@@ -124,6 +126,21 @@ def forwarding_filters(upstreams: list[Upstream]) -> Iterator[Plain]:
     if keyed:
         yield {"filter": "credential_inject", "credentials": [_credential(each) for each in keyed]}
     yield {"filter": "load_balancer"}
+
+
+def priced_models(upstream: Upstream) -> Iterator[Plain]:
+    """Yield the `usage` filter's entries. The key's name tells two accounts at one vendor apart."""
+    url = parse_base_url(upstream.server.url)
+    key_name = upstream.server.api_key_env or PurePath(upstream.server.api_key_file or "").name
+    for model, entry in upstream.entries.items():
+        if entry.spending is not None:
+            yield {
+                "cluster": upstream.name,
+                "model": model,
+                "spending": entry.spending.model_dump(exclude_none=True),
+                "billed_as": f"{url.authority}{url.path} {upstream.models[model]} {key_name}".rstrip(),
+                "output_limit": output_limit(entry.set_params, entry.drop_params),
+            }
 
 
 def cluster_of(upstream: Upstream, timeout_s: int) -> Sourced:

@@ -72,7 +72,7 @@ class Server:
     _usage_saver: UsageSaver = field(init=False)
 
     def __post_init__(self) -> None:
-        self._usage_saver = UsageSaver(self.process.wall)
+        self._usage_saver = UsageSaver(self.process.wall, self.process.metrics)
 
     @property
     def _health_report(self) -> HealthReport:

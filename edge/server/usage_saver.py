@@ -10,45 +10,63 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from edge.filters.usage.books import commit
 from edge.filters.usage.filter import Usage
-from edge.filters.usage.journal import Journal, first_of_month
+from edge.filters.usage.journal import Journal
+from edge.filters.usage.presence import Presence
 from edge.server.runtime_config import RuntimeConfig
-from edge.telemetry.usage_file import UsageFileError, add_usage, read_spent, read_totals
+from edge.server.spend_report import SpendReporter
+from edge.telemetry.metrics import EdgeMetrics
+from edge.telemetry.usage_file import UsageFileError, read_totals
 from edge.telemetry.usage_ledger import UsageLedger
 
 log = logging.getLogger("edge.usage")
 
 _SAVE_INTERVAL_S = 1.0
+_WAITING_INTERVAL_S = 0.1  # nothing reports the end of another process's request
 
 
 class UsageSaver:
     """Saves every journal that a configuration has used, since requests outlive a reload."""
 
-    def __init__(self, wall: Callable[[], float]) -> None:
+    def __init__(self, wall: Callable[[], float], metrics: EdgeMetrics) -> None:
         self._wall = wall
-        self._has_prices: dict[Journal, bool] = {}
+        self._journals: list[Journal] = []
+        self._reporter = SpendReporter(self._journals, metrics)
+        self._presences: dict[Journal, Presence] = {}
         self._failing: set[Path] = set()
         self._is_stopped = False
         self._is_due = asyncio.Event()
 
     def follow(self, config: RuntimeConfig) -> None:
+        for journal in self._journals:
+            journal.tariffs = []
         for usage in _usage_filters(config):
             usage.journal.save_soon = self._is_due.set
-            had_prices = self._has_prices.get(usage.journal, False)
-            self._has_prices[usage.journal] = had_prices or bool(usage.options.paid)
+            usage.journal.tariffs += usage.tariffs.values()
+            if usage.journal not in self._journals:
+                self._journals.append(usage.journal)
 
     async def run(self) -> None:
         """Save regularly, at once when a paid request waits for it, and a last time after `stop`."""
+        try:
+            await self._save_until_stopped()
+        finally:
+            for presence in self._presences.values():
+                presence.close()
+
+    async def _save_until_stopped(self) -> None:
         while True:
             is_last = self._is_stopped
             self._is_due.clear()
-            for journal in tuple(self._has_prices):
-                if journal.file is not None:
+            for journal in tuple(self._journals):
+                if journal.file is not None and journal.needs_file:
                     await self._save(journal, journal.file)
             if is_last:
                 return
+            has_waiting = any(journal.has_waiting for journal in self._journals)
             with suppress(TimeoutError):
-                async with asyncio.timeout(_SAVE_INTERVAL_S):
+                async with asyncio.timeout(_WAITING_INTERVAL_S if has_waiting else _SAVE_INTERVAL_S):
                     await self._is_due.wait()
 
     def stop(self) -> None:
@@ -56,23 +74,20 @@ class UsageSaver:
         self._is_due.set()
 
     async def _save(self, journal: Journal, file: Path) -> None:
-        rows = journal.take_unsaved()
-        waiting = journal.take_waiting()
+        if journal not in self._presences:
+            self._presences[journal] = Presence(file)
+        batch = journal.take_batch(self._wall())
         try:
-            if rows:
-                await asyncio.to_thread(add_usage, file, rows)
-                rows = {}
-                self._failing.discard(file)
-            if self._has_prices[journal]:
-                journal.take_spent(await asyncio.to_thread(read_spent, file, first_of_month(self._wall())))
+            statement = await asyncio.to_thread(commit, file, self._presences[journal], batch)
         except UsageFileError as error:
-            journal.put_back(rows)
+            journal.on_unsaved(batch)
             if file not in self._failing:
                 self._failing.add(file)
                 log.warning("usage is not being saved", extra={"file": str(file), "reason": str(error)})
-        is_saved = not rows
-        for go_on in waiting:
-            go_on(is_saved)
+        else:
+            self._failing.discard(file)
+            self._reporter.warn_of_lost_spend(journal, statement)
+            journal.on_saved(statement)
 
 
 def restore_usage(config: RuntimeConfig, ledger: UsageLedger) -> None:

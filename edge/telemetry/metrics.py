@@ -277,6 +277,21 @@ class EdgeMetrics:
             "praxis_quota_unpriced_tokens_total",
             "Tokens missing from spend: the model has no price, or too many tenants have spent.",
         )
+        self.spending: Reading = dict
+        self.spending_caps: Reading = dict
+        by_cap = (self.model, self.cluster, Label("period", {"day", "month"}))
+        registry.gauge(
+            "praxis_spending_usd",
+            "What ended requests have cost at a priced upstream in this UTC day or month.",
+            *by_cap,
+            read=lambda: self.spending(),  # noqa: PLW0108 - the server replaces the attribute
+        )
+        registry.gauge(
+            "praxis_spending_cap_usd",
+            "The cap on `praxis_spending_usd`; absent without one.",
+            *by_cap,
+            read=lambda: self.spending_caps(),  # noqa: PLW0108 - the server replaces the attribute
+        )
         self.spans = registry.counter(
             "praxis_trace_spans_total",
             "Sampled spans by outcome; dropped means that the queue was full.",

@@ -39,7 +39,7 @@ def output_limit_names(path: bytes) -> tuple[str, ...]:
         return ("max_tokens",)
     if path.endswith(b"/responses"):
         return ("max_output_tokens",)
-    if path.endswith(NO_TEXT_OUTPUT) or path.endswith(b"/responses/compact"):
+    if path.endswith((*NO_TEXT_OUTPUT, b"/responses/compact")):
         return ()
     return OUTPUT_LIMITS
 

@@ -15,6 +15,7 @@ from edge.telemetry.usage_fields import (
     read_body,
     read_event,
     read_json,
+    reported_usd,
     scanned_usage,
     usage_of,
 )
@@ -40,6 +41,10 @@ class UsageReader(BodyObserver):
 
     bytes_per_token: for `unreported`; 0 if no estimate is wanted.
     tokens: as last reported. The prompt includes `cache_read` and `cache_write`.
+    long_cache_write: the part of `cache_write` that lasts an hour or more.
+    reported_usd: the cost, if the API reported one.
+    is_priced_upstream: set by the `usage` filter.
+    has_final_report: `tokens` is more than the opening report of a stream.
     unreported: the estimated output since the last report; None if the body's text could not be read.
     is_object, has_failed: the body is a JSON object; the stream had an error event.
     batch_output: with `is_batch`, the estimated text of a body, or the number of text pieces of a stream.
@@ -50,6 +55,10 @@ class UsageReader(BodyObserver):
         self.bytes_per_token = bytes_per_token
         self.tokens: Tokens | None = None
         self.cache_read = self.cache_write = 0
+        self.long_cache_write = 0
+        self.reported_usd: float | None = None
+        self.is_priced_upstream = False
+        self.has_final_report = False
         self.unreported: int | None = None
         self.has_failed = self.is_batch = False
         self.batch_output = 0
@@ -142,6 +151,8 @@ class UsageReader(BodyObserver):
         if event.choices is None:
             self.has_failed = self.has_failed or event.error is not None or event.type in _FAILURES
             self._report(usage_of(event))
+            if event.type == "message_start":
+                self.has_final_report = False
         else:
             self._report(event.usage)
 
@@ -149,19 +160,35 @@ class UsageReader(BodyObserver):
         """Take a report. Those of a stream are cumulative, and `message_delta` omits what has not changed."""
         if usage is None:
             return
+        if usage.cost is not None:
+            self.reported_usd = reported_usd(usage)
         if self._reported is not None:
             _inherit(usage, self._reported)
         prompt, output, cache_read, cache_write = _counts(usage)
+        long_write = _long_cache_write(usage)
         for iteration in usage.iterations or ():
             if iteration.type in _SEPARATE_ITERATIONS:
                 more = _counts(iteration)
                 prompt, output = prompt + more[0], output + more[1]
                 cache_read, cache_write = cache_read + more[2], cache_write + more[3]
+                long_write += _long_cache_write(iteration)
         if prompt or output:  # servers that do not count send zeros
             if self.tokens is None or output > self.tokens[1]:
                 self.unreported = 0 if output else self.unreported or 0
             self._reported, self.tokens = usage, (prompt, output)
             self.cache_read, self.cache_write = cache_read, cache_write
+            self.long_cache_write = min(long_write, cache_write)
+            self.has_final_report = True
+
+
+def _long_cache_write(usage: Usage) -> int:
+    writes = usage.cache_creation
+    details = usage.prompt_tokens_details or usage.input_tokens_details
+    if writes is None and details is not None:
+        writes = details.cache_write_tokens_details
+    if writes is None:
+        return 0
+    return writes.ephemeral_1h_input_tokens or writes.ttl_12h_tokens or 0
 
 
 def _inherit(usage: Usage, earlier: Usage) -> None:
@@ -175,6 +202,7 @@ def _inherit(usage: Usage, earlier: Usage) -> None:
     if usage.cache_creation_input_tokens is None or not has_prompt:
         usage.cache_creation_input_tokens = earlier.cache_creation_input_tokens
     usage.prompt_tokens = usage.prompt_tokens or earlier.prompt_tokens
+    usage.cache_creation = usage.cache_creation or earlier.cache_creation
     usage.iterations = usage.iterations or earlier.iterations
 
 
@@ -193,5 +221,5 @@ def _counts(usage: Usage) -> tuple[int, int, int, int]:
         output += rest
     elif rest > 0:  # rerankers report nothing else
         prompt = rest
-    read = min(read, prompt)
+    read = min(read or usage.prompt_cache_hit_tokens or 0, prompt)
     return prompt, output, read, min(written, prompt - read)

@@ -13,6 +13,14 @@ import msgspec
 from edge.telemetry.usage_scanner import UsageScanner
 
 _Count = Annotated[int, msgspec.Meta(ge=0, le=10**9)] | None
+_MAX_USD: Final = 1e6
+
+
+class CacheWrites(msgspec.Struct, gc=False):
+    """The cache writes with a long life and a higher price, under Anthropic's name and OpenAI's."""
+
+    ephemeral_1h_input_tokens: _Count = None
+    ttl_12h_tokens: _Count = None
 
 
 class Details(msgspec.Struct, gc=False):
@@ -20,6 +28,7 @@ class Details(msgspec.Struct, gc=False):
 
     cached_tokens: _Count = None
     cache_write_tokens: _Count = None
+    cache_write_tokens_details: CacheWrites | None = None
 
 
 class Usage(msgspec.Struct, gc=False):
@@ -34,6 +43,12 @@ class Usage(msgspec.Struct, gc=False):
     input_tokens_details: Details | None = None
     cache_read_input_tokens: _Count = None
     cache_creation_input_tokens: _Count = None
+    cache_creation: CacheWrites | None = None
+    prompt_cache_hit_tokens: _Count = None  # DeepSeek
+    # Any type is taken, so that a cost in an unknown form does not hide the tokens.
+    cost: object = None
+    cost_details: object = None
+    is_byok: object = None
     iterations: list[Usage] | None = None
     type: str | None = None
 
@@ -100,6 +115,23 @@ def read_json(text: bytes | bytearray) -> object:
 def usage_of(body: Body) -> Usage | None:
     nested = body.response or body.message
     return body.usage or (nested.usage if isinstance(nested, Nested) else None)
+
+
+def reported_usd(usage: Usage) -> float | None:
+    """Return what the API says that the request cost, as OpenRouter and Perplexity do."""
+    cost = _usd(usage.cost.get("total_cost") if isinstance(usage.cost, dict) else usage.cost)
+    if cost is None or usage.is_byok is not True:
+        return cost
+    # With the customer's own key, OpenRouter's cost is only its fee.
+    details = usage.cost_details if isinstance(usage.cost_details, dict) else {}
+    inference = _usd(details.get("upstream_inference_cost"))
+    return None if inference is None else cost + inference
+
+
+def _usd(value: object) -> float | None:
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        return None
+    return float(value) if 0 <= value <= _MAX_USD else None
 
 
 def scanned_usage(scanner: UsageScanner) -> Usage | None:

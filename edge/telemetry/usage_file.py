@@ -42,10 +42,13 @@ _ADD: Final = """
 _TOTALS: Final = f"""
     SELECT min(day), tenant, key, model, is_paid, sum(requests), sum(input_tokens), sum(output_tokens),
         sum(cache_read_tokens), sum(cache_write_tokens), sum(estimated_tokens), sum(usd)
-    FROM usage WHERE day >= ? GROUP BY tenant, key, model, is_paid
-    HAVING sum(requests) > 0 OR sum(usd) > {ROUNDING_USD} ORDER BY tenant, key, model, is_paid
+    FROM usage WHERE day BETWEEN :since AND :until
+    GROUP BY CASE WHEN :daily THEN day END, tenant, key, model, is_paid
+    HAVING sum(requests) > 0 OR sum(usd) > {ROUNDING_USD}
+    ORDER BY CASE WHEN :daily THEN day END, tenant, key, model, is_paid
 """  # noqa: S608 - only a constant is inserted
 _SPENT: Final = "SELECT day, model, sum(usd) FROM usage WHERE day >= ? AND usd > 0 GROUP BY day, model"
+_LAST_DAY: Final = "9999-12-31"
 
 
 class UsageFileError(Exception):
@@ -89,7 +92,18 @@ Spent = dict[tuple[str, str], float]
 
 
 def add_usage(file: Path, rows: Mapping[Account, Amounts]) -> None:
-    """Add all of *rows* or none. A new file is private, since it names tenants."""
+    """Add all of *rows* or none."""
+    with writing(file) as database:
+        add_rows(database, rows)
+
+
+def add_rows(database: sqlite3.Connection, rows: Mapping[Account, Amounts]) -> None:
+    database.executemany(_ADD, [(*account, *astuple(amounts)) for account, amounts in rows.items()])
+
+
+@contextmanager
+def writing(file: Path) -> Iterator[sqlite3.Connection]:
+    """Run one transaction while no other process writes. A new file is private, since it names tenants."""
     try:
         if not file.exists():
             file.touch(0o600)
@@ -100,20 +114,30 @@ def add_usage(file: Path, rows: Mapping[Account, Amounts]) -> None:
         if not _has_table(database, file):
             database.execute(_CREATE)
             database.execute(f"PRAGMA user_version = {_VERSION}")
-        database.executemany(_ADD, [(*account, *astuple(amounts)) for account, amounts in rows.items()])
+        yield database
         database.execute("COMMIT")
 
 
-def read_totals(file: Path, since: str = "") -> dict[Account, Amounts]:
-    """Return the totals from the day *since* on. Each account has the first day on which it was used."""
+def read_totals(
+    file: Path, since: str = "", until: str = "", *, daily: bool = False
+) -> dict[Account, Amounts]:
+    """Return the totals of the days from *since* through *until*. Each account has its first day of use."""
     totals = {}
-    for day, tenant, key, model, is_paid, *amounts in _query(file, _TOTALS, since):
+    with _reading(file) as database:
+        days = {"since": since, "until": until or _LAST_DAY, "daily": daily}
+        rows = [] if database is None else database.execute(_TOTALS, days).fetchall()
+    for day, tenant, key, model, is_paid, *amounts in rows:
         totals[Account(day, tenant, key, model, bool(is_paid))] = Amounts(*amounts)
     return totals
 
 
 def read_spent(file: Path, since: str) -> Spent:
-    return {(day, model): usd for day, model, usd in _query(file, _SPENT, since)}
+    with _reading(file) as database:
+        return {} if database is None else spent_by_model(database, since)
+
+
+def spent_by_model(database: sqlite3.Connection, since: str) -> Spent:
+    return {(day, model): usd for day, model, usd in database.execute(_SPENT, (since,))}
 
 
 def is_writable(file: Path) -> bool:
@@ -121,11 +145,14 @@ def is_writable(file: Path) -> bool:
     return os.access(file.parent, os.W_OK) and (not file.exists() or os.access(file, os.W_OK))
 
 
-def _query(file: Path, statement: str, since: str) -> list[sqlite3.Row]:
+@contextmanager
+def _reading(file: Path) -> Iterator[sqlite3.Connection | None]:
+    """Yield None if nothing has been saved yet."""
     if not os.path.lexists(file):
-        return []
+        yield None
+        return
     with _connect(file) as database:
-        return database.execute(statement, (since,)).fetchall() if _has_table(database, file) else []
+        yield database if _has_table(database, file) else None
 
 
 def _has_table(database: sqlite3.Connection, file: Path) -> bool:

@@ -1,4 +1,4 @@
-"""Usage by key and model across restarts, and the spending cap of a fallback."""
+"""Usage by key and model across restarts, and the spending caps."""
 
 import asyncio
 import json
@@ -8,28 +8,27 @@ from contextlib import closing
 
 import pytest
 
-from edge.config.load import load_partial
 from edge.config.problems import ConfigRejected
 from edge.config.spending import Spending
-from edge.filters.usage.journal import Journal
-from edge.key_store import create_key, list_keys
+from edge.filters.usage.books import Batch, commit
+from edge.filters.usage.caps import Claim, Verdict
+from edge.filters.usage.presence import Presence
+from edge.filters.usage.tariffs import Payee, Tariff
+from edge.key_store import create_key, list_keys, revoke_keys
 from edge.main import main
-from edge.server.build import build
 from edge.telemetry.usage_file import Account, Amounts, add_usage, read_totals
-from tests.kit.edges import built, outside, write
+from tests.kit.backends import backend
+from tests.kit.edges import built, write
 from tests.kit.model_servers import ModelServer
 from tests.kit.offices import Office, in_virtual_time, prompts
+from tests.kit.two_hops import response
 
 # An answer has 11 input and 7 output tokens, and so costs 0.25 USD.
 PRICE = {"input_price": 10_000, "output_price": 20_000}
 OUTPUT_PRICE = {"input_price": 0, "output_price": 10_000}
 MODEL = "models: [{name: m, servers: ['http://127.0.0.1:1']}]\n"
-PAID_MODEL = """
-    models:
-      - name: m
-        servers: ['http://127.0.0.1:1']
-        fallback: {url: 'http://127.0.0.1:2', spending: {input_price: 1, output_price: 1}}
-"""
+PAYEE = Payee("llama", "vendor")
+ACCOUNT = Account("2027-02-10", "alice", "", "llama", is_paid=True)
 
 
 def usage(folder, capfd, *arguments):
@@ -135,32 +134,76 @@ async def test_an_answer_that_nobody_waits_for_counts_towards_the_cap(tmp_path, 
 
 
 @pytest.mark.parametrize(
-    ("change", "admitted"), [({"set_params": {"max_tokens": 100}}, 3), ({"drop_params": ["max_tokens"]}, 2)]
+    ("settings", "fields", "at_once"),
+    [
+        ({}, {"max_tokens": 100}, 3),
+        ({"set_params": {"max_tokens": 100}}, {"max_tokens": 9000}, 3),
+        ({"set_params": {"max_tokens": 100}}, {"max_tokens": 10}, 4),
+        ({"drop_params": ["max_tokens"]}, {"max_tokens": 10}, 1),
+        ({}, {}, 1),
+        ({}, {"max_output_tokens": 10}, 1),
+        ({}, {"max_tokens": 10, "input": [{"type": "input_file", "file_id": "f"}]}, 1),
+        ({}, {"max_tokens": 10, "tools": [{"type": "web_search"}]}, 1),
+    ],
 )
 @in_virtual_time
-async def test_the_cap_reserves_the_output_limit_that_the_fallback_gets(tmp_path, change, admitted):
+async def test_a_request_reserves_the_most_that_it_can_cost_and_the_rest_wait(
+    tmp_path, caplog, settings, fields, at_once
+):
     async with Office(tmp_path) as office:
-        own = await office.add()
-        paid = await office.add_fallback(spending=OUTPUT_PRICE | {"usd_per_day": 3}, **change)
+        paid = await office.add(spending=OUTPUT_PRICE | {"input_price": 3, "usd_per_day": 3}, **settings)
         await office.start()
-        await own.fall_ill("stopped")
-        await asyncio.gather(*[office.later("work 30", max_tokens=1) for _ in range(6)])
-    assert len(prompts(paid)) == admitted
+        requests = [office.later("work 1", **fields) for _ in range(4)]
+        await asyncio.sleep(0.5)
+        assert len(prompts(paid)) == at_once
+        assert {reply.status for reply in await asyncio.gather(*requests)} == {200}
+    assert "spending cap reached" not in caplog.messages
+    assert booked(tmp_path) == pytest.approx(4 * 0.070033)
+
+
+def booked(folder):
+    return sum(each.usd for each in read_totals(folder / "praxis.usage.db").values())
+
+
+def claim(usd, arrived_at=1.0, **caps):
+    spending = Spending(**PRICE, **caps)
+    return Claim(Tariff("paid", PAYEE, spending, spending.price, None), ACCOUNT, usd, usd / 2, arrived_at)
+
+
+def verdicts(file, process, *claims):
+    batch = Batch(ACCOUNT.day, {}, {}, [], list(claims), frozenset([PAYEE]))
+    return list(commit(file, process, batch).verdicts.values())
 
 
 @pytest.mark.parametrize(
-    ("spent_on", "cap", "is_reached"),
+    ("spent_on", "cap", "verdict"),
     [
-        ("1970-02-10", "usd_per_day", True),
-        ("1970-02-09", "usd_per_day", False),
-        ("1970-02-01", "usd_per_month", True),
-        ("1970-01-31", "usd_per_month", False),
+        ("2027-02-10", "usd_per_day", Verdict.CAPPED),
+        ("2027-02-09", "usd_per_day", Verdict.ADMITTED),
+        ("2027-02-01", "usd_per_month", Verdict.CAPPED),
+        ("2027-01-31", "usd_per_month", Verdict.ADMITTED),
     ],
 )
-def test_a_cap_starts_afresh_with_its_day_or_month(spent_on, cap, is_reached):
-    journal = Journal(None, {(spent_on, "llama"): 5.0, ("1970-02-10", "other"): 5.0})
-    tenth_of_february = 40 * 86_400
-    assert journal.has_reached_cap("llama", Spending(**PRICE, **{cap: 5}), tenth_of_february) == is_reached
+def test_a_cap_counts_its_day_or_month_also_in_a_file_without_payees(tmp_path, spent_on, cap, verdict):
+    file = tmp_path / "usage.db"
+    for account in (ACCOUNT._replace(day=spent_on), ACCOUNT._replace(model="other")):
+        add_usage(file, {account: Amounts(usd=5)})
+    with closing(Presence(file)) as process:
+        assert verdicts(file, process, claim(1, **{cap: 5})) == [verdict]
+
+
+def test_processes_take_turns_under_a_cap_and_a_dead_one_keeps_only_its_charge(tmp_path):
+    file = tmp_path / "usage.db"
+    first, second, third = (claim(4, arrived_at, usd_per_day=4) for arrived_at in (1, 2, 3))
+    with closing(Presence(file)) as patient, closing(Presence(file)) as busy:
+        with closing(Presence(file)) as dying:
+            assert verdicts(file, dying, first) == [Verdict.ADMITTED]
+            assert verdicts(file, patient, second) == [Verdict.WAIT]
+        assert verdicts(file, busy, third) == [Verdict.WAIT]
+        assert verdicts(file, patient, second) == [Verdict.ADMITTED]
+        patient.close()
+        assert verdicts(file, busy, third) == [Verdict.CAPPED]
+    assert list(tmp_path.iterdir()) == [file]
 
 
 def test_several_processes_add_to_one_private_file(tmp_path):
@@ -294,9 +337,140 @@ async def test_a_paid_request_that_was_never_sent_leaves_no_charge(tmp_path):
     assert read_totals(tmp_path / "praxis.usage.db") == {}
 
 
-def test_a_folder_that_cannot_be_written_points_to_usage_file(tmp_path):
-    file = write(tmp_path / "conf", PAID_MODEL)
-    loaded = load_partial(file, {})
-    shutil.rmtree(file.parent)  # root can write to a read-only one
-    with pytest.raises(ConfigRejected, match=r"usage_file: .*praxis\.usage\.db .* a writable directory"):
-        build(loaded, outside([]))
+@in_virtual_time
+async def test_a_folder_that_cannot_be_written_stops_only_capped_upstreams(tmp_path, caplog):
+    async with Office(tmp_path) as office:
+        own, paid = await office.add(), await office.add_fallback(spending=PRICE | {"usd_per_day": 1})
+        await office.start(usage_file="absent/usage.db")  # root can write to a read-only one
+        assert (await office.ask()).status == 200
+        await own.fall_ill("stopped")
+        assert (await office.ask()).status == 503
+    assert not prompts(paid)
+    assert "the usage file cannot be written" in caplog.messages
+
+
+@in_virtual_time
+async def test_each_upstream_of_a_model_has_its_own_cap_and_metric(tmp_path):
+    async with Office(tmp_path) as office:
+        first = await office.add(spending=PRICE | {"usd_per_month": 0.5})
+        second = await office.add_fallback(spending=PRICE | {"usd_per_day": 0.75})
+        await office.start()
+        assert [(await office.ask()).status for _ in range(6)] == [200] * 5 + [503]
+        scraped = office.edge.process.metrics.metrics.scrape().decode()
+    assert (len(prompts(first)), len(prompts(second))) == (2, 3)
+    for name in ("praxis_spending_usd", "praxis_spending_cap_usd"):
+        assert f'{name}{{cluster="127.0.0.1-{first.port}",model="llama",period="month"}} 0.5' in scraped
+
+
+@pytest.mark.parametrize(
+    ("change", "status"),
+    [({"name": "new"}, 503), ({"model": "new"}, 503), ({"name": "a", "model": "b"}, 200)],
+)
+@in_virtual_time
+async def test_a_cap_outlasts_a_rename_and_only_another_model_starts_afresh(tmp_path, caplog, change, status):
+    async with Office(tmp_path) as office:
+        await office.add(spending=PRICE | {"usd_per_month": 0.25})
+        office.model["model"] = "llama"
+        await office.start()
+        await office.ask()
+        office.model.update(change)
+        await office.reload()
+        assert (await office.ask(model=office.model["name"])).status == status
+    assert ("earlier spending counts towards no cap" in caplog.messages) == (status == 200)
+
+
+@in_virtual_time
+async def test_a_usage_file_that_loses_spend_is_reported(tmp_path, caplog):
+    async with Office(tmp_path) as office:
+        await office.add(spending=PRICE | {"usd_per_month": 1})
+        await office.start()
+        await office.ask()
+        await asyncio.sleep(2)
+        (tmp_path / "praxis.usage.db").write_bytes(b"")
+    assert caplog.messages.count("the usage file is new, so spending caps start at zero") == 1
+    assert "this month's spending fell" in caplog.messages
+
+
+@pytest.mark.parametrize(("event", "status"), [("revoked", 401), ("cap lowered", 503), ("cap raised", 200)])
+@in_virtual_time
+async def test_a_request_that_waited_under_a_cap_meets_what_holds_then(tmp_path, event, status):
+    spending = PRICE | {"usd_per_day": 1}
+    async with Office(tmp_path) as office:
+        bob = create_key(tmp_path / "keys.json", "bob")
+        await office.add(spending=spending)
+        await office.start()
+        running = office.later("work 3")
+        await asyncio.sleep(0.5)
+        waiting, leaving = office.later(key=bob), office.later()
+        await asyncio.sleep(0.5)
+        leaving.cancel()
+        await asyncio.sleep(0.5)
+        if event == "revoked":
+            revoke_keys(tmp_path / "keys.json", "bob")
+        else:
+            spending["usd_per_day"] = 0 if event == "cap lowered" else 10**6
+        await office.reload()
+        assert ((await waiting).status, (await running).status) == (status, 200)
+    assert booked(tmp_path) == pytest.approx(0.5 if status == 200 else 0.25)
+
+
+@pytest.mark.parametrize(
+    ("answer", "fields", "usd"),
+    [
+        (
+            response(200, body=b'{"status": "queued", "output": [], "usage": null}'),
+            {"background": True},
+            81.92,
+        ),
+        (
+            b'HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\ndata: {"type": "response.created"}\n\n',
+            {"stream": True, "max_output_tokens": 500},
+            5,
+        ),
+    ],
+    ids=["a background response", "a stream left during hidden reasoning"],
+)
+@in_virtual_time
+async def test_output_that_never_passes_is_booked_generously(tmp_path, answer, fields, usd):
+    async with backend(answer) as api, Office(tmp_path) as office:
+        office.model["servers"] = [{"url": f"http://127.0.0.1:{api.port}", "spending": OUTPUT_PRICE}]
+        await office.start()
+        request = office.later(path=b"/v1/responses", **fields)
+        await asyncio.sleep(1)
+        request.cancel()
+        await asyncio.sleep(1)
+    assert booked(tmp_path) == pytest.approx(usd)
+
+
+@pytest.mark.parametrize(
+    ("reported", "usd"),
+    [
+        ({"cost": 0}, 0),
+        ({"cost": {"total_cost": 2}}, 2),
+        ({"cost": 2, "is_byok": False, "cost_details": {"upstream_inference_cost": 2}}, 2),
+        ({"cost": 0.1, "is_byok": True, "cost_details": {"upstream_inference_cost": 2}}, 2.1),
+        ({"cost": -1}, 0.25),
+        ({"cost": ["odd"]}, 0.25),
+    ],
+)
+@in_virtual_time
+async def test_a_valid_cost_from_the_api_replaces_the_prices(tmp_path, reported, usd):
+    body = json.dumps({"usage": {"prompt_tokens": 11, "completion_tokens": 7, **reported}}).encode()
+    async with backend(response(200, body=body)) as api, Office(tmp_path) as office:
+        office.model["servers"] = [{"url": f"http://127.0.0.1:{api.port}", "spending": PRICE}]
+        await office.start()
+        await office.ask()
+    assert booked(tmp_path) == pytest.approx(usd)
+
+
+def test_a_past_month_can_be_printed_day_by_day(tmp_path, capfd):
+    write(tmp_path, MODEL)
+    days = ("2026-12-31", "2027-01-01", "2027-01-31", "2027-02-01")
+    add_usage(tmp_path / "praxis.usage.db", {ACCOUNT._replace(day=day): Amounts(1, usd=2) for day in days})
+    printed = usage(tmp_path, capfd, "--since", days[1], "--until", days[2], "--daily")
+    rows = [line.split() for line in printed.splitlines()[1:]]
+    assert [(row[0], row[-1]) for row in rows] == [
+        (days[1], "2.0000"),
+        (days[2], "2.0000"),
+        ("TOTAL", "4.0000"),
+    ]

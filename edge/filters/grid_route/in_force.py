@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from edge.chain import Chain, Exchange, Response, Step, refuse
+from edge.chain import Chain, Exchange, Response, Step, recheck, refuse
 from edge.exchange import Hooks
 from edge.filters.grid_route.state import RoutingState
 
@@ -12,7 +12,7 @@ def catch_up(exchange: Exchange, routing: RoutingState) -> RoutingState | Respon
     chain = exchange.configuration.in_force()
     if not isinstance(chain, Chain):
         return refuse(exchange, 503, "configuration_changed", retry_after_s=1)
-    refusal = _recheck(exchange, chain)
+    refusal = recheck(exchange, chain)
     if refusal is not None:
         return refusal
     if chain is exchange.configuration:
@@ -23,27 +23,6 @@ def catch_up(exchange: Exchange, routing: RoutingState) -> RoutingState | Respon
             exchange.follow(chain, _joined(exchange.chain, chain.steps[at + 1 :]))
             return successor
     return refuse(exchange, 503, "configuration_changed", retry_after_s=1)
-
-
-def _recheck(exchange: Exchange, chain: Chain) -> Response | None:
-    """Check the client's identity and grants again, and return the refusal if they no longer hold."""
-    admitted_as = _take_tenant(exchange)
-    try:
-        for on_recheck in chain.recheck:
-            refusal = on_recheck(exchange)
-            if refusal is not None:
-                return refusal
-        if exchange.tenant not in (None, admitted_as):  # another tenant's limits apply
-            return refuse(exchange, 503, "configuration_changed", retry_after_s=1)
-    finally:
-        exchange.tenant = admitted_as
-    return None
-
-
-def _take_tenant(exchange: Exchange) -> str | None:
-    tenant = exchange.tenant
-    exchange.tenant = None
-    return tenant
 
 
 def _joined(admitting: Hooks, after_routing: tuple[Step, ...]) -> Hooks:

@@ -34,6 +34,12 @@ def read_request(body: bytes | bytearray, bytes_per_token: int) -> tuple[bool, i
     return streams, prompt, limit, prompts, max([_count(request.get(name)) for name in _CHOICES]) or 1
 
 
+def read_limit(body: bytes | bytearray, names: tuple[str, ...]) -> int:
+    """Return the highest output limit under one of *names*, or 0."""
+    members = _members(body)
+    return max([_count(_decoded(bytes(members.get(name, b"0"))[:32])) for name in names], default=0)
+
+
 def with_usage(body: bytes | bytearray) -> bytes | None:
     """Return *body* with `stream_options.include_usage`; None if it has that or cannot be rewritten."""
     members = _members(body)

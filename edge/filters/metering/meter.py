@@ -5,25 +5,20 @@ from __future__ import annotations
 from typing import Final
 
 from edge.chain import Exchange, Request
-from edge.filters.metering.fields import read_request
+from edge.config.spending import Price
+from edge.filters.metering.fields import read_limit, read_request
+from edge.filters.metering.hidden_cost import most_prompt_tokens, runs_in_background
 from edge.filters.multipart import is_multipart
-from edge.telemetry.model_calls import MODEL_APIS, api_path
+from edge.telemetry.model_calls import MODEL_APIS, NO_TEXT_OUTPUT, api_path, output_limit_names
 from edge.telemetry.token_usage import Tokens, UsageReader
-from edge.wire.faults import Cause
+from edge.wire.faults import Cause, End
 
 _MAX_OUTPUT: Final = 10_000_000
 _ESTIMATE_ERROR: Final = 1.5  # how far a text's estimate may exceed its true count
 _JSON: Final = b"application/json"
-_NO_TEXT_OUTPUT: Final = (
-    b"/embeddings",
-    b"/rerank",
-    b"/score",
-    b"/moderations",
-    b"/audio/speech",
-    b"/images/generations",
-    b"/images/edits",
-    b"/images/variations",
-)
+# For a paid answer without an output limit: what is reserved, and what is booked if nobody sees it.
+_LONGEST_ANSWER: Final = 65_536
+_LONG_ANSWER: Final = 8192
 
 
 class TokenMeter(UsageReader):
@@ -32,13 +27,13 @@ class TokenMeter(UsageReader):
     reserved: the estimated prompt plus the most output that the request asks for.
     can_ask: the request is for a stream that reports usage only if asked to.
     is_counted, is_priced: a quota has added the result to the metrics, or to spend.
-    paid_output: the most output of the current attempt, if a third party bills it.
     """
 
     def __init__(self, request: Request, bytes_per_token: int, default_output: int) -> None:
         super().__init__(bytes_per_token)
         self.is_counted = self.is_priced = False
-        self.paid_output: int | None = None
+        self._paid_limit = 0
+        self._is_background = False
         content_type, path = request.fields.get(b"content-type", _JSON), api_path(request)
         is_upload = content_type != _JSON and is_multipart(content_type)
         streams, prompt, limit, prompts, choices = (
@@ -46,38 +41,67 @@ class TokenMeter(UsageReader):
         )
         self._prompt, self._has_prompts = prompt, prompts > 1
         self.is_batch = prompts * choices > 1
-        self._answers = 0 if path.endswith(_NO_TEXT_OUTPUT) else prompts * choices
-        self._default_output = default_output
-        self._output = self._output_for(limit)
+        self._answers = 0 if path.endswith(NO_TEXT_OUTPUT) else prompts * choices
+        self._output = self._output_for(limit or default_output)
         self._streams = streams
-        self._is_known_api = path.endswith(MODEL_APIS + _NO_TEXT_OUTPUT)
+        self._is_known_api = path.endswith(MODEL_APIS + NO_TEXT_OUTPUT)
         self.reserved = prompt + self._output
         self.can_ask = streams and path.endswith(b"/completions")
 
-    def likely_tokens(self, limit: int | None = None) -> Tokens:
-        """Return the two parts of `reserved`, or what they are if *limit* replaces the request's own."""
-        return self._prompt, self._output if limit is None else self._output_for(limit)
+    def begin_paid(self, request: Request, ceiling: int | None) -> None:
+        """Note that the attempt is billed. ceiling: on its output limit; 0 if that is dropped."""
+        self.is_priced_upstream = True
+        path = api_path(request)
+        asked = read_limit(request.body, output_limit_names(path))  # an API may ignore another's name
+        self._paid_limit = asked if ceiling is None else min(asked or ceiling, ceiling)
+        self._is_background = path.endswith(b"/responses") and runs_in_background(request.body)
+
+    def unseen_tokens(self) -> Tokens:
+        """Return what a paid attempt is charged if the gateway never sees its answer."""
+        return self._prompt, self._output_for(self._paid_limit or _LONG_ANSWER)
+
+    def most_tokens(self, request: Request) -> Tokens:
+        """Return a generous bound on what a paid attempt can use."""
+        prompt = max(self._prompt, most_prompt_tokens(request.body))
+        return prompt, self._output_for(self._paid_limit or _LONGEST_ANSWER)
 
     def _output_for(self, limit: int) -> int:
-        return min(_MAX_OUTPUT, (limit or self._default_output) * self._answers)
+        return min(_MAX_OUTPUT, limit * self._answers)
+
+    def micro_usd(self, tokens: Tokens, price: Price) -> float:
+        """Return the cost of the *tokens* that `settle` returned. A cost that the API reports wins."""
+        if self.reported_usd is not None:
+            return self.reported_usd * 1e6
+        return price.micro_usd(tokens[0], tokens[1], self.cache_read, self.cache_write, self.long_cache_write)
 
     def settle(self, exchange: Exchange) -> Tokens:
         """Return the tokens to charge for an ended request, and set `estimated`."""
         tokens, output = self.tokens, self.unreported
+        if self.is_priced_upstream and self._is_billed_unseen(exchange):
+            reported = tokens or (0, 0)
+            prompt, whole_output = self.unseen_tokens()
+            self.estimated = 0 if reported[0] else prompt, max(output or 0, whole_output - reported[1])
+            return reported[0] + self.estimated[0], reported[1] + self.estimated[1]
         if tokens is not None:
             self.estimated = 0 if tokens[0] else self._prompt, output or 0
             if self.is_batch:
                 self.estimated = self._rest_of_batch(tokens)
             return tokens[0] + self.estimated[0], tokens[1] + self.estimated[1]
-        if self.paid_output is not None and _was_given_up(exchange):
-            # An API finishes and bills an answer that is not streamed, even if nobody waits for it.
-            self.estimated = self._prompt, 0 if self._streams else self.paid_output
-        elif exchange.status is None:
+        if exchange.status is None:
             if exchange.is_forwarded:  # the client hung up while the model had its prompt
                 self.estimated = self._prompt, 0
         elif exchange.observer is not None and (output or not self.has_failed):
             self.estimated = self._prompt, self._unseen_output(exchange) if output is None else output
         return self.estimated
+
+    def _is_billed_unseen(self, exchange: Exchange) -> bool:
+        """Whether the API may bill output that never passed: hidden reasoning, or a later answer."""
+        if self.has_final_report or self.has_failed:
+            return False
+        if exchange.observer is None:
+            return _was_given_up(exchange)
+        is_cut_short = exchange.end is not End.COMPLETE
+        return self._is_background or (is_cut_short and not self.unreported)
 
     def _rest_of_batch(self, tokens: Tokens) -> Tokens:
         """Estimate the rest if a report covers only one prompt or choice, as llama.cpp's does."""
@@ -99,7 +123,7 @@ class TokenMeter(UsageReader):
 
 def _was_given_up(exchange: Exchange) -> bool:
     """Whether the client or the gateway stopped waiting for an upstream that had the request."""
-    if not exchange.is_forwarded or exchange.observer is not None:
+    if not exchange.is_forwarded:
         return False
     fault = exchange.fault
     if fault is None:

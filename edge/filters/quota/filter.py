@@ -225,7 +225,7 @@ class Quota(_FilterMetadata):
             prices = self.options.prices
             price = prices.get(exchange.model or "") or prices.get("*")
             meter.is_priced = price is not None and self.spend.add(
-                exchange.tenant or "", tokens, meter, price
+                exchange.tenant or "", meter.micro_usd(tokens, price)
             )
             if not meter.is_priced:
                 self.metrics.unpriced_tokens.add(by=sum(tokens))

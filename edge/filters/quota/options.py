@@ -6,11 +6,11 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
+from edge.config.spending import Price
 from edge.config.strict import StrictModel, rule
 
 Amount = Annotated[int, Field(ge=0, le=10**13)]
 Text = Annotated[str, Field(min_length=1, max_length=256)]
-Usd = Annotated[float, Field(ge=0, le=1e6, allow_inf_nan=False)]
 
 
 class Limits(StrictModel):
@@ -22,21 +22,6 @@ class Limits(StrictModel):
 
     requests: Amount | None = None
     tokens: Amount | None = None
-
-
-class Price(StrictModel):
-    """A model's prices.
-
-    input: USD per million prompt tokens.
-    output: USD per million generated tokens.
-    cache_read: USD per million prompt tokens read from a cache; `input` if unset.
-    cache_write: USD per million prompt tokens written to a cache; `input` if unset.
-    """
-
-    input: Usd
-    output: Usd = 0.0
-    cache_read: Usd | None = None
-    cache_write: Usd | None = None
 
 
 class Options(StrictModel):

@@ -5,8 +5,6 @@ from __future__ import annotations
 import secrets
 from typing import Final
 
-from edge.filters.quota.options import Price
-from edge.telemetry.token_usage import Tokens, UsageReader
 from grid.contract.status import MAX_MICRO_USD, SpendReport
 
 # For all workers together: about 10,000 tenants, which keeps a status within its size limit.
@@ -23,18 +21,13 @@ class SpendCounter:
         self._micro_usd: dict[str, float] = {}
         self._room = _MAX_REPORT_BYTES // workers
 
-    def add(self, tenant: str, tokens: Tokens, usage: UsageReader, price: Price) -> bool:
-        """Add the cost of the *tokens* charged. Return False if there is no room for a new tenant."""
+    def add(self, tenant: str, micro_usd: float) -> bool:
+        """Add a request's cost. Return False if there is no room for a new tenant."""
         if tenant not in self._micro_usd:
             if self._room <= 0 or not tenant.isprintable():
                 return False
             self._room -= len(tenant.encode()) + _ENTRY_BYTES
-        cost = tokens[0] * price.input + tokens[1] * price.output
-        if price.cache_read is not None:
-            cost += usage.cache_read * (price.cache_read - price.input)
-        if price.cache_write is not None:
-            cost += usage.cache_write * (price.cache_write - price.input)
-        self._micro_usd[tenant] = self._micro_usd.get(tenant, 0.0) + cost
+        self._micro_usd[tenant] = self._micro_usd.get(tenant, 0.0) + micro_usd
         return True
 
     def report(self) -> SpendReport:

@@ -3,8 +3,8 @@
 It runs for each attempt, because upstreams differ in whether they accept `stream_options` and in what they
 cost. `edge.server.usage_saver` writes the file.
 
-A request to a capped API is charged its likely cost, and leaves once that is in the file. Its end corrects
-the charge. So a gateway that is killed forgets no money.
+A request to a capped API leaves once its reservation and a provisional charge are in the file. Its end
+corrects the charge. So a gateway that is killed forgets no money.
 """
 
 from __future__ import annotations
@@ -15,14 +15,16 @@ from functools import partial
 from pathlib import Path
 from typing import ClassVar, Final
 
-from edge.chain import WAIT, Exchange, Response, Traits, refuse
-from edge.config.spending import Spending
+from edge.chain import WAIT, Chain, Exchange, Response, Traits, recheck, refuse
 from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.metering.fields import with_usage
 from edge.filters.metering.meter import TokenMeter
 from edge.filters.metering.usage_event import UsageEventRemover
+from edge.filters.usage.caps import Claim, Verdict
 from edge.filters.usage.journal import Journal, day_of, first_of_month
 from edge.filters.usage.options import Options
+from edge.filters.usage.tariffs import ANY_EXTERNAL, UNPRICED, Tariff, read_tariffs
+from edge.routing.decision import Reason
 from edge.telemetry.model_calls import runs_model
 from edge.telemetry.usage_file import Account, Amounts, UsageFileError, is_writable, read_spent
 from edge.wire.errors import SPENDING_RETRY_S
@@ -54,6 +56,7 @@ class Usage(_FilterMetadata):
     def __init__(self, options: Options, journal: Journal, wall: Callable[[], float]) -> None:
         self.options = options
         self.journal = journal
+        self.tariffs = read_tariffs(options)
         self._wall = wall
         self._asked = frozenset(options.request_usage)
 
@@ -62,13 +65,13 @@ class Usage(_FilterMetadata):
         for at, name in enumerate(options.request_usage):
             if name != "*" and not context.may_have_cluster(name):
                 raise FilterConfigError(f"no cluster {name!r}", "request_usage", at)
+        for at, upstream in enumerate(options.upstreams):
+            if not context.may_have_cluster(upstream.cluster):
+                raise FilterConfigError(f"no cluster {upstream.cluster!r}", "upstreams", at, "cluster")
         file = None if options.file is None else Path(options.file)
-        if options.paid and file is not None and not is_writable(file):
-            raise FilterConfigError(
-                f"{file} and its directory must be writable, to keep what was spent: "
-                "set this to a path in a writable directory",
-                "file",
-            )
+        if (options.paid or options.upstreams) and file is not None and not is_writable(file):
+            reason = "it and its directory must be writable; until then, capped upstreams get no requests"
+            log.warning("the usage file cannot be written", extra={"file": str(file), "reason": reason})
         open_journal = partial(_open_journal, file, context.wall())
         return cls(options, context.state.get_or_create(f"usage:{file}", Journal, open_journal), context.wall)
 
@@ -82,22 +85,26 @@ class Usage(_FilterMetadata):
         if not isinstance(meter, TokenMeter):
             meter = TokenMeter(exchange.request, _BYTES_PER_TOKEN, _LIKELY_OUTPUT_TOKENS)
             exchange.usage = meter
-        meter.paid_output = None
-        spending = self._spending(exchange)
-        if spending is not None:
-            return self._begin_paid(exchange, meter, spending)
-        self._begin(exchange, meter)
+        meter.is_priced_upstream = False
+        self._ask_for_usage(exchange, meter)
+        tariff = self.tariff_for(exchange)
+        if tariff is not None:
+            return self._begin_paid(exchange, meter, tariff)
+        self.journal.begin(exchange, None)
         return None
 
-    def _spending(self, exchange: Exchange) -> Spending | None:
+    def tariff_for(self, exchange: Exchange) -> Tariff | None:
         """Return the price and the caps of the attempt's upstream; None if it has no price."""
-        if not exchange.is_external:
+        if not self.tariffs:
             return None
-        return self.options.paid.get(exchange.model or "")
+        model = exchange.model or ""
+        tariff = self.tariffs.get((exchange.cluster, model)) if exchange.cluster else None
+        if tariff is None and exchange.is_external:
+            return self.tariffs.get((ANY_EXTERNAL, model))
+        return tariff
 
-    def _begin(self, exchange: Exchange, meter: TokenMeter) -> None:
-        """Count the attempt, and ask the upstream for an answer whose usage can be read."""
-        self.journal.begin(exchange)
+    def _ask_for_usage(self, exchange: Exchange, meter: TokenMeter) -> None:
+        """Ask the upstream for an answer whose usage can be read."""
         request = exchange.request
         request.fields.pop(b"accept-encoding", None)
         if meter.can_ask and ("*" in self._asked or exchange.cluster in self._asked):
@@ -106,54 +113,85 @@ class Usage(_FilterMetadata):
                 request.body = body
                 exchange.rewriter = _OwnRemover()
 
-    def _begin_paid(self, exchange: Exchange, meter: TokenMeter, spending: Spending) -> Response | None:
-        """Refuse the attempt at a cap. Below one, it waits until its likely cost is in the file."""
-        model = exchange.model or ""
-        if self.journal.has_reached_cap(model, spending, self._wall()):
-            if model not in self.journal.capped:
-                self.journal.capped.add(model)
-                log.warning("spending cap reached", extra={"cluster": exchange.cluster, "model": model})
-            return _skip_paid_api(exchange, Cause.SPENDING_CAP)
-        self.journal.capped.discard(model)
-        input_tokens, output_tokens = meter.likely_tokens(self.options.output_limits.get(model))
-        meter.paid_output = output_tokens
-        self._begin(exchange, meter)
-        if not spending.has_cap:
+    def _begin_paid(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> Response | None:
+        """Refuse the attempt at a cap. Below one, it waits until its reservation is in the file."""
+        account = self._account(exchange, is_paid=True)
+        if self.journal.is_capped(tariff, account.day):
+            return self._refuse_at_cap(exchange, tariff)
+        meter.begin_paid(exchange.request, tariff.output_limit)
+        self.journal.begin(exchange, tariff)
+        if not tariff.spending.has_cap:
             return None
-        likely_usd = spending.cost(input_tokens, output_tokens)
-        self.journal.charge_ahead(exchange, self._account(exchange), likely_usd)
-        must_wait = self.journal.after_next_save(partial(self._resume, exchange))
-        return WAIT if must_wait else None
+        reserved_usd = tariff.price.most_micro_usd(*meter.most_tokens(exchange.request)) / 1e6
+        charged_usd = tariff.spending.cost(*meter.unseen_tokens())
+        claim = Claim(tariff, account, reserved_usd, charged_usd, self._wall())
+        # A request that only spilled here can wait for our own servers instead.
+        wait_s = 0 if exchange.decision is Reason.SPILL else self.options.wait_secs
+        self.journal.wait(exchange, claim, wait_s, partial(self._resume, exchange, meter, tariff))
+        return WAIT
 
-    def _resume(self, exchange: Exchange, is_saved: bool) -> None:
-        exchange.resume(partial(self._leave_if_saved, exchange, is_saved))
+    def _resume(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff, verdict: Verdict) -> None:
+        exchange.resume(partial(self._after_waiting, exchange, meter, tariff, verdict))
 
-    def _leave_if_saved(self, exchange: Exchange, is_saved: bool) -> Response | None:
-        """A charge that is only in memory would be lost at a restart, and no other gateway sees it."""
-        if is_saved:
+    def _after_waiting(
+        self, exchange: Exchange, meter: TokenMeter, tariff: Tariff, verdict: Verdict
+    ) -> Response | None:
+        """The wait may have been long, so the client's key and the tariff are checked again."""
+        current = self._tariff_in_force(exchange)
+        if isinstance(current, Response):
+            return current
+        if verdict is Verdict.ADMITTED and current == tariff:
+            self.journal.capped.discard(tariff.payee)
             return None
         self.journal.release(exchange)
-        return _skip_paid_api(exchange, Cause.SPENDING_UNSAVED)
+        if current != tariff:
+            return self._begin_paid(exchange, meter, current)
+        if verdict is Verdict.CAPPED:
+            return self._refuse_at_cap(exchange, tariff)
+        if verdict is Verdict.UNSAVED:
+            return _skip_paid_api(exchange, Cause.SPENDING_UNSAVED)
+        return _skip_paid_api(exchange, Cause.SPENDING_CAP)
+
+    def _refuse_at_cap(self, exchange: Exchange, tariff: Tariff) -> Response:
+        if tariff.payee not in self.journal.capped:
+            self.journal.capped.add(tariff.payee)
+            log.warning("spending cap reached", extra={"cluster": exchange.cluster, "model": exchange.model})
+        return _skip_paid_api(exchange, Cause.SPENDING_CAP)
 
     def on_end(self, exchange: Exchange) -> None:
         meter = exchange.usage
+        tariff = self.journal.tariff_of(exchange)
         if not self.journal.release(exchange) or not isinstance(meter, TokenMeter):
             return
-        input_tokens, output_tokens = meter.settle(exchange)
-        if exchange.observer is None and not input_tokens:
+        tokens = meter.settle(exchange)
+        if exchange.observer is None and not (tokens[0] or tokens[1]):
             return
-        amounts = Amounts(
-            1, input_tokens, output_tokens, meter.cache_read, meter.cache_write, sum(meter.estimated)
-        )
-        spending = self._spending(exchange)
-        if spending is not None:
-            amounts.usd = spending.cost(input_tokens, output_tokens)
-        self.journal.add(self._account(exchange), amounts)
+        amounts = Amounts(1, tokens[0], tokens[1], meter.cache_read, meter.cache_write, sum(meter.estimated))
+        if tariff is None:
+            amounts.usd = meter.reported_usd or 0.0
+            self.journal.add(self._account(exchange, is_paid=exchange.is_external), amounts, UNPRICED)
+        else:
+            amounts.usd = meter.micro_usd(tokens, tariff.price) / 1e6
+            self.journal.add(self._account(exchange, is_paid=True), amounts, tariff.payee.billed_as)
 
-    def _account(self, exchange: Exchange) -> Account:
+    def _account(self, exchange: Exchange, *, is_paid: bool) -> Account:
         key_id = "" if exchange.api_key is None else exchange.api_key[:_KEY_ID_BYTES].hex()
-        day = day_of(self._wall())
-        return Account(day, exchange.tenant or "", key_id, exchange.model or "", exchange.is_external)
+        return Account(day_of(self._wall()), exchange.tenant or "", key_id, exchange.model or "", is_paid)
+
+    def _tariff_in_force(self, exchange: Exchange) -> Tariff | Response:
+        """Return the attempt's tariff in the configuration that holds now, or the refusal by that."""
+        chain = exchange.configuration.in_force()
+        if isinstance(chain, Chain):
+            refusal = recheck(exchange, chain)
+            if refusal is not None:
+                return refusal
+            for step in chain.steps:
+                usage = step.filter
+                if isinstance(usage, Usage) and usage.journal is self.journal:
+                    tariff = usage.tariff_for(exchange)
+                    if tariff is not None and (step.applies is None or step.applies(exchange)):
+                        return tariff
+        return refuse(exchange, 503, "configuration_changed", retry_after_s=1)
 
 
 def _skip_paid_api(exchange: Exchange, cause: Cause) -> Response:
@@ -164,6 +202,8 @@ def _skip_paid_api(exchange: Exchange, cause: Cause) -> Response:
 
 def _open_journal(file: Path | None, wall: float) -> Journal:
     try:
-        return Journal(file, {} if file is None else read_spent(file, first_of_month(wall)))
+        if file is not None:
+            read_spent(file, first_of_month(wall))  # refuses another program's file
     except UsageFileError as unusable:
         raise FilterConfigError(str(unusable), "file") from None
+    return Journal(file)

@@ -1,21 +1,26 @@
-"""The usage that has yet to be added to one usage file, and what has been spent this month."""
+"""The usage that has yet to be added to one usage file, and the paid requests that wait for it."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from edge.chain import Exchange
-from edge.config.spending import Spending
-from edge.telemetry.usage_file import ROUNDING_USD, Account, Amounts, Spent
+from edge.filters.usage.books import Batch, Statement
+from edge.filters.usage.caps import Claim, Costs, Spend, Verdict
+from edge.filters.usage.tariffs import Payee, Tariff
+from edge.telemetry.usage_file import Account, Amounts
 
 _MAX_UNSAVED_ROWS: Final = 100_000
 _OTHER: Final = "*"
 
-AfterSave = Callable[[bool], None]
-"""Told whether the rows were saved."""
+
+class _Waiter(NamedTuple):
+    claim: Claim
+    deadline: float
+    go_on: Callable[[Verdict], None]
 
 
 def day_of(wall: float) -> str:
@@ -29,88 +34,118 @@ def first_of_month(wall: float) -> str:
 class Journal:
     """One process's view of a usage file, kept across reloads. It does no I/O.
 
-    capped: the models whose cap has been reported as reached.
-    save_soon: asks for the unsaved rows to be written; None while nothing writes the file.
+    tariffs: those of the configuration in force.
+    statement: the result of the last transaction.
+    capped: the payees whose cap has been reported as reached.
+    save_soon: asks for a transaction; None until the gateway runs.
     """
 
-    def __init__(self, file: Path | None, spent: Spent) -> None:
+    def __init__(self, file: Path | None) -> None:
         self.file = file
-        self.capped: set[str] = set()
+        self.tariffs: list[Tariff] = []
+        self.statement = Statement("", {}, {}, {})
+        self.capped: set[Payee] = set()
         self.save_soon: Callable[[], None] | None = None
-        self._running: dict[Exchange, tuple[Account, float] | None] = {}  # with what each was charged ahead
-        self._unsaved: dict[Account, Amounts] = {}
-        self._waiting: list[AfterSave] = []
-        self._spent: Spent = spent  # as last read from the file, plus this process's since then
+        self._running: dict[Exchange, Tariff | None] = {}
+        self._waiting: dict[Exchange, _Waiter] = {}
+        self._admitted: dict[Exchange, tuple[Claim, str]] = {}  # with the day of the charge
+        self._rows: dict[Account, Amounts] = {}
+        self._costs: Costs = {}
 
-    def begin(self, exchange: Exchange) -> None:
-        self._running[exchange] = None
+    @property
+    def has_waiting(self) -> bool:
+        return bool(self._waiting)
 
-    def charge_ahead(self, exchange: Exchange, account: Account, usd: float) -> None:
-        """Count a running request's likely cost as spent, until `release`."""
-        self._running[exchange] = (account, usd)
-        self.add(account, Amounts(usd=usd))
+    @property
+    def needs_file(self) -> bool:
+        return bool(self._rows or self.tariffs or self._waiting or self._admitted)
+
+    def spend(self, payee: Payee) -> Spend:
+        return self.statement.spend.get(payee, Spend())
+
+    def is_capped(self, tariff: Tariff, today: str) -> bool:
+        """Return whether the last transaction already showed that a cap is reached."""
+        return self.statement.today == today and self.spend(tariff.payee).room(tariff.spending) <= 0
+
+    def begin(self, exchange: Exchange, tariff: Tariff | None) -> None:
+        self._running[exchange] = tariff
+
+    def tariff_of(self, exchange: Exchange) -> Tariff | None:
+        return self._running.get(exchange)
+
+    def wait(self, exchange: Exchange, claim: Claim, wait_s: float, go_on: Callable[[Verdict], None]) -> None:
+        """Have *go_on* told the verdict. It is told WAIT after *wait_s*, or if the tariff changes."""
+        self._waiting[exchange] = _Waiter(claim, exchange.clock() + wait_s, go_on)
+        self._ask_to_save()
 
     def release(self, exchange: Exchange) -> bool:
-        """Take back what a request was charged ahead, and return whether it had begun."""
+        """Take back what a request reserved and was charged ahead, and return whether it had begun."""
         if exchange not in self._running:
             return False
-        charge = self._running.pop(exchange)
-        if charge is not None:
-            account, usd = charge
-            self.add(account, Amounts(usd=-usd))
+        if self._running.pop(exchange) is not None:
+            self._waiting.pop(exchange, None)
+            if exchange in self._admitted:
+                self._refund(*self._admitted.pop(exchange))
         return True
 
-    def after_next_save(self, go_on: AfterSave) -> bool:
-        """Have *go_on* called once the present rows were saved or failed to be. False if nothing saves."""
-        if self.save_soon is None:
-            return False
-        self._waiting.append(go_on)
-        self.save_soon()
-        return True
-
-    def take_waiting(self) -> list[AfterSave]:
-        waiting = self._waiting
-        self._waiting = []
-        return waiting
-
-    def add(self, account: Account, amounts: Amounts) -> None:
+    def add(self, account: Account, amounts: Amounts, billed_as: str) -> None:
         if self.file is None:
             return
-        if account not in self._unsaved and len(self._unsaved) >= _MAX_UNSAVED_ROWS:
+        if account not in self._rows and len(self._rows) >= _MAX_UNSAVED_ROWS:
             account = account._replace(tenant=_OTHER, key="", model=account.model if amounts.usd else _OTHER)
-        self._unsaved.setdefault(account, Amounts()).add(amounts)
-        _add_cost(self._spent, account, amounts)
+        self._rows.setdefault(account, Amounts()).add(amounts)
+        if amounts.usd:
+            key = (account.day, Payee(account.model, billed_as))
+            self._costs[key] = self._costs.get(key, 0.0) + amounts.usd
 
-    def has_reached_cap(self, model: str, spending: Spending, wall: float) -> bool:
-        """Return whether what is spent or charged ahead has reached the day's or the month's cap."""
-        today, month_began = day_of(wall), first_of_month(wall)
-        in_day = in_month = ROUNDING_USD
-        for (day, spent_on), usd in self._spent.items():
-            if spent_on == model and day >= month_began:
-                in_month += usd
-                if day >= today:
-                    in_day += usd
-        if spending.usd_per_day is not None and in_day >= spending.usd_per_day:
-            return True
-        return spending.usd_per_month is not None and in_month >= spending.usd_per_month
+    def take_batch(self, wall: float) -> Batch:
+        """Hand over what is to be written. `on_saved` or `on_unsaved` must follow."""
+        claims = [waiter.claim for waiter in self._waiting.values()]
+        running = [claim.running(day) for claim, day in self._admitted.values()]
+        payees = frozenset(tariff.payee for tariff in self.tariffs)
+        batch = Batch(day_of(wall), self._rows, self._costs, running, claims, payees)
+        self._rows = {}
+        self._costs = {}
+        return batch
 
-    def take_unsaved(self) -> dict[Account, Amounts]:
-        rows, self._unsaved = self._unsaved, {}
-        return rows
+    def on_saved(self, statement: Statement) -> None:
+        self.statement = statement
+        self._announce(statement.verdicts)
 
-    def put_back(self, rows: dict[Account, Amounts]) -> None:
-        """Keep the rows that could not be saved, for the next try."""
-        for account, amounts in rows.items():
-            self._unsaved.setdefault(account, Amounts()).add(amounts)
+    def on_unsaved(self, batch: Batch) -> None:
+        """Keep the batch for the next try. Its requests cannot leave: a restart would forget their cost."""
+        for account, amounts in batch.rows.items():
+            self._rows.setdefault(account, Amounts()).add(amounts)
+        for key, usd in batch.costs.items():
+            self._costs[key] = self._costs.get(key, 0.0) + usd
+        self._announce(dict.fromkeys(batch.claims, Verdict.UNSAVED))
 
-    def take_spent(self, in_file: Spent) -> None:
-        """Learn what all processes have spent, after this one's rows were saved."""
-        for account, amounts in self._unsaved.items():
-            _add_cost(in_file, account, amounts)
-        self._spent = in_file
+    def _announce(self, verdicts: dict[Claim, Verdict]) -> None:
+        exchanges = {waiter.claim: exchange for exchange, waiter in self._waiting.items()}
+        for claim, verdict in verdicts.items():
+            exchange = exchanges.get(claim)
+            if exchange is None or exchange not in self._waiting:  # its client left during the transaction
+                if verdict is Verdict.ADMITTED:
+                    self._refund(claim, self.statement.today)
+                continue
+            waiter = self._waiting[exchange]
+            if (
+                verdict is Verdict.WAIT
+                and exchange.clock() < waiter.deadline
+                and claim.tariff in self.tariffs
+            ):
+                continue
+            if verdict is Verdict.ADMITTED:
+                self._admitted[exchange] = (claim, self.statement.today)
+            del self._waiting[exchange]
+            waiter.go_on(verdict)
 
+    def _refund(self, claim: Claim, day: str) -> None:
+        self.add(
+            claim.account._replace(day=day), Amounts(usd=-claim.charged_usd), claim.tariff.payee.billed_as
+        )
+        self._ask_to_save()
 
-def _add_cost(spent: Spent, account: Account, amounts: Amounts) -> None:
-    if amounts.usd:
-        day_and_model = (account.day, account.model)
-        spent[day_and_model] = spent.get(day_and_model, 0.0) + amounts.usd
+    def _ask_to_save(self) -> None:
+        if self.save_soon is not None:
+            self.save_soon()

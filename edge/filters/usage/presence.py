@@ -1,0 +1,59 @@
+"""Tell whether the process behind a reservation still runs. Every function blocks, and raises OSError.
+
+Each holds a lock on an empty file beside the usage file, which the kernel releases when it dies. A PID would
+mean nothing in another container, and a lease would end during a stall. Use these within a transaction.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import glob
+import secrets
+from contextlib import suppress
+from pathlib import Path
+from typing import IO
+
+
+class Presence:
+    """This process at one usage file."""
+
+    def __init__(self, usage_file: Path) -> None:
+        self.id = secrets.randbits(62)
+        self._usage_file = usage_file.resolve()
+        self._lock: IO[bytes] | None = None
+
+    def announce(self) -> None:
+        """Take the lock unless it is held, and remove the files of dead processes."""
+        path = self._path(self.id)
+        if self._lock is not None and path.exists():
+            return
+        self.close()
+        for other in path.parent.glob(f".{glob.escape(self._usage_file.name)}.{'[0-9a-f]' * 16}.lock"):
+            if not _is_locked(other):
+                other.unlink(missing_ok=True)
+        self._lock = path.open("ab")
+        fcntl.flock(self._lock, fcntl.LOCK_EX)
+
+    def is_running(self, process: int) -> bool:
+        return _is_locked(self._path(process))
+
+    def close(self) -> None:
+        if self._lock is not None:
+            self._lock.close()
+            self._lock = None
+            with suppress(OSError):
+                self._path(self.id).unlink()
+
+    def _path(self, process: int) -> Path:
+        return self._usage_file.with_name(f".{self._usage_file.name}.{process:016x}.lock")
+
+
+def _is_locked(path: Path) -> bool:
+    try:
+        with path.open("rb") as file:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    except FileNotFoundError:
+        pass
+    return False
