@@ -9,7 +9,7 @@ from pathlib import Path
 
 import yaml
 
-from grid.admin import documents, host_documents, systemd
+from grid.admin import documents, host_check, host_documents, systemd
 from grid.admin.documents import NAMESPACE, HostOptions, SiteOptions
 from grid.admin.folder import AdminError, GridFolder
 from grid.admin.grid_ca import GRID_VALUES
@@ -41,6 +41,7 @@ def write_files(
         files[f"systemd/{name}"] = unit
     for name, content in files.items():
         folder.create_editable(f"{site}/{name}", content)
+    host_check.check_folder(folder, site)
     if not (root / layout.TLS).exists():
         _prepare_state(root)
     folder.report(f"seed for other sites: {join(host.address, host_documents.GOSSIP_PORT)}")
@@ -72,6 +73,7 @@ def replace_trust(folder: GridFolder, site: str, trust: NetworkTrust) -> None:
             f"file, or make that change in {folder.root / name} by hand"
         )
     if before == trust:
+        host_check.check_changes(folder, site, {name: text.encode()})
         folder.report(f"kept {folder.root / name}")
         return
     network["spec"]["trust"] = host_documents.trust_spec(trust)
@@ -83,14 +85,17 @@ def replace_trust(folder: GridFolder, site: str, trust: NetworkTrust) -> None:
         is_intact = False
     if not is_intact:
         raise AdminError(f"cannot change only `trust` in {folder.root / name}; {_BY_HAND}")
+    host_check.check_changes(folder, site, {name: changed.encode()})
     folder.write(name, changed.encode())
+    newly_revoked = [each for each in trust.revoked_sites if each not in before.revoked_sites]
+    host_check.warn_of_unknown_sites(folder, site, newly_revoked, trust.domain)
 
 
 def _undone(before: NetworkTrust, after: NetworkTrust) -> Iterator[str]:
     """Describe each way in which *after* gives back what *before* has taken away."""
     for revoked in before.revoked_sites:
         if not is_revoked(revoked.lower().removesuffix(f".{before.domain}"), after):
-            yield f"does not revoke {revoked}"
+            yield f"does not revoke {revoked} (if that name was misspelt, list it beside the right one)"
     for entry in before.grants:
         if after.grants.count(entry) < before.grants.count(entry):
             yield f"lacks an entry for {entry.site} in trust.grants"

@@ -8,7 +8,7 @@ from datetime import datetime
 
 from cryptography import x509
 
-from grid.admin import documents
+from grid.admin import documents, host_check
 from grid.admin.folder import AdminError, GridFolder
 from grid.admin.host import is_host
 from grid.admin.invitation import SharedKeys
@@ -34,6 +34,8 @@ def replace_data(folder: GridFolder, site: str, secrets: Mapping[str, Mapping[st
         name = secret_file(site, secret)
         folder.check_secret(name)
         changed[name] = documents.with_data(folder.read(name, bytes, "restore it"), data)
+    if is_host(folder, site):
+        host_check.check_changes(folder, site, changed)
     for name, document in changed.items():
         folder.write(name, document)
 

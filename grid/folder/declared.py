@@ -1,15 +1,19 @@
-"""Read the resources that a site's folder declares, and keep each file's last valid content."""
+"""The one validation of a site's folder: which resources its files put in force, and what is refused."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from grid.folder.layout import RESOURCES, SECRETS, FolderError
+from grid.folder import state
+from grid.folder.layout import RESOURCES, SECRETS, FolderError, StateError
 from grid.folder.manifests import KINDS, parse_manifests
+from grid.folder.mounts import mounted_secrets
 from grid.folder.objects import ObjectKey, key_of
+from grid.folder.references import Documents, Reference, without_broken_references
 from grid.kube.api import Document
 
 _MAX_BYTES: Final = 4 << 20
@@ -21,11 +25,17 @@ Contents = Mapping[Path, bytes | str]
 
 @dataclass(slots=True)
 class DeclaredResources:
-    """The resources in force. While a file has a fault, the others can add and change, but not delete."""
+    """The resources in force. While a file has a fault, the others can add and change, but not delete.
+
+    needed: what the site cannot work without.
+    has_faulty_file: some of the `problems` are more than unmet references.
+    """
 
     namespace: str
     documents: dict[ObjectKey, Document] = field(default_factory=dict)
     problems: tuple[str, ...] = ()
+    needed: tuple[Reference, ...] = ()
+    has_faulty_file: bool = False
     _files: dict[Path, tuple[Document, ...]] = field(default_factory=dict)
 
     def update(self, contents: Contents) -> None:
@@ -38,15 +48,33 @@ class DeclaredResources:
                 files[path] = parse_manifests(str(path), content, self.namespace)
             except FolderError as error:
                 problems += error.problems
-                files[path] = self._files.get(path, ())
+                files[path] = self._files[path] if path in self._files else _named_in(content, self.documents)
         if problems:
             # A resource may have moved into the faulty file, so nothing is deleted meanwhile.
             documents = self.documents | self._index(files, problems)
         else:
             documents = self._index(files, problems)
-        self.documents = documents
-        self.problems = tuple(problems)
+        self.has_faulty_file = bool(problems)
         self._files = files
+        self.documents, unmet = without_broken_references(documents, self.documents, self.needed)
+        for holder, reference in unmet:
+            problems.append(f"{self._place_of(holder)}{reference.problem()}")
+        self.problems = tuple(problems)
+
+    def _place_of(self, key: ObjectKey | None) -> str:
+        """Return the start of a message about a resource: its file, if it has one."""
+        for path, documents in self._files.items():
+            if any(_key(document) == key for document in documents):
+                return f"{path}: "
+        return ""
+
+    def is_in_force(self, path: Path, content: bytes) -> bool:
+        """Return whether all that a file declares is in force."""
+        try:
+            documents = parse_manifests(str(path), content, self.namespace)
+        except FolderError:
+            return False
+        return all(self.documents.get(_key(document)) == document for document in documents)
 
     def _index(
         self, files: Mapping[Path, tuple[Document, ...]], problems: list[str]
@@ -56,7 +84,7 @@ class DeclaredResources:
         first_file: dict[ObjectKey, Path] = {}
         for path, documents in files.items():
             for document in documents:
-                key = key_of(KINDS[document["kind"]], document)
+                key = _key(document)
                 if key not in first_file:
                     first_file[key] = path
                     found[key] = document
@@ -70,11 +98,37 @@ class DeclaredResources:
         return found
 
 
-def read_declared(root: Path, namespace: str) -> DeclaredResources:
-    """Read a folder that must have no fault. Raises FolderError."""
-    declared = DeclaredResources(namespace)
+def _key(document: Document) -> ObjectKey:
+    return key_of(KINDS[document["kind"]], document)
+
+
+def _named_in(content: bytes | str, in_force: Documents) -> tuple[Document, ...]:
+    """Guess what a file that was never read as valid declares, so that a stale copy does not take over."""
+    if isinstance(content, str):
+        return ()
+    text = content.replace(b"\0", b"").decode(errors="replace")  # UTF-16 too
+    values = set(re.findall(r"""(?:kind|name)["']?\s*:\s*["']?([\w.-]+)""", text))
+    return tuple(each for key, each in in_force.items() if {each["kind"], key.name} <= values)
+
+
+def last_in_force(root: Path, namespace: str) -> dict[ObjectKey, Document]:
+    """Return what an operator last applied, without the gossip key. Blocks; raises StateError."""
+    try:
+        stored = state.load(root)
+        documents = {key: each.declared for key, each in stored.items() if each.declared is not None}
+        if documents:
+            documents |= {_key(secret): secret for secret in mounted_secrets(root, namespace)}
+    except OSError as error:
+        raise StateError(f"cannot read {error.filename or root}: {error.strerror}") from None
+    return documents
+
+
+def read_declared(root: Path, namespace: str, needed: tuple[Reference, ...] = ()) -> DeclaredResources:
+    """Read a folder on top of its last valid resources. Raises FolderError for a fault if it has none."""
+    before = last_in_force(root, namespace)
+    declared = DeclaredResources(namespace, before, needed=needed)
     declared.update(read_contents(root))
-    if declared.problems:
+    if declared.has_faulty_file and not before:
         raise FolderError(*declared.problems)
     return declared
 

@@ -52,6 +52,10 @@ class FolderFollower:
         else:
             self._in_force = contents
             log.info("files read", extra={"count": len(self.declared.documents)})
+        self.report(problems)
+
+    def report(self, problems: tuple[str, ...]) -> None:
+        """Make *problems* the current ones, and log those that are new."""
         for problem in problems:
             if problem not in self.problems:
                 log.error("edit refused, the resources in use stay", extra={"error": problem})

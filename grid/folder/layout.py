@@ -34,3 +34,7 @@ class FolderError(Exception):
     def __init__(self, *problems: str) -> None:
         super().__init__("\n".join(problems))
         self.problems = problems
+
+
+class StateError(FolderError):
+    """What the operator wrote cannot be read."""

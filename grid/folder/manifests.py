@@ -15,6 +15,7 @@ from grid.crd.provider import ProviderSpec
 from grid.crd.site import SiteSpec
 from grid.folder.layout import KEY_PATTERN, NAME_PATTERN, FolderError
 from grid.kube.api import GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, SECRET, Document
+from grid.seal.chain import authorities
 
 _MAX_VALUES: Final = 200_000
 
@@ -175,6 +176,8 @@ def _broken_rules(manifest: _Manifest) -> Iterator[tuple[Location, str]]:
                 (message,) = SiteSpec.rules().values()
                 yield ("spec", "egress"), message
         case _Network(spec=network):
+            if network.trust and not authorities(network.trust.ca_bundle):
+                yield ("spec", "trust", "caBundle"), "must hold CA certificates in PEM, and no key"
             scoring = network.scoring_policy
             if scoring and scoring.weights and scoring.strategy != "combined":
                 (message,) = ScoringPolicy.rules().values()

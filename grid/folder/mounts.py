@@ -39,6 +39,21 @@ def mount_secrets(root: Path, documents: Collection[Document], namespace: str) -
             shutil.rmtree(folder)
 
 
+def mounted_secrets(root: Path, namespace: str) -> list[Document]:
+    """Return the Secrets that `mount_secrets` last wrote. Blocks; raises OSError."""
+    folders = {folder.name: folder for folder in (root / CREDENTIALS).glob("*")}
+    folders[SITE_SECRET] = root / TLS
+    secrets = []
+    for name, folder in folders.items():
+        data = {
+            path.name: base64.b64encode(path.read_bytes()).decode() for path in folder.glob(f"{_CURRENT}/*")
+        }
+        metadata = {"name": name, "namespace": namespace}
+        if data:
+            secrets.append({"apiVersion": "v1", "kind": SECRET.name, "metadata": metadata, "data": data})
+    return secrets
+
+
 def _of_kind(documents: Collection[Document], kind: str) -> list[Document]:
     return [document for document in documents if document["kind"] == kind]
 

@@ -11,7 +11,16 @@ from typing import IO, Final, Literal
 import msgspec
 
 from grid import atomic
-from grid.folder.layout import CONFIGMAPS, KEY_PATTERN, LOCK, NAME_PATTERN, OBJECTS, STATE, FolderError
+from grid.folder.layout import (
+    CONFIGMAPS,
+    KEY_PATTERN,
+    LOCK,
+    NAME_PATTERN,
+    OBJECTS,
+    STATE,
+    FolderError,
+    StateError,
+)
 from grid.folder.objects import ObjectKey, StoredObject
 from grid.kube.api import CONFIG_MAP, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER
 
@@ -54,7 +63,7 @@ def load(root: Path) -> dict[ObjectKey, StoredObject]:
             try:
                 file = msgspec.json.decode(path.read_bytes(), type=_ObjectFile)
             except (msgspec.DecodeError, UnicodeError, RecursionError):
-                raise FolderError(
+                raise StateError(
                     f"{path}: damaged, or written by a newer release; restore it, or delete it to let the "
                     "operator rebuild it from the other sites"
                 ) from None
@@ -90,7 +99,9 @@ def show_configmap(root: Path, key: ObjectKey, stored: StoredObject) -> None:
     folder.mkdir(parents=True, exist_ok=True)
     data = stored.content().get("data") or {}
     for name, text in data.items():
-        atomic.write(folder / name, text.encode(), 0o600)
+        path = folder / name
+        if not path.is_file() or path.read_bytes() != text.encode():  # a restart must work on a full disk
+            atomic.write(path, text.encode(), 0o600)
     for path in folder.iterdir():
         if path.name not in data:
             path.unlink()

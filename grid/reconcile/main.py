@@ -19,7 +19,7 @@ import signal
 import socket
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import aiohttp
@@ -27,7 +27,8 @@ import aiohttp
 from grid.folder.api import FolderApi
 from grid.folder.declared import DeclaredResources, read_declared
 from grid.folder.follower import FolderFollower
-from grid.folder.layout import FolderError
+from grid.folder.layout import TLS, FolderError, StateError
+from grid.folder.references import essentials
 from grid.kube.api import KubeApi, KubeError
 from grid.kube.client import connect
 from grid.kube.leader_election import LeaderElector
@@ -107,16 +108,26 @@ def main(argv: Sequence[str] | None = None) -> int:
     try:
         env = os.environ if args.dir is None else folder_environment(args.dir, os.environ)
         settings = read_settings(env, f"{pod}-{os.getpid()}")
-        declared = None if args.dir is None else read_declared(args.dir, settings.namespace)
+        declared = None if args.dir is None else _read_folder(args.dir, settings, env)
+    except StateError as damaged:
+        return _fail(str(damaged), 2 if args.check else 1)
     except (SettingsInvalid, FolderError) as invalid:
         return _fail(str(invalid), 2)
     if declared is not None and args.check:
+        if declared.problems:
+            return _fail("\n".join(declared.problems), 2)
         return _print(f"{args.dir}: {len(declared.documents)} resources are valid\n")
     logs.configure(log_writer.stdout())
     _raise_file_limit()
     if declared is not None:
         return asyncio.run(_run_in_folder(settings, args.dir, declared))
     return asyncio.run(_run(settings, args.context, args.kubeconfig))
+
+
+def _read_folder(root: Path, settings: OperatorSettings, env: Mapping[str, str]) -> DeclaredResources:
+    needs_certificate = Path(env["GRID_TLS_DIR"]) == root / TLS
+    needed = essentials(env["GRID_SITE"], settings.namespace, needs_certificate=needs_certificate)
+    return read_declared(root, settings.namespace, needed)
 
 
 def _raise_file_limit() -> None:
@@ -187,6 +198,7 @@ async def _run_in_folder(settings: OperatorSettings, root: Path, declared: Decla
         return _fail(f"cannot use {error.filename or root}: {error.strerror}")
     with contextlib.closing(api):
         follower = FolderFollower(root, api, declared)
+        follower.report(declared.problems)
         try:
             await follower.publish()
         except FolderError as error:

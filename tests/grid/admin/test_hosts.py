@@ -192,3 +192,38 @@ def test_update_trust_drops_no_mistyped_gate(capsys, fields, message):
     set_trust(**fields)
     assert admin("update-trust east") == 1
     assert message in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("fault", ["unknown field", "is also in"])
+@pytest.mark.parametrize(
+    ("command", "file"),
+    [
+        ("update-trust east", NETWORK),
+        ("renew east", SITES / "east/secrets/site-tls.yaml"),
+        ("rotate-gossip east --step finish", SITES / "east/secrets/grid-swim-key.yaml"),
+        ("join east --host 10.0.0.1", NETWORK),
+    ],
+)
+def test_no_command_reports_what_the_operator_would_refuse(capsys, command, file, fault):
+    admin("init east --host 10.0.0.1")
+    revoke("west")
+    if fault == "unknown field":
+        file.write_text(file.read_text() + "mine: 1\n")
+    else:
+        file.with_name("copy.yaml").write_text(file.read_text())
+    before = files()
+    assert admin(command) == 1
+    assert fault in capsys.readouterr().err
+    assert files() == before
+
+
+def test_a_fault_elsewhere_and_an_unknown_name_are_warnings_that_block_no_revocation(capsys):
+    admin("init east --host 10.0.0.1")
+    admin("request west")
+    admin("invite west --seed 10.0.0.1:7946")
+    NETWORK.with_name("providers.yaml").write_text("kind: Provider")
+    revoke("west", "wset")
+    assert admin("update-trust east") == 0
+    warnings = capsys.readouterr().err
+    assert "providers.yaml:1: kind" in warnings
+    assert ("wset is revoked, but" in warnings, "west is revoked, but" in warnings) == (True, False)

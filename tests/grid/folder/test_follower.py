@@ -11,11 +11,13 @@ from grid.folder.api import FolderApi
 from grid.folder.declared import read_declared
 from grid.folder.follower import FolderFollower
 from grid.folder.layout import FolderError
+from grid.folder.references import essentials
 from grid.kube.api import CONFIG_MAP, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, KubeError
 from grid.reconcile.main import main
 from tests.kit.sites import admin
 
 NAMESPACE = "grid-system"
+NEEDED = essentials("east", NAMESPACE)
 LEDGER = {"spendLedger": {"sites": [{"site": "east", "microUsd": {"admin": 7}}]}}
 WEST = {"metadata": {"name": "west", "labels": {"found": "yes"}}, "spec": {"gridNetworkRef": "production"}}
 
@@ -27,9 +29,9 @@ def root(tmp_path):
 
 
 @asynccontextmanager
-async def running(root):
+async def running(root, needed=()):
     with closing(FolderApi(root)) as api:
-        follower = FolderFollower(root, api, read_declared(root, NAMESPACE))
+        follower = FolderFollower(root, api, read_declared(root, NAMESPACE, needed))
         await follower.publish()
         yield follower
 
@@ -109,13 +111,14 @@ async def test_what_the_operator_wrote_outlasts_it(root):
         assert await providers(follower) == []
 
 
-async def test_spend_outlasts_a_network_file_that_was_moved_away(root):
-    path = root / "resources/network.yaml"
+async def test_spend_outlasts_a_network_that_was_moved_away(root):
+    path = root / "resources"
     async with running(root) as follower:
         await follower.api.apply(
             GRID_NETWORK, {"metadata": {"name": "production"}, "status": LEDGER}, "status"
         )
         path.rename(root / "away")
+        path.mkdir()
         await settle(follower)
     async with running(root) as follower:
         assert (await follower.api.list(GRID_NETWORK)).items == ()
@@ -188,6 +191,7 @@ async def test_a_second_operator_and_damaged_state_are_refused(root):
     (root / "state/objects/gridsites/east.json").write_text("{")
     with pytest.raises(FolderError, match=r"east\.json: damaged"):
         FolderApi(root)
+    assert main(["--dir", str(root), "--check"]) == 2
 
 
 @pytest.mark.parametrize(
@@ -197,7 +201,7 @@ async def test_a_second_operator_and_damaged_state_are_refused(root):
         ("operator.env", "GRID_SWIM_BIND", "GRID_SWIM_BOUND", "operator.env:3: expected NAME=VALUE"),
     ],
 )
-def test_the_operator_does_not_start_on_a_fault(root, capfd, file, old, new, message):
+def test_an_operator_that_never_ran_does_not_start_on_a_fault(root, capfd, file, old, new, message):
     assert main(["--dir", str(root), "--check"]) == 0
     edit(root / file, old, new)
     assert main(["--dir", str(root)]) == 2
@@ -207,6 +211,55 @@ def test_the_operator_does_not_start_on_a_fault(root, capfd, file, old, new, mes
 async def test_without_its_network_a_site_does_not_fall_back_to_the_cas_of_its_last_renewal(root):
     async with running(root) as follower:
         assert (root / "state/tls/ca.crt").exists()
-        (root / "resources/network.yaml").unlink()
+        for path in root.glob("resources/*"):
+            path.unlink()
         await settle(follower)
     assert not (root / "state/tls/ca.crt").exists()
+
+
+@pytest.mark.parametrize(
+    ("file", "change", "message"),
+    [
+        ("resources/providers.yaml", ("endpoint", "endpiont"), "spec.endpiont: unknown field"),
+        (
+            "resources/providers.yaml",
+            ("production", "prod"),
+            "InferenceProvider m needs the GridNetwork prod",
+        ),
+        ("resources/network.yaml", ("grid-swim-key", "swim"), "needs the Secret swim with the key key"),
+        ("resources/network.yaml", ("BEGIN", "BEGUN"), "caBundle: must hold CA certificates"),
+        ("resources/network.yaml", None, "needs the GridNetwork production"),
+        ("resources/site.yaml", None, "this site needs the GridSite east"),
+        ("secrets/site-tls.yaml", ("data:", "dta:"), "dta: unknown field"),
+        ("secrets/site-tls.yaml", None, "this site needs the Secret site-tls"),
+    ],
+)
+async def test_the_check_a_running_operator_and_a_restarted_one_agree(root, capfd, file, change, message):
+    def state():
+        return {path: path.read_bytes() for path in root.glob("state/**/*") if path.is_file()}
+
+    async with running(root, NEEDED) as follower:
+        before = state()
+        if change is None:
+            (root / file).unlink()
+        else:
+            edit(root / file, *change)
+        await settle(follower)
+    async with running(root, NEEDED) as restarted:
+        assert await providers(restarted) == ["m"]
+    assert state() == before
+    assert restarted.declared.problems == follower.problems
+    assert main(["--dir", str(root), "--check"]) == 2
+    assert message in capfd.readouterr().err
+
+
+async def test_a_restart_does_not_let_a_stale_copy_undo_a_revocation(root):
+    network = root / "resources/network.yaml"
+    stale = network.read_text()
+    edit(network, "revokedSites: []", "revokedSites: [west]")
+    async with running(root):
+        network.with_name("old.yaml").write_text(stale)
+        edit(network, "seeds:", "seeds: [")
+    async with running(root) as follower:
+        in_force = await follower.api.get(GRID_NETWORK, "production")
+    assert in_force["spec"]["trust"]["revokedSites"] == ["west"]

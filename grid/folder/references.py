@@ -1,0 +1,100 @@
+"""The rules that span a folder's resources: what the site cannot work without, and what each refers to."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+from grid.contract.names import SITE_SECRET
+from grid.folder.objects import ObjectKey
+from grid.kube.api import GRID_NETWORK, GRID_SITE, SECRET, Document, ResourceKind
+
+Documents = Mapping[ObjectKey, Document]
+
+
+class Reference(NamedTuple):
+    """A resource that must be declared.
+
+    source: the field that names it, or why the site needs it.
+    data_key: the entry that a Secret must have.
+    is_token: deleting it withdraws a credential, which is never held back.
+    """
+
+    source: str
+    kind: ResourceKind
+    name: str
+    namespace: str = ""
+    data_key: str = ""
+    is_token: bool = False
+
+    @property
+    def key(self) -> ObjectKey:
+        return ObjectKey(self.kind.plural, self.namespace, self.name)
+
+    def is_met(self, documents: Documents) -> bool:
+        found = documents.get(self.key)
+        return found is not None and (not self.data_key or bool(found["data"].get(self.data_key)))
+
+    def problem(self) -> str:
+        """Describe it as unmet. A token's Secret is not named, in case the token was pasted as its name."""
+        if self.is_token:
+            return f"{self.source} names a Secret or a key that no file declares; add it to secrets/"
+        entry = f" with the key {self.data_key}" if self.data_key else ""
+        return f"{self.source} needs the {self.kind.name} {self.name}{entry}, which no valid file declares"
+
+
+def essentials(site: str, namespace: str, *, needs_certificate: bool = True) -> tuple[Reference, ...]:
+    """Return what a site needs. Its GridSite then needs a GridNetwork, and that its gossip key."""
+    needed = [Reference("this site", GRID_SITE, site)]
+    if needs_certificate:
+        needed += [
+            Reference("this site", SECRET, SITE_SECRET, namespace, key) for key in ("tls.crt", "tls.key")
+        ]
+    return tuple(needed)
+
+
+def references(document: Document) -> Iterator[Reference]:
+    """Yield what a valid resource refers to."""
+    spec = document.get("spec", {})
+    owner = f"{document['kind']} {document['metadata']['name']}"
+    if "gridNetworkRef" in spec:
+        yield Reference(f"spec.gridNetworkRef of {owner}", GRID_NETWORK, spec["gridNetworkRef"])
+    for name in spec.get("additionalNetworkRefs") or ():
+        yield Reference(f"spec.additionalNetworkRefs of {owner}", GRID_NETWORK, name)
+    gossip_key = (spec.get("tls") or {}).get("swimKeyRef")
+    if gossip_key:
+        yield _secret(f"spec.tls.swimKeyRef of {owner}", gossip_key, "key")
+    auth = spec.get("auth") or {}
+    if auth.get("secretRef") and not auth.get("manual"):
+        yield _secret(f"spec.auth.secretRef of {owner}", auth["secretRef"], "token")._replace(is_token=True)
+
+
+def _secret(source: str, given: Document, default_key: str) -> Reference:
+    return Reference(source, SECRET, given["name"], given["namespace"], given.get("key") or default_key)
+
+
+def without_broken_references(
+    edited: Documents, before: Documents, needed: tuple[Reference, ...]
+) -> tuple[dict[ObjectKey, Document], list[tuple[ObjectKey | None, Reference]]]:
+    """Undo the edits that break a reference. Also return the unmet references, each with its holder.
+
+    A resource that is still needed stays, and one that now names something absent stays as it was.
+    """
+    documents = dict(edited)
+    unmet = []
+    pending: list[tuple[ObjectKey | None, Reference]] = [(None, each) for each in needed]
+    for key, document in edited.items():
+        pending += [(key, each) for each in references(document)]
+    for holder, reference in pending:  # what is restored appends its own references
+        if reference.is_met(documents):
+            continue
+        unmet.append((holder, reference))
+        if reference.is_met(before) and not reference.is_token:
+            restored = reference.key
+        elif holder is not None and holder in before and reference not in references(before[holder]):
+            restored = holder
+        else:
+            continue
+        documents[restored] = before[restored]
+        pending += [(restored, each) for each in references(before[restored])]
+    return documents, unmet
