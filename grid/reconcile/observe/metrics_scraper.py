@@ -8,9 +8,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import ssl
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import AbstractAsyncContextManager, suppress
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from urllib.parse import urlsplit
 
 import aiohttp
@@ -124,6 +125,18 @@ def _verdict(error: Exception) -> ProbeResult:
 
 def _url(base: str, path: str) -> str:
     return base.rstrip("/") + "/" + path.lstrip("/")
+
+
+def _urls_to_try(url: str) -> list[str]:
+    """Return *url*, and then where the usual servers have that page."""
+    base, _, page = url.rpartition("/")
+    root = base.removesuffix("/v1") if urlsplit(base).path else base
+    urls = [url]
+    if root != base and page in ("health", "metrics"):  # the endpoint is an OpenAI client's base URL
+        urls.append(f"{root}/{page}")
+    if page == "health":
+        urls.append(f"{root}/api/version")  # Ollama has no /health
+    return urls
 
 
 @dataclass(slots=True)
@@ -318,15 +331,25 @@ class ProviderScraper:
             return await asyncio.to_thread(read_exposition, bytes(body), config)
         return read_exposition(bytes(body), config)
 
-    def _get(
-        self, probe: ProviderProbe, address: str = ""
+    @asynccontextmanager
+    async def _get(self, probe: ProviderProbe, address: str = "") -> AsyncIterator[aiohttp.ClientResponse]:
+        """Yield the first response that is not a 404, or else the last."""
+        urls = _urls_to_try(probe.url)
+        for url in urls:
+            async with self._request(probe, url, address) as response:
+                if response.status != HTTPStatus.NOT_FOUND or url == urls[-1]:
+                    yield response
+                    return
+
+    def _request(
+        self, probe: ProviderProbe, url: str, address: str
     ) -> AbstractAsyncContextManager[aiohttp.ClientResponse]:
         """GET without following redirects, so a provider cannot point the operator at another URL.
 
         A replica at *address* gets the URL's Host header, and must have a certificate for its name.
         """
         headers, context = self._credentials(probe)
-        url, name = probe.url, None
+        name = None
         if address:
             parts = urlsplit(url)
             user, at, headers["Host"] = parts.netloc.rpartition("@")

@@ -22,6 +22,7 @@ from grid.reconcile.observe.probe_credentials import ProbeCredentials
 from grid.scoring.concurrency import SUSTAINED_SCRAPES
 from grid.scoring.health import HealthThresholds, ProbeResult, ProviderPhase
 from grid.scoring.signals import Signals
+from tests.kit.backends import backend
 from tests.kit.certs import Authority, server_context
 from tests.kit.eventually import eventually
 from tests.kit.names import silent_first
@@ -398,3 +399,24 @@ async def test_scrapes_with_a_queue_show_the_concurrency(waiting, learned):
         await eventually(lambda: scraper.readings["p"].number >= SUSTAINED_SCRAPES, "a sustained queue")
         sample = scraper.readings["p"]
         assert (sample.waiting, sample.running, sample.learned_concurrency) == (waiting, 4, learned)
+
+
+@pytest.mark.parametrize(
+    ("path", "pages", "is_available"),
+    [
+        ("/v1/health", {"/health": "200 OK"}, True),
+        ("/v1/metrics", {"/metrics": "200 OK"}, True),
+        ("/v1/metrics", {"/v1/metrics": "200 OK"}, True),
+        ("/v1/health", {"/api/version": "200 OK"}, True),
+        ("/health", {"/health": "503 Loading", "/api/version": "200 OK"}, False),
+        ("/v1/health", {}, False),
+    ],
+)
+async def test_a_page_that_is_not_found_is_sought_in_its_usual_place(path, pages, is_available) -> None:
+    async def answer(request, wire):
+        status = pages.get(request.line.split()[1].decode(), "404 Not Found")
+        await said(status, b"vllm:num_requests_waiting 0\n")(wire.writer)
+
+    probe = health if path.endswith("health") else metrics
+    async with backend(answer) as server, asking(p=probe(f"http://127.0.0.1:{server.port}{path}")) as scraper:
+        assert (scraper.health["p"].phase is ProviderPhase.AVAILABLE) == is_available
