@@ -24,29 +24,12 @@ from edge.config.short_upstreams import (
     forwarding_filters,
     priced_models,
 )
+from grid.contract.inference import INFERENCE_PATHS
 
 _MIN_ATTEMPTS_S = 120
 _ATTEMPT_S = 8  # every server may use up the connect timeout of 5 s before the fallback's turn
 _PREFIX_MIN_BYTES = 1024  # a shorter prompt gains more from an idle server than from a cache
 _MAX_QUEUED = 4096
-# Other paths would lend the upstream's key for fine-tuning, batches or loading adapters.
-_INFERENCE_PATHS = (
-    "/v1/chat/completions",
-    "/v1/completions",
-    "/v1/embeddings",
-    "/v1/responses",
-    "/v1/responses/compact",
-    "/v1/responses/input_tokens",
-    "/v1/messages",
-    "/v1/messages/count_tokens",
-    "/v1/rerank",
-    "/v1/moderations",
-    "/v1/audio/speech",
-    "/v1/audio/transcriptions",
-    "/v1/audio/translations",
-    "/v1/images/generations",
-    "/v1/images/edits",
-)
 _NO_ROUTE = {
     "message": "No such endpoint. The base URL ends in /v1.",
     "type": "invalid_request_error",
@@ -117,7 +100,7 @@ def _admission(short: ShortForm) -> Iterator[Plain]:
         yield {"filter": "cors", "allow_origins": Sourced(("allow_origins",), short.allow_origins)}
     if short.keys_file:
         yield {"filter": "api_key_auth", "file": Sourced(("keys_file",), short.keys_file)}
-    served = [{"path": path, "methods": ["POST"]} for path in _INFERENCE_PATHS]
+    served = [{"path": path, "methods": ["POST"]} for path in INFERENCE_PATHS]
     served.append({"path_prefix": "/v1/models", "methods": ["GET", "HEAD"]})
     yield {
         "filter": "static_response",

@@ -20,6 +20,7 @@ from edge.config.spending import Spending
 from edge.config.store import StoreOptions
 from edge.config.strict import StrictModel, rule
 from edge.config.values import ModelName, TenantName, VariableName, require_ip, split_address
+from grid.contract.inference import MAX_REQUEST_BYTES, TIMEOUT_S
 from grid.contract.overlay import MAX_CONCURRENCY, MAX_WEIGHT
 
 QUOTA_WINDOWS_S = {"tokens_per_minute": 60, "tokens_per_day": 86_400}
@@ -181,8 +182,8 @@ class ShortForm(StrictModel):
     fallback_when_busy: bool = False
     prefix_affinity: bool | None = None
     prefix_scopes: dict[TenantName, TenantName] = Field(default_factory=dict)
-    timeout_secs: Annotated[int, Field(ge=1, le=3600)] = 600
-    max_request_bytes: Annotated[int, Field(ge=1, le=1 << 30)] = 50 * 1024 * 1024
+    timeout_secs: Annotated[int, Field(ge=1, le=3600)] = TIMEOUT_S
+    max_request_bytes: Annotated[int, Field(ge=1, le=1 << 30)] = MAX_REQUEST_BYTES
     usage_file: FilePath | None = None
     stream_keepalive_secs: Annotated[int, Field(ge=1, le=3600)] | None = 15
     keepalive_before_headers: bool = False

@@ -12,6 +12,7 @@ from typing import Any, Final
 import yaml
 
 from grid.admin.documents import NAMESPACE, HostOptions, SiteOptions, dump, provider_spec
+from grid.contract.inference import INFERENCE_PATHS, MAX_REQUEST_BYTES, TIMEOUT_S
 from grid.contract.names import LABEL_AUTO_DISCOVER, OVERLAY_KEY, overlay_configmap
 from grid.contract.topology import TOPOLOGY_KEY
 from grid.crd.network import NetworkTrust
@@ -155,7 +156,7 @@ filter_chains:
       - filter: request_id
       - filter: access_log
       - {{filter: api_key_auth, file: secrets/api-keys.json}}
-      - {{filter: json_body_field, field: model, header: X-Model}}
+      - {{filter: json_body_field, field: model, header: X-Model, max_body_bytes: {MAX_REQUEST_BYTES}}}
       # Add filters such as quota or rate_limit here.
       - filter: grid_route
         overlay_file: {_OVERLAY_FOLDER}/{OVERLAY_KEY}
@@ -175,6 +176,7 @@ admin:
     address: "{_local_address(host, _EDGE_STATUS_PORT)}"
     tls:
 {_SITE_TLS}
+{_BODY_LIMITS}
 shutdown_timeout_secs: 120
 """.encode()
 
@@ -194,17 +196,23 @@ filter_chains:
       - {{filter: peer_identity_trust, topology_peers: true}}
       - filter: request_id
       - filter: access_log
-      - {{filter: json_body_field, field: model, header: X-Model}}
-      - {{filter: provider_route, provider_id: provider}}
+      - {{filter: json_body_field, field: model, header: X-Model, max_body_bytes: {MAX_REQUEST_BYTES}}}
+      - filter: provider_route
+        provider_id: provider
+        topology_paths:
+{_PATHS}
       - filter: credential_inject
       - filter: load_balancer
 {_topology(_ROUTES_FOLDER)}
 admin:
   address: "{_local_address(host, _PROVIDER_ADMIN_PORT)}"
+{_BODY_LIMITS}
 shutdown_timeout_secs: 120
 """.encode()
 
 
+_BODY_LIMITS: Final = f"body_limits: {{max_request_bytes: {MAX_REQUEST_BYTES}}}"
+_PATHS: Final = "\n".join(f"          - {path}" for path in INFERENCE_PATHS)
 _SITE_TLS: Final = f"""\
       certificates: [{{cert_path: {layout.TLS}/tls.crt, key_path: {layout.TLS}/tls.key}}]
       client_ca: {{ca_path: {layout.TLS}/ca.crt}}
@@ -218,4 +226,7 @@ topology:
   optional: true  # the operator may start later; nothing is served until it has written the file
   certs_dir: {layout.TLS}
   credentials_dir: {layout.CREDENTIALS}
-  cluster_defaults: {{connection_timeout_ms: 3000, first_byte_timeout_ms: 120000, read_timeout_ms: 120000}}"""
+  cluster_defaults:
+    connection_timeout_ms: 3000
+    first_byte_timeout_ms: {TIMEOUT_S * 1000}
+    read_timeout_ms: {TIMEOUT_S * 1000}"""

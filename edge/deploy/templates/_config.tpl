@@ -92,7 +92,7 @@ topology:
     {{- end }}
   certs_dir: /etc/praxis/tls
   credentials_dir: /etc/praxis/credentials
-  cluster_defaults: {connection_timeout_ms: 3000, first_byte_timeout_ms: 120000, read_timeout_ms: 120000}
+  cluster_defaults: {connection_timeout_ms: 3000, first_byte_timeout_ms: 600000, read_timeout_ms: 600000}
 admin:
   address: "${ADMIN_IP}:9901"
   readiness_address: "${POD_IP}:9903"

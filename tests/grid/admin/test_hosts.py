@@ -98,6 +98,8 @@ def test_a_machine_has_the_resources_and_filters_of_the_chart():
         texts = (SITES / f"east/{name}.yaml").read_text(), chart["ConfigMap", name]["data"]["praxis.yaml"]
         chains = [yaml.safe_load(text)["filter_chains"][0]["filters"] for text in texts]
         assert [each["filter"] for each in chains[0]] == [each["filter"] for each in chains[1]]
+        waits = [yaml.safe_load(text)["topology"]["cluster_defaults"] for text in texts]
+        assert waits[0] == waits[1]
 
 
 def test_a_unit_quotes_its_folder():
@@ -227,3 +229,13 @@ def test_a_fault_elsewhere_and_an_unknown_name_are_warnings_that_block_no_revoca
     warnings = capsys.readouterr().err
     assert "providers.yaml:1: kind" in warnings
     assert ("wset is revoked, but" in warnings, "west is revoked, but" in warnings) == (True, False)
+
+
+@pytest.mark.parametrize("name", ["edge", "provider"])
+def test_a_machine_waits_as_long_and_takes_as_much_as_the_short_form(name):
+    admin("init east --host 10.0.0.1")
+    Path("short.yaml").write_text("models: [{name: m, servers: ['http://127.0.0.1:1']}]")
+    short = load_partial(Path("short.yaml"), {}).gateway
+    machine = load_partial(SITES / f"east/{name}.yaml", {}).gateway
+    assert machine.body_limits == short.body_limits
+    assert machine.topology.cluster_defaults.first_byte_timeout_ms == short.clusters[0].first_byte_timeout_ms
