@@ -104,7 +104,7 @@ def _resource(kind: ResourceKind, name: str, labels: dict[str, str], spec: Docum
 
 
 def _network(site: str, seeds: tuple[str, ...], trust: NetworkTrust, host: HostOptions) -> Document:
-    spec: Document = {"seeds": list(seeds)}
+    spec: Document = {"seeds": list(seeds), "admissionPolicy": {"lastResort": "healthy"}}
     if host.has_edge:
         edge = {
             "name": "edge",

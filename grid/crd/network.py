@@ -58,6 +58,11 @@ class AdmissionPolicy(ResourceModel):
         description="Whether a provider whose metrics show no load signal keeps its sessions or gets "
         "nothing.",
     )
+    last_resort: Literal["overloaded", "healthy"] = Field(
+        default="overloaded",
+        description="Which closed providers serve a model that has no open one. `healthy` adds those that "
+        "pass their health check but have missing or late metrics, or are in the hold-down.",
+    )
     pressure: PressurePolicy = Field(default_factory=PressurePolicy)
 
 

@@ -45,7 +45,7 @@ def _load_notes(offer: Offer) -> Iterator[str]:
         yield f"; learned concurrency {offer.learned_concurrency}"
     if offer.overflow:
         yield "; takes overflow"
-    elif offer.reason is AdmissionReason.OVERLOADED and offer.admission is Admission.NEW_AND_EXISTING:
+    elif offer.reason is not AdmissionReason.OPEN and offer.admission is Admission.NEW_AND_EXISTING:
         yield "; open because no other provider is"
 
 

@@ -42,6 +42,7 @@ class Offer:
     residence: where its requests stay, if that is not `place`.
     load_percent, max_concurrency, learned_concurrency, overflow: as in a Candidate.
     older_site: its site's operator is of 0.2.0 or before.
+    is_last_resort: it opens if no other offer is open, whatever its metrics say.
     """
 
     kind: str
@@ -69,6 +70,7 @@ class Offer:
     learned_concurrency: int = 0
     overflow: bool = False
     older_site: bool = False
+    is_last_resort: bool = False
 
     @property
     def runs_at(self) -> SiteLocation:

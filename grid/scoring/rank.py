@@ -146,14 +146,14 @@ def rank(
 
 
 def _last_resorts(passed: Mapping[str, Offer], view: GatewayView) -> dict[str, Offer]:
-    """Open the offers that only load closed, unless a fresh one is open."""
+    """Open the offers that only load closed and the last resorts, unless a fresh one is open."""
     for offer in passed.values():
         if offer.freshness is _FRESH and admitted(offer, view) is _OPEN:
             return {}
     return {
         stable_id: replace(offer, admission=_OPEN, overflow=False)
         for stable_id, offer in passed.items()
-        if offer.overflow
+        if offer.overflow or offer.is_last_resort
     }
 
 

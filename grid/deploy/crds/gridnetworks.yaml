@@ -303,6 +303,14 @@ spec:
                     - existingOnly
                     - excluded
                     default: existingOnly
+                  lastResort:
+                    description: Which closed providers serve a model that has no open one. `healthy` adds those
+                      that pass their health check but have missing or late metrics, or are in the hold-down.
+                    type: string
+                    enum:
+                    - overloaded
+                    - healthy
+                    default: overloaded
                   pressure:
                     description: Load thresholds and delays for closing a provider to new sessions and reopening
                       it.

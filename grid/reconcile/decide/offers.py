@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from grid.contract.digest import stable_id
 from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
@@ -62,6 +62,7 @@ class AdmissionRules:
     strategy: str
     weights: Weights
     ttl_s: float
+    resorts_to_healthy: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,6 +119,9 @@ def admit_provider(
     ):
         return previous
     freshness = _FRESH if site_context.grace else report_freshness(capacity, site_context, rules.ttl_s, now)
+    is_last_resort = rules.resorts_to_healthy and _is_healthy(capacity, site_context, now)
+    if is_last_resort and freshness is _IS_EXPIRED:
+        freshness = _IS_STALE  # only its metrics are old
     sample = _sample(capacity, rules.strategy, now)
     admitted = admit(admitted, sample, limit(capacity, site_context, freshness), rules.admission, now)
     offers = None
@@ -135,8 +139,17 @@ def admit_provider(
         offers = previous.offers
     if offers is None:
         offers = tuple(_offers(capacity, site_context, freshness, admitted, rules.weights))
+        if is_last_resort:
+            offers = tuple(replace(offer, is_last_resort=True) for offer in offers)
     stable_until = _stable_until(capacity, site_context, admitted, rules)
     return ProviderAdmission(capacity, site_context, rules, freshness, admitted, offers, stable_until)
+
+
+def _is_healthy(capacity: ProviderCapacity, site_context: SiteContext, now: float) -> bool:
+    """Check that it passes its health check, is not drained, and that its site is up."""
+    if site_context.remote and _downtime_s(site_context.member, capacity, now) > 0:
+        return False
+    return capacity.phase is _AVAILABLE and capacity.drain is Drain.NONE
 
 
 def _is_same(

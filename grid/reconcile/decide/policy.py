@@ -24,11 +24,13 @@ _MISSING = {"existingOnly": Admission.EXISTING_ONLY, "excluded": Admission.NONE}
 def rules(network: GridNetwork) -> AdmissionRules:
     """Return a network's admission settings, with defaults."""
     scoring = network.spec.scoring_policy
+    admission = network.spec.admission_policy
     return AdmissionRules(
-        admission=_admission(network.spec.admission_policy),
+        admission=_admission(admission),
         strategy=scoring.strategy if scoring else "combined",
         weights=weights(network),
         ttl_s=float(network.spec.stale_candidate_ttl_seconds or STALE_CANDIDATE_TTL_S),
+        resorts_to_healthy=admission is not None and admission.last_resort == "healthy",
     )
 
 

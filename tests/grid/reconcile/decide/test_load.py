@@ -73,6 +73,25 @@ def test_load_never_closes_the_last_healthy_provider(east, west, expected):
     assert Operator().states(3, east, west) == expected
 
 
+@pytest.mark.parametrize(
+    ("east", "west", "expected"),
+    [
+        pytest.param({}, DOWN, ["open", None], id="in the hold-down"),
+        pytest.param({"age_s": 40.0}, DOWN, ["open", None], id="late metrics"),
+        pytest.param({"age_s": 4000.0}, DOWN, ["open", None], id="very late metrics"),
+        pytest.param({"reading": None}, DOWN, ["open", None], id="no metrics"),
+        pytest.param({"age_s": 40.0}, {}, ["closed", "open"], id="another is open"),
+        pytest.param({"drain": Drain.EXISTING_ONLY}, DOWN, ["closed", None], id="a drain stays"),
+        pytest.param({"phase": ProviderPhase.DEGRADED}, DOWN, ["closed", None], id="so does illness"),
+        pytest.param({"access": (("team", "a"),)}, DOWN, [None, None], id="and a hard gate"),
+    ],
+)
+def test_a_network_can_resort_to_any_healthy_provider(east, west, expected):
+    operator = Operator(admissionPolicy={"lastResort": "healthy"})
+    operator.run(2, DOWN, {})
+    assert operator.states(3, east, west) == expected
+
+
 def test_a_provider_that_returns_busy_opens_after_the_hold_down():
     operator = Operator()
     operator.run(2, DOWN)
