@@ -57,8 +57,9 @@ class DeclaredResources:
         self.has_faulty_file = bool(problems)
         self._files = files
         self.documents, unmet = without_broken_references(documents, self.documents, self.needed)
-        for holder, reference in unmet:
-            problems.append(f"{self._place_of(holder)}{reference.problem()}")
+        if not self.has_faulty_file:  # otherwise what is missing may be in that file
+            for holder, reference in unmet:
+                problems.append(f"{self._place_of(holder)}{reference.problem()}")
         self.problems = tuple(problems)
 
     def _place_of(self, key: ObjectKey | None) -> str:

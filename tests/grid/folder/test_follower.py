@@ -205,7 +205,8 @@ def test_an_operator_that_never_ran_does_not_start_on_a_fault(root, capfd, file,
     assert main(["--dir", str(root), "--check"]) == 0
     edit(root / file, old, new)
     assert main(["--dir", str(root)]) == 2
-    assert message in capfd.readouterr().err
+    (line,) = capfd.readouterr().err.splitlines()
+    assert message in line
 
 
 async def test_without_its_network_a_site_does_not_fall_back_to_the_cas_of_its_last_renewal(root):
