@@ -74,6 +74,14 @@ def registry() -> Path:
     return binary
 
 
+def nats_server() -> Path:
+    """NATS 2.10, the first with `sync_interval`. Raises CannotFetch."""
+    binary = _caches() / "nats" / "nats-server"
+    if not binary.exists():
+        _from_debian("nats-server", "trixie", "usr/sbin/nats-server", binary)
+    return binary
+
+
 def docker() -> Path:
     """The folder with a current dockerd, its containerd and the buildx plug-in. Raises CannotFetch."""
     folder, reasons = _caches() / "docker" / "bin", []
@@ -313,6 +321,7 @@ def main() -> int:
         sys.stdout.write(f"kubernetes: {unsupported() or kubernetes()}\n")
         sys.stdout.write(f"helm 3: {unsupported() or helm_3()}\n")
         sys.stdout.write(f"registry: {registry()}\n")
+        sys.stdout.write(f"nats: {nats_server()}\n")
         sys.stdout.write(f"podman: {unsupported() or podman()}\n")
         sys.stdout.write(f"actionlint: {unsupported() or actionlint()}\n")
         sys.stdout.write(f"valkey: {unsupported() or valkey()}\n")

@@ -1,0 +1,226 @@
+"""An ext4 file system in an image file, on a loop device. Needs root. Every function raises OSError.
+
+This file also runs as a script in a privileged container, so it imports only the standard library.
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import struct
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+PROGRAMS = ("mkfs.ext4", "losetup", "mount", "umount")
+MOUNT_OPTIONS = "commit=600"
+"""ext4 would commit its journal every 5 s, and so hide most missing syncs of a directory."""
+BALLAST = ".forge-disk-full"
+READY = "ready"
+SHUT_DOWN = "shut down"
+
+_BLOCK = 4096
+_LOOP_MAJOR = 7
+_LOOP_GET_STATUS64 = 0x4C05
+_LOOP_INFO64_BYTES = 232
+_EXT4_IOC_SHUTDOWN = 0x8004587D
+_NOLOGFLUSH = 2
+
+
+class WrongDiskError(OSError):
+    """A folder is not on the expected image."""
+
+
+@contextmanager
+def open_verified(folder: Path, image: Path) -> Iterator[int]:
+    """Open a folder, and prove on the descriptor that its file system is *image*. Raises WrongDiskError.
+
+    The descriptor pins the mount and its loop device, so the proof holds until the block ends.
+    """
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+    try:
+        expected = image.lstat()
+        if _backing_file(os.fstat(descriptor).st_dev) != (expected.st_dev, expected.st_ino):
+            raise WrongDiskError(f"{folder} is not a mount of {image}")
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def _backing_file(device: int) -> tuple[int, int] | None:
+    """Return the device and inode of a loop device's file. Its path would depend on the mount namespace."""
+    if os.major(device) != _LOOP_MAJOR:
+        return None
+    name = Path(f"/sys/dev/block/{_LOOP_MAJOR}:{os.minor(device)}").resolve().name
+    with Path("/dev", name).open("rb", buffering=0) as node:
+        if os.fstat(node.fileno()).st_rdev != device:
+            return None
+        status = fcntl.ioctl(node, _LOOP_GET_STATUS64, bytes(_LOOP_INFO64_BYTES))
+    file_device, inode = struct.unpack_from("QQ", status)
+    return file_device, inode
+
+
+def shut_down(folder: Path, image: Path) -> None:
+    """Stop the file system without flushing its data or journal. It fails all I/O until its next mount."""
+    # The ioctl stops whichever file system it is given, including the machine's own.
+    with open_verified(folder, image) as descriptor:
+        fcntl.ioctl(descriptor, _EXT4_IOC_SHUTDOWN, struct.pack("I", _NOLOGFLUSH))
+
+
+def is_usable(folder: Path) -> bool:
+    """Whether a file system is mounted there, and has not been shut down."""
+    try:
+        os.getxattr(folder, "user.probe")  # unlike stat, it fails after a shutdown
+    except OSError as error:
+        if error.errno == errno.EIO:
+            return False
+    return folder.is_mount()
+
+
+def create(image: Path, size: int, folder: Path, mode: int) -> None:
+    """Make an empty file system whose root has *mode*. It is mounted at *folder* meanwhile."""
+    draft = image.with_suffix(".tmp")
+    if draft.exists():
+        unmount(folder, draft)
+    try:
+        draft.touch(mode=0o600)
+        os.truncate(draft, size)
+        _run("mkfs.ext4", "-q", "-F", f"-b{_BLOCK}", "-m0", str(draft))
+        mount(folder, draft)
+        (folder / "lost+found").rmdir()  # initdb and Docker's copy from the image need an empty folder
+        folder.chmod(mode)
+    except OSError:
+        unmount(folder, draft)
+        draft.unlink(missing_ok=True)
+        raise
+    unmount(folder, draft)
+    draft.rename(image)
+
+
+def mount(folder: Path, image: Path) -> None:
+    """Mount the image afresh, which replays its journal."""
+    unmount(folder, image)
+    folder.mkdir(mode=0o700)
+    _run("mount", "-t", "ext4", "-o", f"loop,{MOUNT_OPTIONS}", str(image), str(folder))
+    if not is_usable(folder):
+        raise OSError(f"{image} was shut down, and another process still uses it")
+
+
+def unmount(folder: Path, image: Path) -> None:
+    """Unmount the image if it is mounted, and remove the mount point unless it has files of its own."""
+    if folder.is_mount():
+        verify(folder, image)
+        _run("umount", str(folder))
+    if folder.exists():
+        folder.rmdir()  # also detaches the copies of the mount in other mount namespaces
+
+
+def verify(folder: Path, image: Path) -> None:
+    with open_verified(folder, image):
+        return
+
+
+def attach(image: Path, link: Path) -> None:
+    """Give the image a loop device unless it has one, and point *link* to it."""
+    if not image.exists():
+        raise OSError("the volume with its image was deleted")
+    devices = _devices(image) or _run("losetup", "--find", "--show", str(image)).split()
+    if link.resolve() != Path(devices[0]):
+        link.unlink(missing_ok=True)
+        link.symlink_to(devices[0])
+
+
+def detach(image: Path, link: Path) -> None:
+    """Free the image's loop device. Fails while it is mounted."""
+    devices = _devices(image)
+    for device in devices:
+        os.close(os.open(device, os.O_RDONLY | os.O_EXCL))
+    link.unlink(missing_ok=True)  # first, because the next owner of the device may be anyone
+    for device in devices:
+        _run("losetup", "--detach", device)
+
+
+def _devices(image: Path) -> list[str]:
+    if not image.exists():  # losetup would compare paths instead, and every helper uses the same one
+        return []
+    return _run("losetup", "--noheadings", "--output=NAME", "--associated", str(image)).split()
+
+
+def fill(folder: Path, image: Path) -> None:
+    """Allocate every free block to a ballast file. That takes no space in the image."""
+    with open_verified(folder, image) as root:
+        ballast = os.open(BALLAST, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o644, dir_fd=root)
+    try:
+        blocks = max(1, os.fstatvfs(ballast).f_bavail)
+        while blocks:
+            try:
+                os.posix_fallocate(ballast, os.fstat(ballast).st_size, blocks * _BLOCK)
+            except OSError as error:
+                if error.errno != errno.ENOSPC:
+                    raise
+                blocks //= 2
+        os.fsync(ballast)  # the disk stays full across a power loss
+    finally:
+        os.close(ballast)
+
+
+def free(folder: Path, image: Path) -> None:
+    """Delete the ballast, if there is any."""
+    with open_verified(folder, image) as root:
+        if BALLAST in os.listdir(root):  # noqa: PTH208 - only the descriptor is verified
+            os.unlink(BALLAST, dir_fd=root)
+            os.fsync(root)
+
+
+def search_path() -> str:
+    return os.pathsep.join((os.environ.get("PATH", os.defpath), "/usr/sbin", "/sbin"))
+
+
+def _run(*argv: str) -> str:
+    done = subprocess.run(argv, env={"PATH": search_path()}, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise OSError(done.stderr.strip() or f"{argv[0]} exited with {done.returncode}")
+    return done.stdout
+
+
+def _shut_down_on_request(folder: Path, image: Path) -> None:
+    """Wait for the request on stdin. If Forge dies first, the disk stays as it is."""
+    verify(folder, image)
+    sys.stdout.write(f"{READY}\n")
+    sys.stdout.flush()
+    if sys.stdin.readline().strip() == SHUT_DOWN:
+        shut_down(folder, image)
+
+
+def main(arguments: list[str]) -> None:
+    """Run one operation in a container that has the image's volume at /image, and the disk at /disk."""
+    image = Path("/image/disk.img")
+    folder = Path("/disk")
+    # Services that share a volume start at the same time.
+    fcntl.flock(os.open(image.parent, os.O_RDONLY), fcntl.LOCK_EX)
+    match arguments:
+        case ["create", link, size]:
+            detach(image, Path(link))
+            create(image, int(size), folder, 0o755)
+        case ["attach", link]:
+            attach(image, Path(link))
+        case ["detach", link]:
+            detach(image, Path(link))
+        case ["fill"]:
+            fill(folder, image)
+        case ["free"]:
+            free(folder, image)
+        case ["shut-down"]:
+            _shut_down_on_request(folder, image)
+        case _:
+            raise OSError(f"unknown operation {arguments}")
+
+
+if __name__ == "__main__":
+    try:
+        main(sys.argv[1:])
+    except OSError as failure:
+        sys.exit(str(failure))

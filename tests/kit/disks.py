@@ -1,0 +1,24 @@
+"""Loop disks for tests."""
+
+import os
+import subprocess
+from contextlib import contextmanager
+
+import pytest
+
+needs_loop_devices = pytest.mark.skipif(
+    not os.access("/dev/loop-control", os.W_OK), reason="this machine gives this user no loop devices"
+)
+
+
+@contextmanager
+def mounted_ext4(folder, features=(), options="defaults"):
+    """Mount a new file system without Forge's code, and yield its image."""
+    image = folder.with_suffix(".img")
+    folder.mkdir()
+    subprocess.run(["mkfs.ext4", "-q", "-b4096", *features, image, "64M"], check=True, capture_output=True)
+    subprocess.run(["mount", "-o", f"loop,{options}", image, folder], check=True)
+    try:
+        yield image
+    finally:
+        subprocess.run(["umount", folder], check=True)
