@@ -6,7 +6,7 @@ The gate raises if a deletion is not allowed. tests/forge/test_delete.py enforce
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 from forge.errors import OperationFailed
 from forge.plan import losses
@@ -34,6 +34,18 @@ def service(live: Observed, context: ApplyContext) -> None:
 def volume(live: Observed, context: ApplyContext) -> None:
     context.gate.check(_of_resource(live, context))
     context.host.remove_volume(live)
+
+
+def unsynced_data(volumes: Collection[Observed], kill: Callable[[], None], context: ApplyContext) -> None:
+    """Let *kill* end the services of named volumes, and discard what they had not synced."""
+    for live in volumes:
+        is_ours = live.owner == context.owner
+        context.gate.check(Deletion(f"the unsynced data of {live.key}", is_ours, holds_data=True))
+    with ExitStack() as stack:
+        switches = [stack.enter_context(context.host.disks.power_switch(live)) for live in volumes]
+        kill()
+        for cut_power in switches:
+            cut_power()
 
 
 def network(live: Observed, context: ApplyContext) -> None:

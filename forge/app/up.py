@@ -92,6 +92,16 @@ def _preflight(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
     for warning in preflight(spec, prepared.plan, prepared.observed, prepared.state, adapters):
         note(f"warning: {warning}")
     _warn_about_ports(prepared, note)
+    _warn_about_sizes(prepared, note)
+
+
+def _warn_about_sizes(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
+    if prepared.partial:
+        return
+    sized = [volume.name for volume in prepared.desired_state.spec.spec.volumes if volume.size]
+    why = prepared.host.disks.why_no_size() if sized else ""
+    if why:
+        note(f"warning: {why}, so `size` does not limit these volumes: {', '.join(sized)}")
 
 
 def _warn_about_ports(prepared: PreparedPlan, note: Callable[[str], None]) -> None:

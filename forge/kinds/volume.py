@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from forge import delete
-from forge.plan.data import DISPOSABLE, KEEP, volume_location
+from forge.plan.data import DISPOSABLE, KEEP, declared_size, volume_location
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
+from forge.plan.resources import DiskResource
 from forge.plan.values import Change, Desired, Key, Observed
 from forge.spec.model import Environment
 
@@ -19,7 +20,7 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
             Key(KIND, volume.name),
             volume_location(volume.name, spec.metadata.name, context),
             KEEP if volume.keep else DISPOSABLE,
-            None,
+            DiskResource(volume.size) if volume.size else None,
             in_place=True,
         )
         for volume in spec.spec.volumes
@@ -27,7 +28,13 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 
 
 def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> str:
-    context.host.ensure_volume(desired.key, desired.name, context.owner)
+    size = declared_size(desired)
+    if not size:
+        context.host.ensure_volume(desired.key, desired.name, context.owner)
+        return desired.name
+    context.host.disks.ensure(desired.key, desired.name, context.owner, size)
+    if observed is not None and observed.size and observed.fingerprint is None:
+        context.host.disks.free(observed)  # the lab that kept it may have gone down during a `disk-full`
     return desired.name
 
 

@@ -9,7 +9,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from forge.plan.interfaces.resource_kind import PlanContext
-from forge.plan.values import Desired, Key, Observed, Owner, Recorded
+from forge.plan.resources import DiskResource
+from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded
 
 KEEP = "keep"
 DISPOSABLE = "disposable"
@@ -33,6 +34,14 @@ def is_named_volume(key: Key) -> bool:
     return key.traits.is_storage and "/" not in key.name
 
 
+def declared_size(volume: Desired) -> int:
+    return volume.resource.size if isinstance(volume.resource, DiskResource) else 0
+
+
+def is_resized(live: Observed, desired: Desired) -> bool:
+    return live.size is not None and live.size != declared_size(desired)
+
+
 def with_retention(
     live: Observed, owner: Owner, desired: Desired | None, record: Recorded | None
 ) -> Observed:
@@ -47,4 +56,6 @@ def with_retention(
     has_our_name = live.owner is not None and live.owner.environment == owner.environment
     if is_claimed and has_our_name:
         live = replace(live, owner=owner)
+    if desired is not None and is_resized(live, desired):
+        live = replace(live, phase=Phase.BROKEN, detail="its size differs from forge.yaml")
     return replace(live, fingerprint=recorded_setting, kept=recorded_setting != DISPOSABLE)

@@ -10,8 +10,8 @@ import posixpath
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from forge.errors import NotOurs
-from forge.plan.data import CACHE_VOLUMES, is_named_volume
+from forge.errors import NotOurs, UsageError
+from forge.plan.data import CACHE_VOLUMES, declared_size, is_named_volume, is_resized
 from forge.plan.kinds import TRAITS
 from forge.plan.resources import ServiceResource
 from forge.plan.restarts import RestartTrigger, with_causes, with_restarts
@@ -30,10 +30,11 @@ def diff(
     """Return one change per resource, KEEP included, that turns *observed* into *desired*.
 
     Only resources labelled with this environment's id are changed or removed. Raises NotOurs, listing every
-    conflict, if a desired name belongs to another owner.
+    conflict, if a desired name belongs to another owner, and UsageError if a volume's size has changed.
     """
     wanted = {d.key: d for d in desired}
     _refuse_foreign(owner, wanted, observed)
+    _refuse_resized(wanted, observed)
     changes = {key: _change(d, observed.get(key), recorded.get(key)) for key, d in wanted.items()}
     for key, live in observed.items():
         if live.owner == owner and key not in wanted:
@@ -120,6 +121,23 @@ def _refuse_foreign(owner: Owner, wanted: Mapping[Key, Desired], observed: Mappi
         changed=False,
         detail=tuple(rest),
     )
+
+
+def _refuse_resized(wanted: Mapping[Key, Desired], observed: Mapping[Key, Observed]) -> None:
+    for key, live in observed.items():
+        if key in wanted and is_resized(live, wanted[key]):
+            asked = _describe_size(declared_size(wanted[key]))
+            raise UsageError(
+                "FG0842",
+                f"cannot change the size of {key}",
+                why=f"it was created with {_describe_size(live.size)}, and forge.yaml gives it {asked}",
+                hint="undo the edit to keep its data, or give the volume a new name to start empty",
+                changed=False,
+            )
+
+
+def _describe_size(size: int | None) -> str:
+    return f"{size / 2**20:.10g} MiB" if size else "no size"
 
 
 def _is_managed(owner: Owner, desired: Desired, live: Observed) -> bool:

@@ -2,7 +2,8 @@
 
 `fault stop` shuts a target down gracefully, `fault kill` sends SIGKILL, `fault pause` freezes its processes
 and `fault partition` cuts a cluster off from the lab network. `fault delay`, `fault loss` and a partition
-of a service, with peers or a direction act on traffic instead (see links.py). Targets are written as:
+of a service, with peers or a direction act on traffic instead (see links.py). `fault power-loss` and
+`fault disk-full` act on a service's named volumes. Targets are written as:
 
     web, service/web                            a service
     east, cluster/east                          a whole cluster
@@ -23,7 +24,7 @@ from forge.plan.impairment import Impairment
 from forge.plan.values import Change, Desired, Key, Need, Verb
 
 KIND: Final = "fault"
-"""Key kind of the action that restores a workload or the network."""
+"""Key kind of the action that restores a workload, a disk or the network."""
 
 OVERDUE_S: Final = 10.0
 """How long a restore may take after a fault's duration before that is reported."""
@@ -36,11 +37,19 @@ class FaultMode(StrEnum):
     PARTITION = "partition"
     DELAY = "delay"
     LOSS = "loss"
+    POWER_LOSS = "power-loss"
+    DISK_FULL = "disk-full"
 
     @property
     def outcome(self) -> str:
         """The state that it leaves its target in."""
-        outcomes = {"pause": "paused", "partition": "partitioned", "delay": "delayed", "loss": "made lossy"}
+        outcomes = {
+            "pause": "paused",
+            "partition": "partitioned",
+            "delay": "delayed",
+            "loss": "made lossy",
+            "disk-full": "filled",
+        }
         return outcomes.get(self, "stopped")
 
 
@@ -141,7 +150,8 @@ class Fault:
     a workload's values before it was scaled down. until: when it ends by itself, in Unix seconds.
 
     A target may have several faults with `traffic`. Their names are MODE[-DIRECTION]:TARGET[:PEERS], such as
-    `delay:east` or `partition-out:east:north,west`.
+    `delay:east` or `partition-out:east:north,west`. A full disk is named `disk-full:SERVICE`, and `volumes`
+    are those that it filled.
     """
 
     name: str
@@ -152,13 +162,16 @@ class Fault:
     generation: int = 0
     until: float | None = None
     traffic: Traffic | None = None
+    volumes: tuple[Key, ...] = ()
 
     @property
     def target(self) -> FaultTarget:
+        if self.mode is FaultMode.DISK_FULL:
+            return FaultTarget(TargetType.SERVICE, self.name.partition(":")[2])
         return parse(str(self.traffic.target) if self.traffic else self.name)
 
     def __str__(self) -> str:
-        return f"fault {self.name}" if self.traffic else f"fault {self.mode} {self.name}"
+        return f"fault {self.name}" if self.traffic or self.volumes else f"fault {self.mode} {self.name}"
 
     def is_overdue(self, now: float) -> bool:
         return self.until is not None and now > self.until + OVERDUE_S
@@ -167,7 +180,8 @@ class Fault:
     def key(self) -> Key:
         """Key of the action that restores the target."""
         target = self.target
-        if target.type is TargetType.WORKLOAD or self.mode is FaultMode.PARTITION or self.traffic:
+        keeps_running = self.mode in (FaultMode.PARTITION, FaultMode.DISK_FULL) or self.traffic
+        if target.type is TargetType.WORKLOAD or keeps_running:
             return Key(KIND, self.name)
         return Key(str(target.type), target.name)
 
@@ -182,7 +196,8 @@ def with_fault(faults: Iterable[Fault], new: Fault) -> tuple[Fault, ...]:
     kept = {fault.name: fault for fault in faults}
     old = kept.get(new.name)
     if old is not None and old.uid == new.uid:
-        new = replace(old, mode=new.mode, until=new.until, traffic=new.traffic)
+        volumes = tuple(dict.fromkeys((*old.volumes, *new.volumes)))
+        new = replace(old, mode=new.mode, until=new.until, traffic=new.traffic, volumes=volumes)
     return (*(f for f in kept.values() if f.name != new.name), new)
 
 
@@ -209,6 +224,10 @@ def faulted_uids(faults: Iterable[Fault]) -> frozenset[str]:
     return frozenset(fault.uid for fault in faults if fault.uid)
 
 
+def services_with_full_disks(faults: Iterable[Fault]) -> list[Key]:
+    return [Key("service", fault.target.name) for fault in faults if fault.mode is FaultMode.DISK_FULL]
+
+
 def with_faults_restored(
     faults: Iterable[Fault], desired: Mapping[Key, Desired], *, partial: bool = False
 ) -> dict[Key, Desired]:
@@ -224,6 +243,8 @@ def with_faults_restored(
         if fault.key.kind != KIND:
             if fault.key in wanted:
                 wanted[fault.key] = replace(wanted[fault.key], start=True)
+        elif fault.mode is FaultMode.DISK_FULL:
+            wanted |= _freeing_space(fault, wanted)
         elif fault.traffic is not None:
             wanted[fault.key] = Desired(fault.key, fault.name, "", None)
             for key in (k for k in wanted if k.kind in ("step", "service")):
@@ -235,6 +256,16 @@ def with_faults_restored(
             wanted[fault.key] = Desired(fault.key, fault.name, "", None, needs=(Need(cluster),))
             for key in (k for k in wanted if k.kind == "step" and k.cluster == cluster.name):
                 wanted[key] = replace(wanted[key], needs=(*wanted[key].needs, Need(fault.key)))
+    return wanted
+
+
+def _freeing_space(fault: Fault, desired: Mapping[Key, Desired]) -> dict[Key, Desired]:
+    """Free a full disk after it is mounted, and before the services that use it start."""
+    mounted = tuple(Need(volume) for volume in fault.volumes if volume in desired)
+    wanted = {fault.key: Desired(fault.key, fault.name, "", None, needs=mounted)}
+    for key, one in desired.items():
+        if key.kind == "service" and any(need in mounted for need in one.needs):
+            wanted[key] = replace(one, needs=(*one.needs, Need(fault.key)))
     return wanted
 
 

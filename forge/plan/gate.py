@@ -18,7 +18,8 @@ DOWN: Final = "down"
 GC: Final = "gc"
 CLUSTER_DELETE: Final = "cluster delete"
 CACHE_CLEAR: Final = "cache clear"
-_EXIST_TO_DELETE: Final = frozenset({DOWN, GC, CLUSTER_DELETE, CACHE_CLEAR})
+POWER_LOSS: Final = "fault power-loss"
+_EXIST_TO_DELETE: Final = frozenset({DOWN, GC, CLUSTER_DELETE, CACHE_CLEAR, POWER_LOSS})
 
 
 @dataclass(frozen=True, slots=True)

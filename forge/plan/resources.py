@@ -229,7 +229,14 @@ class ServiceResource:
         return tuple(port for port in self.ports if port.protocol == "tcp")
 
 
-Resource = NetworkResource | ImageResource | ServiceResource
+@dataclass(frozen=True, slots=True)
+class DiskResource:
+    """A named volume with a size, in bytes."""
+
+    size: int
+
+
+Resource = NetworkResource | ImageResource | ServiceResource | DiskResource
 
 
 class Driver(StrEnum):

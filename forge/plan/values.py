@@ -155,6 +155,7 @@ class Observed:
     mount path -> engine volume. needs_lab: removing it takes the rest of the lab, because it is a step with
     an undo command, or a cluster whose kubeconfig a step writes. unpaused: the processes of a paused
     service that run nevertheless.
+    size: of a named volume, in bytes; 0 if it has none, and None if this host could not give it one.
     """
 
     key: Key
@@ -173,6 +174,7 @@ class Observed:
     volumes: Mapping[str, str] = field(default_factory=dict)
     needs_lab: bool = False
     unpaused: int = 0
+    size: int | None = None
 
 
 class RecordPhase(StrEnum):

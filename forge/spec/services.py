@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Mapping
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import BeforeValidator, Field, GetJsonSchemaHandler, model_validator
+from pydantic import AfterValidator, BeforeValidator, Field, GetJsonSchemaHandler, model_validator
 from pydantic.json_schema import JsonSchemaValue
 from pydantic_core import CoreSchema
 
@@ -66,6 +66,14 @@ def _bytes(value: object) -> object:
 
 
 _SIZE = Annotated[Integer, Field(ge=1, le=2**50), BeforeValidator(_bytes, json_schema_input_type=str | int)]
+
+
+def _disk_size(size: int) -> int:
+    if size < 16 * 2**20:  # room for ext4 and its journal
+        raise field_error(
+            "FG0104", "a volume's size must be at least 16m", "write it with a unit, such as 256m"
+        )
+    return size
 
 
 def _or_string(schema: JsonSchemaValue, handler: GetJsonSchemaHandler, description: str) -> JsonSchemaValue:
@@ -140,6 +148,11 @@ class NamedVolume(SpecModel):
 
     name: Label = Field(description="Name, unique in the file. On the engine it is <environment>_<name>.")
     keep: Flag = Field(default=False, description="Whether it outlives `down`, for the next `up` to reuse.")
+    size: Annotated[_SIZE, AfterValidator(_disk_size)] | None = Field(
+        default=None,
+        description="Makes it an ext4 disk of this size, such as 256m or 1g, for `fault power-loss` and "
+        "`fault disk-full`. At least 16m, and fixed once it exists. Needs a rootful engine, or root.",
+    )
 
 
 class Volume(SpecModel):

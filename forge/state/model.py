@@ -248,6 +248,7 @@ def _fault_json(fault: Fault) -> dict[str, Any]:
         "generation": fault.generation,
         **({"until": fault.until} if fault.until is not None else {}),
         **({"traffic": _traffic_json(fault.traffic)} if fault.traffic else {}),
+        **({"volumes": [key.name for key in fault.volumes]} if fault.volumes else {}),
     }
 
 
@@ -270,8 +271,17 @@ def _fault(value: Mapping[str, Any]) -> Fault:
     traffic = _traffic(value["traffic"]) if "traffic" in value else None
     _ = parse(str(traffic.target) if traffic else name)  # raises ValueError for an invalid name
     until = float(value["until"]) if "until" in value else None
+    volumes = tuple(Key("volume", str(volume)) for volume in value.get("volumes", ()))
     return Fault(
-        name, how, at, int(value["replicas"]), str(value["uid"]), int(value["generation"]), until, traffic
+        name,
+        how,
+        at,
+        int(value["replicas"]),
+        str(value["uid"]),
+        int(value["generation"]),
+        until,
+        traffic,
+        volumes,
     )
 
 

@@ -11,7 +11,7 @@ from forge.plan.gate import Deletion, DeletionGate
 
 ROOT = Path(forge.__file__).parent
 ABOVE_THE_ADAPTERS = ("api", "app", "cli", "kinds", "plan", "render", "spec", "stack", "ui")
-DELETING = {"remove", "delete", "rmtree", "unlink"} | {
+DELETING = {"remove", "delete", "rmtree", "unlink", "power_switch"} | {
     f"remove_{x}" for x in ("service", "volume", "network")
 }
 EXEMPT = {

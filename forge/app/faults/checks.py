@@ -10,6 +10,7 @@ from forge.app.up import DEFAULTS, RunOptions
 from forge.errors import ForgeError
 from forge.plan import links
 from forge.plan.crashes import ServiceRun
+from forge.plan.faults import services_with_full_disks
 from forge.plan.values import Key, Phase
 
 
@@ -49,6 +50,7 @@ def service_runs(lab: Lab) -> dict[str, ServiceRun]:
     for seen in (services.state, lab.store.read() or services.state):  # a fault may begin or end meanwhile
         held.update(key for key, record in seen.resources.items() if record.stopped)
         held.update(fault.key for fault in seen.faults)
+        held.update(services_with_full_disks(seen.faults))
     has_completed = any(live.phase is Phase.COMPLETED for live in services.live.values())
     servers = _servers(lab) if has_completed else set()
     return {name: ServiceRun(live, live.key in held, name in servers) for name, live in services.live.items()}

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 
-from forge.app.faults import timer, workloads
+from forge.app.faults import disks, timer, workloads
 from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions, check_duration, impairment_of
 from forge.app.faults.restore import end_faults
 from forge.app.faults.targets import FaultContext, network_injections, parse_target, whole_injections
@@ -38,7 +38,7 @@ def missing_modules(lab: Lab, request: RunOptions = DEFAULTS) -> frozenset[str]:
     return host.missing_modules(tool_images(lab.load().environment)) or frozenset()
 
 
-def inject(  # noqa: PLR0913 - the options of six commands
+def inject(  # noqa: PLR0913 - the options of every fault command
     lab: Lab,
     names: Sequence[str],
     how: FaultMode,
@@ -55,15 +55,19 @@ def inject(  # noqa: PLR0913 - the options of six commands
 
     With *duration_s*, a background process restores them that long after the last one took effect.
 
-    Raises UsageError FG0780, FG0781, FG0783 or FG0826 or ToolMissing FG0795 or FG0825 before any change,
-    Unhealthy FG0782, or LockHeld. Faults injected before a failure stay active.
+    Raises UsageError FG0780, FG0781, FG0783, FG0826 or FG0840 or ToolMissing FG0795 or FG0825 before any
+    change, Unhealthy FG0782, OperationFailed FG0841, or LockHeld. Faults injected before a failure stay.
     """
     command = f"praxis-forge fault {how}"
     impairment = impairment_of(how, traffic)
     check_duration(how, duration_s)
     limit = Deadline(cancel, timeout_s)
     with _locked_context(lab, command, listener, limit, grace_s, request) as context:
-        if impairment is None:
+        if how is FaultMode.POWER_LOSS:
+            injections = disks.power_loss_injections(context, names)
+        elif how is FaultMode.DISK_FULL:
+            injections = disks.disk_full_injections(context, names)
+        elif impairment is None:
             injections = whole_injections(lab, context, names, how)
         else:
             injections = network_injections(lab, context, names, how, traffic, impairment)

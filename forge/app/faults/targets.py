@@ -81,7 +81,7 @@ def whole_injections(
     injections = []
     for name in dict.fromkeys(names):
         is_cut = how is FaultMode.PARTITION and parse_target(name).type is not TargetType.WORKLOAD
-        if is_cut and _recorded_key(context, name).kind == TargetType.SERVICE:
+        if is_cut and recorded_key(context, name).kind == TargetType.SERVICE:
             services.append(name)
         else:
             injections.append(prepare_injection(context, name, how))
@@ -95,7 +95,7 @@ def prepare_injection(context: FaultContext, name: str, how: FaultMode) -> Injec
     target = parse_target(name)
     if target.type is TargetType.WORKLOAD:
         return _workload_injection(context, target, how)
-    key = _recorded_key(context, name)
+    key = recorded_key(context, name)
     if key.kind == TargetType.SERVICE:
         return _service_injection(context, key, how)
     return _cluster_injection(context, key, how)
@@ -119,7 +119,7 @@ def network_injections(
     ]
     ends = sorted(state.resources.keys() & ends)
     targets, peers = (
-        sorted({_recorded_key(context, name) for name in side}) for side in (names, options.peers)
+        sorted({recorded_key(context, name) for name in side}) for side in (names, options.peers)
     )
     asked = (Traffic(target, tuple(peers), options.direction, impairment) for target in targets)
     new = [network_fault(how, traffic, ends, now()) for traffic in asked]
@@ -144,12 +144,12 @@ def network_injections(
     return [(fault, act) for fault in new]
 
 
-def _recorded_key(context: FaultContext, name: str) -> Key:
+def recorded_key(context: FaultContext, name: str) -> Key:
     """Find a service or cluster. Raises UsageError FG0780, or FG0783 for a workload."""
     target = parse_target(name)
     if target.type is TargetType.WORKLOAD:
         why = "faults of the network lie between clusters and services"
-        raise _unsupported(f"cannot impair the traffic of {name}", why, f"name its cluster, {target.cluster}")
+        raise refusal(f"cannot impair the traffic of {name}", why, f"name its cluster, {target.cluster}")
     parts = (TargetType.SERVICE, TargetType.CLUSTER) if target.type is TargetType.EITHER else (target.type,)
     keys = [
         Key(part.value, target.name)
@@ -188,17 +188,17 @@ def _check_supported(context: FaultContext, name: str, how: FaultMode) -> None:
     is_cluster = parse(name).type is TargetType.CLUSTER
     if how is FaultMode.PARTITION and not is_cluster:
         hint = f"name its cluster, or run `praxis-forge fault pause {name}`"
-        raise _unsupported(f"cannot partition {name}", "only a cluster or a service can be cut off", hint)
+        raise refusal(f"cannot partition {name}", "only a cluster or a service can be cut off", hint)
     if how is FaultMode.PAUSE and is_cluster:
         hint = f"run `praxis-forge fault partition {name}`, or pause individual workloads"
-        raise _unsupported(f"cannot pause {name}", "`fault pause` supports only services and workloads", hint)
+        raise refusal(f"cannot pause {name}", "`fault pause` supports only services and workloads", hint)
     for fault in context.state.faults:
         if fault.name == name and fault.mode.outcome != how.outcome:
             why = f"it is {fault.mode.outcome} by `fault {fault.mode}`"
-            raise _unsupported(f"cannot {how} {name}", why, f"run `praxis-forge fault restore {name}` first")
+            raise refusal(f"cannot {how} {name}", why, f"run `praxis-forge fault restore {name}` first")
 
 
-def _unsupported(what: str, why: str, hint: str) -> UsageError:
+def refusal(what: str, why: str, hint: str) -> UsageError:
     return UsageError("FG0783", what, why=why, hint=hint, changed=False)
 
 
@@ -209,7 +209,7 @@ def _service_injection(context: FaultContext, key: Key, how: FaultMode) -> Injec
     runs = instance is not None and instance.phase in live
     is_repeated = how is not FaultMode.PAUSE or (instance is not None and instance.detail == PAUSED)
     if not runs and not (is_repeated and _has_fault(context, str(key))):
-        raise _not_running(
+        raise not_running(
             str(key), f"it is {instance.phase}" if instance is not None else "it does not exist"
         )
 
@@ -236,7 +236,7 @@ def _cluster_injection(context: FaultContext, key: Key, how: FaultMode) -> Injec
     recorded = {key: context.state.resources[key]}
     live = context.adapters.clusters.observe(context.state.owner, {}, recorded).get(key)
     if live is None or (live.phase is not Phase.RUNNING and not _has_fault(context, str(key))):
-        raise _not_running(str(key), "it does not exist" if live is None else f"it is {live.phase}")
+        raise not_running(str(key), "it does not exist" if live is None else f"it is {live.phase}")
     if live.kept:
         raise UsageError(
             "FG0783",
@@ -266,10 +266,10 @@ def _workload_injection(context: FaultContext, target: FaultTarget, how: FaultMo
     _check_supported(context, name, how)
     if how is FaultMode.PAUSE and context.adapters.clusters.driver(target.cluster) is Driver.EXISTING:
         why = f"{target.cluster} is an existing cluster, whose nodes Forge cannot reach"
-        raise _unsupported(f"cannot pause {name}", why, "stop or kill the workload instead")
+        raise refusal(f"cannot pause {name}", why, "stop or kill the workload instead")
     count = workloads.replicas(instance)
     if not count and not _has_fault(context, name):
-        raise _not_running(name, "it has 0 replicas")
+        raise not_running(name, "it has 0 replicas")
 
     def act(fault: Fault) -> None:
         workloads.inject(fault, context.apply_context(name))
@@ -311,7 +311,7 @@ def _namespaces(state: State, target: FaultTarget) -> list[str]:
     return sorted(spaces)
 
 
-def _not_running(name: str, why: str) -> UsageError:
+def not_running(name: str, why: str) -> UsageError:
     return UsageError(
         "FG0781",
         f"cannot inject a fault into {name}",

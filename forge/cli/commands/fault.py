@@ -33,6 +33,10 @@ Ends = Annotated[
     list[str],
     Argument(metavar="NAME", help="Clusters or services.", autocompletion=names_of("service", "cluster")),
 ]
+Services = Annotated[
+    list[str],
+    Argument(metavar="SERVICE", help="Services with a named volume.", autocompletion=names_of("service")),
+]
 Peers = Annotated[
     list[str] | None,
     Option(
@@ -208,6 +212,40 @@ def loss(
       praxis-forge fault loss east --percent 5
     """
     _inject(flags, names, "loss", timeout, duration, traffic=_traffic(peers, direction, loss=percent / 100))
+
+
+@app.command("power-loss")
+@global_flags(*LAB, "output", "lock_timeout")
+def power_loss(
+    flags: GlobalFlags, *, names: Services, duration: Duration = None, timeout: Timeout = TIMEOUT_S
+) -> None:
+    """Kill services, and discard what they have not synced.
+
+    They stay down until `fault restore`. Only named volumes lose data, and no restore brings it back.
+    On Docker, each needs a `size`.
+
+    \b
+    Examples:
+      praxis-forge fault power-loss db
+      praxis-forge fault power-loss n1 n2 n3 --for 5s
+    """
+    _inject(flags, names, "power-loss", timeout, duration)
+
+
+@app.command("disk-full")
+@global_flags(*LAB, "output", "lock_timeout")
+def disk_full(
+    flags: GlobalFlags, *, names: Services, duration: Duration = None, timeout: Timeout = TIMEOUT_S
+) -> None:
+    """Fill the volumes of services until `fault restore`.
+
+    Only named volumes with a `size` are filled. Writes that need a new block fail with ENOSPC.
+
+    \b
+    Examples:
+      praxis-forge fault disk-full db --for 30s
+    """
+    _inject(flags, names, "disk-full", timeout, duration)
 
 
 def _traffic(peers: list[str] | None, direction: str, **values: float) -> TrafficOptions:

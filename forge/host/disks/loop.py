@@ -180,7 +180,8 @@ def search_path() -> str:
 
 
 def _run(*argv: str) -> str:
-    done = subprocess.run(argv, env={"PATH": search_path()}, capture_output=True, text=True, check=False)
+    environ = {**os.environ, "PATH": search_path()}
+    done = subprocess.run(argv, env=environ, capture_output=True, text=True, check=False)
     if done.returncode:
         raise OSError(done.stderr.strip() or f"{argv[0]} exited with {done.returncode}")
     return done.stdout

@@ -29,6 +29,7 @@ from forge.embedded.process.spec import ProcessStatus
 from forge.errors import ForgeError, OperationFailed, ToolMissing
 from forge.host import written_files
 from forge.host.embedded import commands, conflicts, processes, subnet_claims
+from forge.host.embedded.disks import EmbeddedDisks
 from forge.host.system import host_network, probe
 from forge.plan.interfaces.host import LogLine, NetworkUsage, ServiceCommand
 from forge.plan.interfaces.progress import Cancel, Progress
@@ -49,6 +50,7 @@ class EmbeddedHost:
         self._supervisor_dir = self._runtime / ".supervisor"
         self._registry = registry or subnet_claims.registry_dir(os.environ, self._state_dir)
         self._client = SupervisorClient(self._supervisor_dir)
+        self.disks = EmbeddedDisks(self._state_dir)
 
     @property
     def _settings(self) -> processes.HostSettings:
@@ -95,8 +97,8 @@ class EmbeddedHost:
         images = self._images()
         found |= {key: _image(key, name) for key, name in wanted.items() if name in images}
         for key, path in wanted.items():
-            if key.kind == "volume" and Path(path).parent.parent == self._state_dir and Path(path).is_dir():
-                found[key] = Observed(key, owner, None, Phase.PRESENT, id=path)
+            if key.kind == "volume" and (volume := self.disks.observe(key, path, owner)):
+                found[key] = volume
         for status in self._client.statuses():
             service = _observe_service(status)
             if service.key.kind != "service":
@@ -155,6 +157,7 @@ class EmbeddedHost:
             raise OperationFailed("FG0517", f"cannot create {key}", why=str(error)) from error
 
     def remove_volume(self, observed: Observed) -> None:
+        self.disks.remove_image(observed)
         try:
             if Path(observed.id).exists():
                 shutil.rmtree(observed.id)
@@ -267,6 +270,7 @@ class EmbeddedHost:
         self._client.halt()
 
     def close(self, owner: Owner) -> None:
+        self.disks.unmount_all()
         ours = (
             c for c in subnet_claims.list_claims(self._registry) if c.environment_id == owner.environment_id
         )

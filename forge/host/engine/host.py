@@ -16,6 +16,7 @@ from forge.errors import ForgeError, OperationFailed
 from forge.host.engine import containers, health, kernel, labels, logs, networks, remote, volumes
 from forge.host.engine.client import Engine
 from forge.host.engine.create_args import HostUser
+from forge.host.engine.disks import EngineDisks
 from forge.host.engine.models import ContainerInfo
 from forge.host.engine.observed import infer_podman_status, match_keys, observe_network, observe_service
 from forge.host.engine.ports import find_holders
@@ -37,6 +38,7 @@ class ContainerHost:
         self._inspected: dict[str, tuple[float, ContainerInfo]] = {}
         self._state_dir = state_dir
         self._engine = engine
+        self.disks = EngineDisks(engine, lambda: self._is_rootless)
 
     @property
     def runtime(self) -> str:
@@ -75,7 +77,10 @@ class ContainerHost:
         for key, container in match_keys("service", listing.result(), owner, wanted).items():
             current = self._with_current_image(container, image_ids.values(), manifest_digest)
             found[key] = self._observe_service(key, current, {network.id for network in all_networks})
-        return found | {v.key: v for v in volumes.observe(stored.result(), listing.result(), owner, wanted)}
+        for volume in volumes.observe(stored.result(), listing.result(), owner, wanted):
+            cannot_have_size = volume.size == 0 and self.disks.why_no_size()
+            found[volume.key] = replace(volume, size=None) if cannot_have_size else volume
+        return found
 
     def _with_current_image(
         self,
@@ -114,6 +119,8 @@ class ContainerHost:
         volumes.ensure(self._engine, key, name, owner)
 
     def remove_volume(self, observed: Observed) -> None:
+        if observed.size:
+            self.disks.detach(observed.id)
         volumes.remove(self._engine, observed.id)
 
     def create_service(
@@ -122,6 +129,7 @@ class ContainerHost:
         self._state_dir.mkdir(parents=True, exist_ok=True)
         rootless = self.runtime if os.geteuid() and self._is_rootless else None
         host_user = HostUser.of(os.geteuid(), os.getegid(), self._state_dir.stat().st_gid, rootless)
+        self.disks.attach([mount.source for mount in wanted.mounts if mount.volume])
         return containers.create(self._engine, key, wanted, owner, fingerprint, host_user, cancel)
 
     @cached_property
@@ -131,9 +139,11 @@ class ContainerHost:
         return "name=rootless" in self._engine.info("{{.SecurityOptions}}")
 
     def start_service(self, observed: Observed, wanted: ServiceResource) -> None:
+        self.disks.attach(observed.volumes.values())
         containers.start(self._engine, observed, wanted)
 
     def resume_service(self, observed: Observed) -> None:
+        self.disks.attach(observed.volumes.values())
         containers.resume(self._engine, observed)
 
     def written_files(self, observed: Observed) -> Collection[str]:
@@ -201,4 +211,4 @@ class ContainerHost:
         """Do nothing: Forge does not own the engine."""
 
     def close(self, owner: Owner) -> None:
-        """Do nothing: Forge does not own the engine."""
+        self.disks.detach_kept(owner)

@@ -14,6 +14,8 @@ RESOURCE = PREFIX + "resource"
 SPEC_HASH = PREFIX + "spec-hash"
 DATA_IN = PREFIX + "data-in"
 PART_OF = PREFIX + "part-of"
+SIZE = PREFIX + "size"
+DEVICE = PREFIX + "device"
 RESTART_POLICY = PREFIX + "restart"
 CACHED_IMAGES = PREFIX + "cached-images"
 

@@ -24,13 +24,14 @@ from forge.host.engine.labels import (
     ENVIRONMENT_ID,
     MANAGED,
     PART_OF,
+    SIZE,
     Labels,
     key_of,
     owner_of,
     resource_labels,
 )
 from forge.host.engine.models import ContainerInfo
-from forge.plan.data import image_volume_key
+from forge.plan.data import image_volume_key, is_named_volume
 from forge.plan.resources import Mount, ServiceResource
 from forge.plan.values import Key, Observed, Owner, Phase
 
@@ -49,7 +50,10 @@ def observe(
             continue
         is_ours = labels.get(ENVIRONMENT_ID) == owner.environment_id
         if key := keys.get(name) or (key_of(labels) if is_ours else None):
-            yield Observed(key, owner if is_ours else owner_of(labels), None, Phase.PRESENT, id=name)
+            size = int(labels.get(SIZE, 0)) if is_named_volume(key) else None
+            yield Observed(
+                key, owner if is_ours else owner_of(labels), None, Phase.PRESENT, id=name, size=size
+            )
     for container in containers:
         for key, name in _anonymous(container):
             if name not in parts:
@@ -84,8 +88,16 @@ def _ensure(engine: Engine, name: str, labels: Labels, data_in: str | None, what
 def _ensure_part(engine: Engine, whole: str, path: str, owner: Owner, data_in: str | None = None) -> str:
     """Create the volume for a *path* inside a named one. It has no key, so it is no resource of its own."""
     name = _part_name(whole, path)
-    labels = {MANAGED: "true", ENVIRONMENT_ID: owner.environment_id, PART_OF: whole}
-    return _ensure(engine, name, labels, data_in, f"the part {path} of volume {whole}")
+    return _ensure(engine, name, _part_labels(whole, owner), data_in, f"the part {path} of volume {whole}")
+
+
+def ensure_companion(engine: Engine, name: str, whole: str, owner: Owner) -> None:
+    """Create a volume that is kept and deleted with a named one."""
+    _ensure(engine, name, _part_labels(whole, owner), None, f"volume {name}")
+
+
+def _part_labels(whole: str, owner: Owner) -> Labels:
+    return {MANAGED: "true", ENVIRONMENT_ID: owner.environment_id, PART_OF: whole}
 
 
 def _part_name(whole: str, path: str) -> str:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from forge.errors import ForgeError
+from forge.plan.interfaces.disks import Disks
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import (
     HealthCheck,
@@ -77,6 +78,11 @@ class Host(Protocol):
     @property
     def runtime(self) -> str:
         """The runtime's name, such as `docker` or `embedded`."""
+        ...
+
+    @property
+    def disks(self) -> Disks:
+        """The storage behind its named volumes."""
         ...
 
     def describe(self) -> str:

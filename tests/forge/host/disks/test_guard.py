@@ -55,6 +55,8 @@ def test_a_new_file_at_the_images_path_is_refused(disk):
 def test_the_only_shutdown_call_gets_the_verified_descriptor():
     source = Path(loop.__file__).read_text()
     blocks = [ast.unparse(node) for node in ast.walk(ast.parse(source)) if isinstance(node, ast.With)]
-    guarded = "with open_verified(folder, image) as descriptor:\n    fcntl.ioctl(descriptor, _EXT4_IOC_SHUTDOWN"
+    guarded = (
+        "with open_verified(folder, image) as descriptor:\n    fcntl.ioctl(descriptor, _EXT4_IOC_SHUTDOWN"
+    )
     assert any(block.startswith(guarded) for block in blocks)
     assert source.count("_EXT4_IOC_SHUTDOWN") == 2

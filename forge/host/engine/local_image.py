@@ -1,0 +1,47 @@
+"""Pack this machine's programs as an image's files, so that Forge's helper images need no registry."""
+
+from __future__ import annotations
+
+import io
+import os
+import re
+import shutil
+import sys
+import tarfile
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Final
+
+from forge.host import command
+
+_LDD_S: Final = 30.0
+
+
+def program_files(programs: Sequence[str], others: Iterable[Path] = ()) -> dict[str, Path]:
+    """Return the files and their libraries, by their path in the image. Empty if a program is missing.
+
+    *programs* go to /bin, and *others* keep their paths.
+    """
+    search = os.pathsep.join((os.environ.get("PATH", ""), "/usr/sbin", "/sbin", "/bin"))
+    found = {name: shutil.which(name, path=search) for name in (*programs, "ldd")}
+    if sys.platform != "linux" or not all(found.values()):
+        return {}
+    files = {f"/bin/{name}": Path(str(found[name])) for name in programs}
+    files |= {str(path): path for path in others}
+    with command.start([str(found["ldd"]), *map(str, files.values())], os.environ, None) as running:
+        listing = running.output(timeout_s=_LDD_S).out
+    for library in re.findall(r"(/\S+) \(0x", listing):
+        files[os.path.normpath(library)] = Path(library)
+    return files
+
+
+def archive(files: dict[str, Path]) -> bytes:
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w:gz", compresslevel=1) as tar:
+        for name, path in files.items():
+            data = path.read_bytes()
+            entry = tarfile.TarInfo(name.lstrip("/"))
+            entry.size = len(data)
+            entry.mode = 0o755
+            tar.addfile(entry, io.BytesIO(data))
+    return buffer.getvalue()

@@ -1,0 +1,48 @@
+"""Interface to the storage behind named volumes. A volume with a size is a disk: a file system of its own."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from contextlib import AbstractContextManager
+from typing import Protocol
+
+from forge.plan.values import Key, Observed, Owner
+
+
+class Disks(Protocol):
+    """Operations raise OperationFailed FG0841."""
+
+    def why_no_size(self) -> str:
+        """Return why this host cannot make disks, or ""."""
+        ...
+
+    def ensure(self, key: Key, name: str, owner: Owner, size: int) -> None:
+        """Create a disk of *size* bytes unless the volume exists. Without disks, create a plain volume."""
+        ...
+
+    def mounted_by(self, service: Observed) -> Collection[str]:
+        """Return the ids of the volumes that a service mounts."""
+        ...
+
+    def why_bypassed(self, volume: Observed, service: Observed) -> str:
+        """Return why some of what the service writes below its mount is stored elsewhere, or ""."""
+        ...
+
+    def why_no_power_loss(self, volume: Observed) -> str:
+        """Return why the volume cannot lose its unsynced data, or ""."""
+        ...
+
+    def power_switch(self, volume: Observed) -> AbstractContextManager[Callable[[], None]]:
+        """Keep the volume from being flushed when its services die, and yield the call that cuts its power.
+
+        Make that call only once they are dead. They can start again after the block.
+        """
+        ...
+
+    def fill(self, volume: Observed) -> None:
+        """Take all of a disk's free space."""
+        ...
+
+    def free(self, volume: Observed) -> None:
+        """Give back what `fill` took, if anything."""
+        ...
