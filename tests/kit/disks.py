@@ -22,3 +22,9 @@ def mounted_ext4(folder, features=(), options="defaults"):
         yield image
     finally:
         subprocess.run(["umount", folder], check=True)
+
+
+def require_ext4(folder):
+    found = subprocess.check_output(["findmnt", "-no", "FSTYPE", "-T", folder], text=True).split()[-1]
+    if found != "ext4":
+        pytest.skip(f"this machine keeps temporary files on {found}, not on ext4")

@@ -16,7 +16,10 @@ from forge.plan.gate import POWER_LOSS, DeletionGate
 from forge.plan.values import PAUSED, Key, Observed, Phase
 from forge.threads import parallel_map
 
-PARTIAL_LOSS = "lost only blocks that were never written; unsynced overwrites, renames and deletions survive"
+_PARTIAL_LOSS = (
+    "is a folder and not a disk, so only its unsynced new blocks were lost, and now read as zeros; "
+    "unsynced overwrites, renames and deletions survive"
+)
 
 
 def power_loss_injections(context: FaultContext, names: Sequence[str]) -> list[Injection]:
@@ -50,7 +53,7 @@ def power_loss_injections(context: FaultContext, names: Sequence[str]) -> list[I
         delete.unsynced_data(list(volumes.values()), kill_all, applying)
         for volume in volumes.values():
             if not volume.size:
-                context.note(f"warning: {volume.key} is a folder and not a disk, so it {PARTIAL_LOSS}")
+                context.note(f"warning: {volume.key} {_PARTIAL_LOSS}")
 
     return [(Fault(str(service.key), how, now()), act) for service in services]
 

@@ -125,8 +125,6 @@ def verify(folder: Path, image: Path) -> None:
 
 def attach(image: Path, link: Path) -> None:
     """Give the image a loop device unless it has one, and point *link* to it."""
-    if not image.exists():
-        raise OSError("the volume with its image was deleted")
     devices = _devices(image) or _run("losetup", "--find", "--show", str(image)).split()
     if link.resolve() != Path(devices[0]):
         link.unlink(missing_ok=True)

@@ -59,13 +59,19 @@ class EngineDisks:
         """Give the disks among these volumes their loop devices, before a container mounts them."""
         for name in names:
             device = self._device(name)
-            if device:
-                self._run(f"cannot attach volume {name}", name, "attach", device)
+            if not device:
+                continue
+            what = f"cannot attach volume {name}"
+            if self._engine.volume(_store(name)) is None:
+                why = f"its data was in the volume {_store(name)}, which has been deleted"
+                hint = "give the volume a new name in forge.yaml to start empty"
+                raise OperationFailed("FG0841", what, why=why, hint=hint)
+            self._run(what, name, "attach", device)
 
     def detach(self, name: str) -> None:
         """Free the volume's loop device, if it is a disk."""
         device = self._device(name)
-        if device:
+        if device and self._engine.volume(_store(name)) is not None:
             self._run(f"cannot detach volume {name}", name, "detach", device)
 
     def detach_kept(self, owner: Owner) -> None:

@@ -1,0 +1,224 @@
+"""`fault power-loss`, `fault disk-full` and a volume's `size`, on real disks of each runtime."""
+
+import os
+import secrets
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.kit.disks import needs_loop_devices, require_ext4
+from tests.kit.forked_forge import ForkedForge, UserForge
+from tests.kit.images import import_tree, python_image, python_tree
+from tests.kit.podman_engine import podman  # noqa: F401 - a fixture
+from tests.kit.processes import eventually
+
+LAB = """
+apiVersion: forge.praxis.dev/v1alpha1
+kind: Environment
+metadata: {name: NAME}
+spec:
+  runtime: {}
+  images: [{name: "localhost/python:disks", process: []}]
+  volumes:
+    - {name: data, size: 32m}
+    - {name: plain}
+  services:
+    - name: a
+      <<: &service
+        image: localhost/python:disks
+        args: [python3, /app/server.py, /data/crash]
+        restart: "no"
+        volumes: ["./app:/app:ro", {name: data, target: /data}]
+    - {name: b, <<: *service, autoStart: false}
+    - {name: unsized, <<: *service, autoStart: false, volumes: ["./app:/app:ro", {name: plain, target: /data}]}
+    - {name: bare, <<: *service, autoStart: false, volumes: ["./app:/app:ro", "./app:/data"]}
+"""
+SERVER = """
+import os, signal, sys, time
+signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+while not os.path.exists(sys.argv[1]):
+    time.sleep(0.05)
+os.unlink(sys.argv[1])
+sys.exit(1)
+"""
+WRITE_SYNCED = "f = os.open('synced', os.O_CREAT | os.O_WRONLY); os.write(f, b'old'); os.fsync(f)"
+GROW = "open('more', 'ab', 0).write(bytes(4096))"
+
+ON_EMBEDDED = pytest.param("embedded", marks=[pytest.mark.slow, needs_loop_devices])
+ON_DOCKER = pytest.param("docker", marks=[pytest.mark.docker, needs_loop_devices])
+ON_ENGINES_LONG = [
+    pytest.param(name, marks=[pytest.mark.docker, pytest.mark.long, needs_loop_devices])
+    for name in ("docker", "podman")
+]
+everywhere = pytest.mark.parametrize("forge", [ON_EMBEDDED, *ON_ENGINES_LONG], indirect=True)
+
+
+@pytest.fixture
+def forge(request, tmp_path):
+    """A lab that is not up yet. Docker and `rootless` are used by a user other than root."""
+    runtime = request.param.replace("rootless", "embedded")
+    name = f"disks{secrets.token_hex(4)}"
+    folder = tmp_path / name
+    (folder / "app").mkdir(parents=True)
+    (folder / "app/server.py").write_text(SERVER)
+    (folder / "forge.yaml").write_text(LAB.replace("NAME", name))
+    env = {"FORGE_RUNTIME": runtime, "XDG_STATE_HOME": str(tmp_path / "xdg")}
+    if runtime != "embedded":
+        engine = request.getfixturevalue(runtime)
+        python_image(engine, "localhost/python:disks")
+        env |= engine.environ()
+    as_user = request.param in ("docker", "rootless") and os.geteuid() == 0
+    forge = (UserForge if as_user else ForkedForge)(folder, env, timeout_s=180)
+    yield forge
+    forge("down")
+    assert not (folder / ".forge/volumes").exists()
+    if runtime != "embedded":
+        assert name not in engine.run("volume", "ls")
+
+
+def run(forge, code, service="a", check=0):
+    """Run Python in the service's data directory, and return what it printed."""
+    program = f"import os; os.chdir('/data'); {code}"
+    done = forge("service", "exec", service, "--", "python3", "-c", program, check=check)
+    return (done.stderr if check else done.stdout).strip()
+
+
+def edit(forge, old, new):
+    config = forge.folder / "forge.yaml"
+    assert old in config.read_text()
+    config.write_text(config.read_text().replace(old, new, 1))
+
+
+def faults(forge):
+    return {fault["name"]: fault["how"] for fault in forge.data("fault", "list")["faults"]}
+
+
+def attached_images():
+    """Map each loop device's number to the inode of its file."""
+    listed = subprocess.check_output(["losetup", "-nO", "NAME,BACK-INO"], text=True)
+    return {Path(name).stat().st_rdev: inode for name, inode in map(str.split, listed.splitlines())}
+
+
+@pytest.mark.parametrize("forge", [ON_EMBEDDED, ON_DOCKER, ON_ENGINES_LONG[1]], indirect=True)
+def test_a_power_loss_keeps_exactly_what_was_synced(forge):
+    forge("up")
+    unsynced = "os.pwrite(f, b'new', 0); os.rename('synced', 'renamed'); open('other', 'wb', 0).write(b'x')"
+    run(forge, f"{WRITE_SYNCED}; {unsynced}")
+    assert "warning" not in forge("fault", "power-loss", "a").stderr
+    assert faults(forge) == {"service/a": "power-loss"}
+    forge("fault", "restore", "a")
+    assert run(forge, "print(os.listdir(), open('synced').read())") == "['synced'] old"
+
+
+@everywhere
+def test_services_that_share_a_volume_lose_power_and_space_together(forge):
+    forge("up")
+    forge("service", "start", "b")
+    assert "service/b also mounts it" in forge("fault", "power-loss", "a", check=2).stderr
+    assert faults(forge) == {}
+    forge("fault", "disk-full", "a", "b")
+    forge("fault", "power-loss", "a", "b")
+    forge("fault", "restore", "service/a", "service/b")
+    forge("fault", "restore", "disk-full:a")
+    assert "No space left" in run(forge, GROW, "b", check=1)
+    forge("fault", "disk-full", "a")
+    forge("fault", "restore", "--all")
+    run(forge, GROW)
+
+
+@everywhere
+def test_a_restore_frees_the_disk_and_starts_a_service_that_died_of_it(forge):
+    forge("up")
+    forge("fault", "disk-full", "a")
+    assert faults(forge) == {"disk-full:a": "disk-full"}
+    assert "No space left" in run(forge, GROW, check=1)
+    assert "disk-full:a" in forge("status").stdout
+    run(forge, "open('crash', 'w')", check=None)
+    eventually(lambda: forge("status", check=None).returncode, bool)
+    forge("fault", "restore", "a")
+    assert run(forge, f"{GROW}; print(os.listdir())") == "['more']"
+
+
+@everywhere
+def test_a_kept_disk_is_released_by_down_and_comes_back_whole_and_not_full(forge):
+    edit(forge, "size: 32m", "size: 32m, keep: true")
+    forge("up")
+    device = int(run(forge, f"{WRITE_SYNCED}; print(os.stat('.').st_dev)"))
+    image = attached_images()[device]
+    forge("fault", "disk-full", "a")
+    forge("down")
+    eventually(attached_images, lambda images: image not in images.values())
+    forge("up")
+    assert run(forge, f"{GROW}; print(open('synced').read())") == "old"
+    forge("fault", "power-loss", "a")
+    edit(forge, ", keep: true", "")
+    forge("up")
+
+
+@everywhere
+def test_adding_changing_or_removing_a_size_is_refused_and_the_data_stays(forge):
+    forge("up")
+    run(forge, WRITE_SYNCED)
+    for old, new in (("32m", "64m"), ("data, size: 32m}", "data}"), ("plain}", "plain, size: 16m}")):
+        edit(forge, old, new)
+        assert "FG0842" in forge("up", check=2).stderr
+        edit(forge, new, old)
+    forge("status")
+    assert run(forge, "print(open('synced').read())") == "old"
+
+
+@everywhere
+def test_a_fault_that_would_do_nothing_is_refused(forge):
+    forge("up")
+    for name in ("unsized", "bare"):
+        forge("service", "start", name)
+    assert "it mounts no named volume" in forge("fault", "power-loss", "a", "bare", check=2).stderr
+    assert "none of its volumes has a size" in forge("fault", "disk-full", "unsized", check=2).stderr
+    assert "only services" in forge("fault", "power-loss", "east/deploy/db", check=2).stderr
+    if forge.env["FORGE_RUNTIME"] != "embedded":
+        assert "volume/plain has no size" in forge("fault", "power-loss", "unsized", check=2).stderr
+    assert faults(forge) == {}
+    forge("fault", "kill", "a")
+    assert "stopped by `fault kill`" in forge("fault", "power-loss", "a", check=2).stderr
+
+
+@pytest.mark.parametrize("forge", [ON_EMBEDDED, ON_ENGINES_LONG[0]], indirect=True)
+def test_a_volume_that_another_mount_hides_in_part_is_refused(forge, request):
+    if forge.env["FORGE_RUNTIME"] == "embedded":
+        edit(forge, "{name: data, target: /data}", '{name: data, target: /data}, "./app:/data/app:ro"')
+    else:
+        import_tree(
+            request.getfixturevalue("docker"), "localhost/python:disks", python_tree(), "VOLUME /data/db"
+        )
+    forge("up")
+    assert "no other mount below it" in forge("fault", "power-loss", "a", check=2).stderr
+
+
+@pytest.mark.parametrize("forge", [ON_EMBEDDED], indirect=True)
+def test_a_disk_that_was_left_shut_down_or_unmounted_is_mounted_again(forge):
+    forge("up")
+    run(forge, WRITE_SYNCED)
+    folder = forge.folder / ".forge/volumes/data"
+    with (folder / "synced").open():
+        assert "busy" in forge("fault", "power-loss", "a", check=1).stderr
+    forge("fault", "restore", "a")
+    assert run(forge, "print(open('synced').read())") == "old"
+    forge("fault", "disk-full", "a")
+    forge("stop")
+    subprocess.run(["umount", folder], check=True)  # as a reboot does
+    forge("start")
+    assert run(forge, f"{GROW}; print(open('synced').read())") == "old"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("forge", ["rootless"], indirect=True)
+def test_without_root_it_says_what_it_cannot_do_and_spares_mounted_folders(forge):
+    require_ext4(forge.folder)
+    assert "`size` does not limit these volumes: data" in forge("up").stderr
+    assert "needs root" in forge("fault", "disk-full", "a", check=2).stderr
+    run(forge, WRITE_SYNCED)
+    (forge.folder / "app/mine").write_text("unsynced")
+    assert "overwrites, renames and deletions survive" in forge("fault", "power-loss", "a").stderr
+    forge("up")
+    assert run(forge, "print(open('synced').read(), open('/app/mine').read())") == "old unsynced"
