@@ -40,6 +40,7 @@ nav:
           - guides/forge/failover-tests.md
           - guides/forge/histories.md
           - guides/forge/findings.md
+          - guides/forge/disk-faults.md
           - guides/forge/ui.md
       - Reference:
           - reference/forge-yaml.md

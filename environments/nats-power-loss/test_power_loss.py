@@ -1,0 +1,37 @@
+import asyncio
+from itertools import count
+from shutil import rmtree
+
+import pytest
+
+
+def publish_across(lab, fault, server, stream_on):
+    """Inject a fault while a client publishes. Return the writes, and what is left of them."""
+    stream = stream_on(server)
+    asyncio.run(stream.create())
+    values = (f"{stream.name}-{number}" for number in count())
+    with lab.traffic(stream.publish, inputs=values, rate=50) as writes:
+        writes.wait(100)
+        with fault(server):
+            writes.wait(10)
+        asyncio.run(stream.create())  # it may be gone too
+        writes.wait(20)
+    return writes, asyncio.run(stream.read())
+
+
+def test_a_kill_loses_nothing(lab, stream_on):
+    writes, found = publish_across(lab, lab.fault.kill, "sync-default", stream_on)
+    writes.assert_no_lost_writes(found)
+
+
+def test_a_power_loss_loses_acknowledged_writes(lab, stream_on):
+    writes, found = publish_across(lab, lab.fault.power_loss, "sync-default", stream_on)
+    with pytest.raises(AssertionError, match="acknowledged writes were lost"):
+        writes.assert_no_lost_writes(found)
+    rmtree("forge-report/lost-writes", ignore_errors=True)
+    lab.save_report("forge-report/lost-writes")
+
+
+def test_syncing_always_loses_none(lab, stream_on):
+    writes, found = publish_across(lab, lab.fault.power_loss, "sync-always", stream_on)
+    writes.assert_no_lost_writes(found)

@@ -1,0 +1,82 @@
+"""The nats-power-loss template's own tests, run as a user does, on both runtimes and without root."""
+
+import json
+import os
+import secrets
+
+import pytest
+
+from forge.app.templates import template_files, write_new_files
+from tests.kind import fetch
+from tests.kit import user_pytest
+from tests.kit.disks import needs_loop_devices, require_ext4
+from tests.kit.docker_engine import USER
+from tests.kit.images import import_tree, library_files, tar
+from tests.kit.praxis_forge import Forge, processes_left
+
+pytestmark = pytest.mark.docker  # the stage that installs nats-server
+
+AS_USER = (
+    *("setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups"),
+    *("--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search"),  # Python may be in root's home
+)
+PARTIAL = "overwrites, renames and deletions survive"
+REPEATS = [pytest.param(number, marks=pytest.mark.long) for number in range(5)]
+
+
+@pytest.fixture
+def nats_server():
+    try:
+        return fetch.nats_server()
+    except fetch.CannotFetch as error:
+        pytest.skip(f"{error}; `make real-tools` installs it")
+
+
+@pytest.fixture
+def folder(tmp_path):
+    write_new_files(template_files("nats-power-loss", tmp_path / "forge.yaml"), force=False)
+    return tmp_path
+
+
+@pytest.fixture
+def as_user(folder, monkeypatch):
+    if os.geteuid() == 0:
+        os.chown(folder, USER, USER)
+        monkeypatch.setattr(user_pytest, "COMMAND", (*AS_USER, "env", f"HOME={folder}", *user_pytest.COMMAND))
+
+
+def timeline_of_a_run(folder, env):
+    env = env | {"XDG_STATE_HOME": str(folder / "xdg"), "FORGE_NAME": f"n{secrets.token_hex(4)}"}
+    _, cases = user_pytest.run_pytest(Forge(folder, env, timeout_s=600))
+    assert len(cases) == 3
+    report = folder / "forge-report" / "lost-writes"
+    *writes, last_read = json.loads((report / "history-1.json").read_text())
+    assert {entry["value"] for entry in writes if entry["type"] == "ok"} - set(last_read["value"])
+    assert processes_left(folder) == {}
+    return (report / "timeline.html").read_text()
+
+
+def embedded(nats_server):
+    return {"FORGE_RUNTIME": "embedded", "PATH": f"{nats_server.parent}:{os.environ['PATH']}"}
+
+
+@needs_loop_devices
+@pytest.mark.parametrize("run", [0, *REPEATS[1:]])
+def test_on_embedded_as_root(folder, nats_server, run):
+    assert PARTIAL not in timeline_of_a_run(folder, embedded(nats_server))
+
+
+@pytest.mark.needs("setpriv")
+@pytest.mark.parametrize("run", REPEATS)
+def test_on_embedded_without_root(folder, nats_server, as_user, run):
+    require_ext4(folder)
+    assert PARTIAL in timeline_of_a_run(folder, embedded(nats_server))
+
+
+@needs_loop_devices
+@pytest.mark.needs("setpriv")
+@pytest.mark.parametrize("run", REPEATS)
+def test_on_docker_without_root(folder, nats_server, docker, as_user, run):
+    files = {"/nats-server": nats_server} | library_files([nats_server])
+    import_tree(docker, "nats:2.10", tar(files), 'ENTRYPOINT ["/nats-server"]')
+    assert PARTIAL not in timeline_of_a_run(folder, {"FORGE_RUNTIME": "docker", **docker.environ()})
