@@ -5,9 +5,11 @@ import nats
 import pytest
 from nats.js.errors import NotFoundError
 
+FAIL_FAST = {"allow_reconnect": False, "max_reconnect_attempts": 1, "reconnect_time_wait": 0}
 
-async def fail(error):
-    raise error
+
+async def ignore(_error):
+    """The call raises too, so the client need not log each error."""
 
 
 class Stream:
@@ -19,8 +21,9 @@ class Stream:
 
     @asynccontextmanager
     async def jetstream(self):
-        client = await nats.connect(self.url, allow_reconnect=False, error_cb=fail)
+        client = nats.NATS()
         try:
+            await client.connect(self.url, error_cb=ignore, **FAIL_FAST)
             yield client.jetstream(timeout=2)
         finally:
             await client.close()

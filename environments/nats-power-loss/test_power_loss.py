@@ -1,16 +1,16 @@
 import asyncio
-from itertools import count
 from shutil import rmtree
 
 import pytest
+
+from forge.api import unique_values
 
 
 def publish_across(lab, fault, server, stream_on):
     """Inject a fault while a client publishes. Return the writes, and what is left of them."""
     stream = stream_on(server)
     asyncio.run(stream.create())
-    values = (f"{stream.name}-{number}" for number in count())
-    with lab.traffic(stream.publish, inputs=values, rate=50) as writes:
+    with lab.traffic(stream.publish, inputs=unique_values(), rate=50) as writes:
         writes.wait(100)
         with fault(server):
             writes.wait(10)

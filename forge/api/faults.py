@@ -9,7 +9,7 @@ import sys
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Literal, Self
 
 from forge.api import verdicts
@@ -84,6 +84,16 @@ class Faults:
         """Send SIGKILL to services or workloads, and keep them down."""
         return self._inject(FaultMode.KILL, targets, duration)
 
+    def power_loss(self, *services: str, duration: Duration | None = None) -> Injection:
+        """Kill services together, discard what they have not synced to named volumes, and keep them down."""
+        return self._inject(FaultMode.POWER_LOSS, services, duration)
+
+    def disk_full(self, *services: str, duration: Duration | None = None) -> Injection:
+        """Fill the services' volumes that have a `size`. The restore starts a service that has exited."""
+        injection = self._inject(FaultMode.DISK_FULL, services, duration)
+        self._timeline.find_crashes()  # notes that they may exit from now on
+        return injection
+
     def pause(self, *targets: str, duration: Duration | None = None) -> Injection:
         """Freeze services or workloads. They keep their connections and answer nothing."""
         return self._inject(FaultMode.PAUSE, targets, duration)
@@ -140,7 +150,8 @@ class Faults:
         """Inject and restore one random fault after another, and return the seed, which it prints first.
 
         Each is held for *hold*, give or take half, and followed by a rest of up to *hold*. *kinds* may also
-        have `stop`, `delay` and `loss`. Without *seed*, `FORGE_SEED` replays a schedule.
+        have `stop`, `delay`, `loss`, `power-loss` and `disk-full`. Without *seed*, `FORGE_SEED` replays a
+        schedule.
 
         A target may be a function that returns a name, such as the leader's. It is called when its round
         begins, and again for up to a minute while it raises or returns nothing.
@@ -158,7 +169,8 @@ class Faults:
         self._timeline.events.append(TimelineEvent(time.time(), NOTE, announcement))
         began = time.time()
         for one in schedule:
-            with getattr(self, one.kind)(self._aim(one.target), **one.settings):
+            inject = getattr(self, one.kind.replace("-", "_"))
+            with inject(self._aim(one.target), **one.settings):
                 time.sleep(one.hold_s)
             time.sleep(one.rest_s)
         self._timeline.warn(self._timeline.undisturbed(began))
@@ -243,7 +255,7 @@ class Faults:
                 lab,
                 targets,
                 how,
-                listener,
+                replace(listener, note=self._note),
                 cancel,
                 grace_s=grace_s,
                 timeout_s=options.timeout_s,
@@ -252,6 +264,12 @@ class Faults:
                 traffic=traffic,
             ),
         )
+
+    def _note(self, text: str) -> None:
+        """A warning about what a fault could not do also belongs in the report."""
+        self._runner.note(text)
+        if text.startswith("warning"):
+            self._timeline.events.append(TimelineEvent(time.time(), NOTE, text))
 
     def _injection(self, how: str, targets: Sequence[str], inject: UseCase[tuple[Fault, ...]]) -> Injection:
         """Run any use case that returns the faults that it injected."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any, Final
 
-KINDS: Final = ("stop", "kill", "pause", "partition", "delay", "loss")
+KINDS: Final = ("stop", "kill", "pause", "partition", "delay", "loss", "power-loss", "disk-full")
 
 Target = str | Callable[[], object]
 """A target's name, or a function that returns the name when its round begins."""

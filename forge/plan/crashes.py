@@ -14,16 +14,18 @@ class ServiceRun:
 
     is_held: a fault or `service stop` keeps it down.
     is_server: it has ports or a health check, so even a clean exit is a crash.
+    has_full_disk: a fault has filled its disk, so it may exit.
     """
 
     live: Observed
     is_held: bool = False
     is_server: bool = False
+    has_full_disk: bool = False
 
     @property
     def is_dead(self) -> bool:
         """Whether it is down although nobody asked for that."""
-        if self.is_held:
+        if self.is_held or self.has_full_disk:
             return False
         if self.live.phase is Phase.COMPLETED:
             return self.is_server
@@ -46,9 +48,10 @@ def crashes(before: Mapping[str, ServiceRun], after: Mapping[str, ServiceRun]) -
             continue
         was_dead_already = earlier.is_dead and earlier.live.started_at == run.live.started_at
         restart_was_due = earlier.live.phase is Phase.STARTING
+        had_full_disk = earlier.has_full_disk or run.has_full_disk
         if run.is_dead and not was_dead_already:
             code = run.live.exit_code
             found[name] = "stopped running" if code is None else f"exited with {code}"
-        elif run.live.restarts > earlier.live.restarts + restart_was_due:
+        elif run.live.restarts > earlier.live.restarts + restart_was_due and not had_full_disk:
             found[name] = "exited and was restarted"
     return found

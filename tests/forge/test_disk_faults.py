@@ -12,6 +12,7 @@ from tests.kit.forked_forge import ForkedForge, UserForge
 from tests.kit.images import import_tree, python_image, python_tree
 from tests.kit.podman_engine import podman  # noqa: F401 - a fixture
 from tests.kit.processes import eventually
+from tests.kit.user_pytest import run_pytest
 
 LAB = """
 apiVersion: forge.praxis.dev/v1alpha1
@@ -209,6 +210,28 @@ def test_a_disk_that_was_left_shut_down_or_unmounted_is_mounted_again(forge):
     subprocess.run(["umount", folder], check=True)  # as a reboot does
     forge("start")
     assert run(forge, f"{GROW}; print(open('synced').read())") == "old"
+
+
+USERS_TEST = """
+from pathlib import Path
+
+def test_it(lab):
+    trigger = Path(".forge/volumes/data/crash")
+    with lab.fault.disk_full("a"):
+        for _ in range(2):  # the second is seen only after a restart
+            trigger.touch()
+            lab.wait_until(lambda: not trigger.exists(), within="60s")
+    for kind in ("power-loss", "disk-full"):
+        lab.fault.random("a", kinds=[kind], rounds=1, hold="10ms")
+    assert [span.text for span in lab.fault.spans()] == ["disk-full:a", "power-loss service/a", "disk-full:a"]
+"""
+
+
+@pytest.mark.parametrize("forge", [ON_EMBEDDED], indirect=True)
+def test_from_python_an_exit_on_a_full_disk_is_no_crash_and_random_draws_both(forge):
+    edit(forge, 'restart: "no"', "restart: always")
+    (forge.folder / "test_it.py").write_text(USERS_TEST)
+    run_pytest(forge)
 
 
 @pytest.mark.slow

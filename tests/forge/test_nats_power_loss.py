@@ -3,6 +3,9 @@
 import json
 import os
 import secrets
+import shutil
+import tempfile
+from pathlib import Path
 
 import pytest
 
@@ -26,10 +29,14 @@ REPEATS = [pytest.param(number, marks=pytest.mark.long) for number in range(5)]
 
 @pytest.fixture
 def nats_server():
+    """A copy that every user can run."""
     try:
-        return fetch.nats_server()
+        cached = fetch.nats_server()
     except fetch.CannotFetch as error:
         pytest.skip(f"{error}; `make real-tools` installs it")
+    with tempfile.TemporaryDirectory() as public:
+        Path(public).chmod(0o755)
+        yield Path(shutil.copy(cached, public))
 
 
 @pytest.fixture

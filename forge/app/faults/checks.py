@@ -47,13 +47,17 @@ def service_runs(lab: Lab) -> dict[str, ServiceRun]:
         return {}
     services = observe_services(lab)
     held: set[Key] = set()
+    full: set[Key] = set()
     for seen in (services.state, lab.store.read() or services.state):  # a fault may begin or end meanwhile
         held.update(key for key, record in seen.resources.items() if record.stopped)
         held.update(fault.key for fault in seen.faults)
-        held.update(services_with_full_disks(seen.faults))
+        full.update(services_with_full_disks(seen.faults))
     has_completed = any(live.phase is Phase.COMPLETED for live in services.live.values())
     servers = _servers(lab) if has_completed else set()
-    return {name: ServiceRun(live, live.key in held, name in servers) for name, live in services.live.items()}
+    return {
+        name: ServiceRun(live, live.key in held, name in servers, live.key in full)
+        for name, live in services.live.items()
+    }
 
 
 def _servers(lab: Lab) -> set[str]:

@@ -20,7 +20,7 @@ from forge.app.up import RunListener, RunOptions, up
 from forge.errors import ForgeError, Interrupted, LockHeld, OperationFailed
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import KIND as FAULT
-from forge.plan.faults import Fault
+from forge.plan.faults import Fault, services_with_full_disks
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.reports.run import ActionEvent, RunOutcome
@@ -54,7 +54,7 @@ def end_faults(
     A service may be unhealthy while other faults last, for example without its quorum. The restore of the
     last fault waits for it.
     """
-    keys = tuple(dict.fromkeys(fault.key for fault in faults))
+    keys = tuple(dict.fromkeys(fault.key for fault in faults)) + _may_have_exited(lab, faults)
     plan, outcome = _restore(lab, keys, listener, cancel, request, once_locked)
     state = lab.store.read()
     if state is None or not outcome.is_complete:
@@ -78,6 +78,16 @@ def end_faults(
             if not waited.is_complete:
                 return waits, waited
     return plan, outcome
+
+
+def _may_have_exited(lab: Lab, faults: Collection[Fault]) -> tuple[Key, ...]:
+    """Return the services of full disks, except those that a fault or `service stop` keeps down."""
+    services = []
+    for key in dict.fromkeys(services_with_full_disks(faults)):
+        record = lab.state().resources.get(key)
+        if record is not None and not record.stopped:
+            services.append(key)
+    return tuple(services)
 
 
 def _restore(
