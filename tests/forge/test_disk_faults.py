@@ -112,6 +112,7 @@ def test_a_power_loss_keeps_exactly_what_was_synced(forge):
     assert run(forge, "print(os.listdir(), open('synced').read())") == "['synced'] old"
 
 
+@pytest.mark.long
 @everywhere
 def test_services_that_share_a_volume_lose_power_and_space_together(forge):
     forge("up")
@@ -141,6 +142,7 @@ def test_a_restore_frees_the_disk_and_starts_a_service_that_died_of_it(forge):
     assert run(forge, f"{GROW}; print(os.listdir())") == "['more']"
 
 
+@pytest.mark.long
 @everywhere
 def test_a_kept_disk_is_released_by_down_and_comes_back_whole_and_not_full(forge):
     edit(forge, "size: 32m", "size: 32m, keep: true")
