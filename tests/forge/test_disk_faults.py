@@ -171,6 +171,7 @@ def test_adding_changing_or_removing_a_size_is_refused_and_the_data_stays(forge)
     assert run(forge, "print(open('synced').read())") == "old"
 
 
+@pytest.mark.long
 @everywhere
 def test_a_fault_that_would_do_nothing_is_refused(forge):
     forge("up")
@@ -199,6 +200,7 @@ def test_a_volume_that_another_mount_hides_in_part_is_refused(forge, request):
 
 
 @pytest.mark.parametrize("forge", [ON_EMBEDDED], indirect=True)
+@pytest.mark.long
 def test_a_disk_that_was_left_shut_down_or_unmounted_is_mounted_again(forge):
     forge("up")
     run(forge, WRITE_SYNCED)
