@@ -64,10 +64,10 @@ def _desired(first: Key, second: Key, paths: links.Paths, ends: list[Key]) -> De
 
 
 def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> str:
-    paths = links.decode(desired.settings)
-    context.apply_links(links.ends_of(paths))
+    link = links.decode(desired.settings)
+    context.apply_links(links.ends_of(link))
     try:
-        context.lab.links.prepare(paths)  # only a service that runs shows whether it escapes the link
+        context.lab.links.prepare(links.paths_of(link))  # only a running service shows that it escapes
     except ToolMissing as error:
         what = f"cannot apply {desired.key}"
         raise ToolMissing(error.code, what, why=error.why, hint=error.hint, changed=True) from error
