@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from forge.host.clusters.kind import nodes
 from forge.host.engine import Engine, EngineError, volumes
 from forge.host.engine.containers import force_remove
+from forge.host.engine.disks import EngineDisks
 from forge.host.engine.errors import operation_failed
 from forge.host.engine.labels import MANAGED, key_of, owner_of
 from forge.host.engine.models import ContainerInfo, NetworkInfo
@@ -44,6 +45,7 @@ def remove(engine: Engine, owner: Owner) -> tuple[str, ...]:
         for container in _containers(engine, owner):
             volumes.keep_data(engine, container)
             force_remove(engine, container.id, with_volumes=False)
+        EngineDisks(engine, is_rootless=lambda: False).detach_kept(owner)  # a rootless engine has no disks
         for name, volume_owner in _image_volumes(engine).items():
             if volume_owner == owner:
                 volumes.remove(engine, name)

@@ -129,6 +129,14 @@ def test_services_that_share_a_volume_lose_power_and_space_together(forge):
     run(forge, GROW)
 
 
+@pytest.mark.parametrize("forge", ON_ENGINES_LONG, indirect=True)
+def test_the_engine_would_not_prune_the_image_of_a_disk_in_use(forge, request):
+    forge("up")
+    engine = request.getfixturevalue(forge.environ["FORGE_RUNTIME"])
+    assert f"{forge.folder.name}_data.disk" in engine.run("volume", "ls", "--filter=dangling=false")
+    assert forge.data("plan")["changes"] == []
+
+
 @everywhere
 def test_a_restore_frees_the_disk_and_starts_a_service_that_died_of_it(forge):
     forge("up")

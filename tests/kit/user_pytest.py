@@ -4,8 +4,14 @@ import subprocess
 import sys
 import xml.etree.ElementTree as ET
 
+from tests.kit.docker_engine import USER
+
 _WITHOUT = [f"-pno:{plugin}" for plugin in ("hypothesispytest", "asyncio", "anyio")]
 COMMAND = (sys.executable, "-m", "pytest", "-Werror", "--junitxml=junit.xml", *_WITHOUT)
+AS_USER = (
+    *("setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups"),
+    *("--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search"),  # Python may be in root's home
+)
 
 
 def environ(forge):

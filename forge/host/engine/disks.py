@@ -19,6 +19,8 @@ from forge.host.disks import loop
 from forge.host.engine import disk_image, errors, labels, volumes
 from forge.host.engine.client import Engine
 from forge.host.engine.errors import EngineError
+from forge.host.engine.models import DISK_IMAGES
+from forge.plan.resources import Mount
 from forge.plan.values import Key, Observed, Owner
 
 _SHUTDOWN_S: Final = 120.0
@@ -55,9 +57,13 @@ class EngineDisks:
             raise errors.name_conflict(self._engine.runtime, "volume", _store(name), existing)
         volumes.ensure_companion(self._engine, _store(name), name, owner)
 
-    def attach(self, names: Collection[str]) -> None:
-        """Give the disks among these volumes their loop devices, before a container mounts them."""
-        for name in names:
+    def attach(self, names: Collection[str]) -> list[Mount]:
+        """Give the disks among these volumes their loop devices, before a container mounts them.
+
+        Returns mounts of their images. `volume prune` would delete an image that no container mounts.
+        """
+        images = []
+        for name in dict.fromkeys(names):
             device = self._device(name)
             if not device:
                 continue
@@ -67,6 +73,8 @@ class EngineDisks:
                 hint = "give the volume a new name in forge.yaml to start empty"
                 raise OperationFailed("FG0841", what, why=why, hint=hint)
             self._run(what, name, "attach", device)
+            images.append(Mount(_store(name), f"{DISK_IMAGES}/{name}", read_only=True, volume=True))
+        return images
 
     def detach(self, name: str) -> None:
         """Free the volume's loop device, if it is a disk."""

@@ -129,7 +129,8 @@ class ContainerHost:
         self._state_dir.mkdir(parents=True, exist_ok=True)
         rootless = self.runtime if os.geteuid() and self._is_rootless else None
         host_user = HostUser.of(os.geteuid(), os.getegid(), self._state_dir.stat().st_gid, rootless)
-        self.disks.attach([mount.source for mount in wanted.mounts if mount.volume])
+        images = self.disks.attach([mount.source for mount in wanted.mounts if mount.volume])
+        wanted = replace(wanted, mounts=(*wanted.mounts, *images))
         return containers.create(self._engine, key, wanted, owner, fingerprint, host_user, cancel)
 
     @cached_property

@@ -17,6 +17,9 @@ _PODMAN_STATUS = {
 }
 _ALL_ADDRESSES = "0.0.0.0"  # noqa: S104 - the meaning of an empty HostIp
 
+DISK_IMAGES = "/dev/praxis-forge"
+"""Where a service mounts the image files of its volumes with a size. It keeps no data there itself."""
+
 
 @dataclass(frozen=True, slots=True)
 class PublishedPort:
@@ -82,7 +85,7 @@ class ContainerInfo:
                 if port.endswith("/tcp")
                 for b in bindings or ()
             ),
-            volumes={m["Destination"]: m["Name"] for m in raw.get("Mounts") or () if m["Type"] == "volume"},
+            volumes={m["Destination"]: m["Name"] for m in raw.get("Mounts") or () if _is_data_volume(m)},
             mounts=tuple(m["Destination"] for m in raw.get("Mounts") or ()),
             health_check=raw["Config"].get("Healthcheck") or {},
             image=raw["Config"].get("Image") or "",
@@ -148,3 +151,7 @@ def _manifest(descriptor: Mapping[str, Any]) -> tuple[str, str] | None:
 def _unix_time(instant: datetime | None) -> float | None:
     """Engines report "never" as Go's zero time, in the year 1."""
     return None if instant is None or instant.year == 1 else instant.timestamp()
+
+
+def _is_data_volume(mount: Mapping[str, str]) -> bool:
+    return mount["Type"] == "volume" and not mount["Destination"].startswith(f"{DISK_IMAGES}/")

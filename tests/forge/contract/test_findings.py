@@ -19,11 +19,6 @@ from tests.kit.praxis_forge import Forge, processes_left
 from tests.kit.runtime_labs import runtime_environ
 from tests.kit.server_images import postgres_image, program_image
 
-# It keeps only the capability to read, because Python and the checkout may be in root's home.
-AS_USER = (
-    *("setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups"),
-    *("--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search"),
-)
 IMAGES = {
     "postgres-failover": lambda docker: postgres_image(docker, "postgres:15"),
     "etcd-reads": lambda docker: program_image(docker, "quay.io/coreos/etcd:v3.6.5", str(etcd())),
@@ -63,7 +58,7 @@ def test_the_unsafe_setting_is_red_and_the_safe_one_green(request, monkeypatch, 
         shutil.copy(etcd(), folder)
     if os.geteuid() == 0:
         os.chown(folder, USER, USER)
-        monkeypatch.setattr(user_pytest, "COMMAND", (*AS_USER, *user_pytest.COMMAND))
+        monkeypatch.setattr(user_pytest, "COMMAND", (*user_pytest.AS_USER, *user_pytest.COMMAND))
     env |= {"HOME": str(folder), "PATH": f"{folder}:{env.get('PATH', os.environ['PATH'])}"}
     _, cases = user_pytest.run_pytest(Forge(folder, env, timeout_s=600))
     assert len(cases) == 2

@@ -19,10 +19,6 @@ from tests.kit.praxis_forge import Forge, processes_left
 
 pytestmark = pytest.mark.docker  # the stage that installs nats-server
 
-AS_USER = (
-    *("setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups"),
-    *("--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search"),  # Python may be in root's home
-)
 PARTIAL = "overwrites, renames and deletions survive"
 REPEATS = [pytest.param(number, marks=pytest.mark.long) for number in range(5)]
 
@@ -49,7 +45,9 @@ def folder(tmp_path):
 def as_user(folder, monkeypatch):
     if os.geteuid() == 0:
         os.chown(folder, USER, USER)
-        monkeypatch.setattr(user_pytest, "COMMAND", (*AS_USER, "env", f"HOME={folder}", *user_pytest.COMMAND))
+        monkeypatch.setattr(
+            user_pytest, "COMMAND", (*user_pytest.AS_USER, "env", f"HOME={folder}", *user_pytest.COMMAND)
+        )
 
 
 def timeline_of_a_run(folder, env):
