@@ -29,6 +29,16 @@ def test_a_template_is_complete_and_overwrites_nothing(name, tmp_path, monkeypat
     assert not (tmp_path / "forge.yaml").exists()
 
 
+@pytest.mark.parametrize("flags", [[], ["--force"], ["--force", "--template", "minimal"]])
+def test_init_below_another_lab_writes_in_the_current_folder(flags, tmp_path, monkeypatch):
+    (tmp_path / "forge.yaml").write_text("# the parent's")
+    (tmp_path / "second").mkdir()
+    monkeypatch.chdir(tmp_path / "second")
+    assert run(["config", "init", *flags]) == 0
+    assert (tmp_path / "forge.yaml").read_text() == "# the parent's"
+    assert load(tmp_path / "second/forge.yaml").warnings == ()
+
+
 def test_a_running_labs_keys_stay_out_of_the_wheel(tmp_path):
     (tmp_path / "labs/.forge").mkdir(parents=True)
     (tmp_path / "labs/.forge/tls.key").touch()

@@ -79,10 +79,8 @@ def init(
     from forge.app.templates import template_files, write_new_files
     from forge.spec.init import name_from, starter
 
-    with session(replace(flags, config=flags.config or Path("forge.yaml")) if template else flags) as (
-        lab,
-        console,
-    ):
+    here = replace(flags, config=flags.config or Path("forge.yaml"))  # never the lab of a parent folder
+    with session(here) as (lab, console):
         if template is None:
             files = {lab.config: starter(name_from(lab.root.name)).encode()}
         else:
