@@ -26,6 +26,7 @@ from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.app.reconcile.suspension import thaw
 from forge.app.up import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, UsageError
+from forge.host.files import LabFiles
 from forge.plan.data import is_named_volume
 from forge.plan.diff import removal
 from forge.plan.gate import CLUSTER_DELETE, DOWN, DeletionGate
@@ -35,6 +36,7 @@ from forge.plan.reports.run import RunOutcome
 from forge.plan.teardown import with_teardown_order
 from forge.plan.values import Change, Key, Observed, Plan, Verb
 from forge.scheduler import SchedulerCallbacks, apply
+from forge.stack import undo
 from forge.state import location, registry
 from forge.state.lock import sweep as sweep_directory
 from forge.state.model import State
@@ -72,7 +74,10 @@ def down(
         state = lab.store.read()
         if state is None:
             return None
-        if state.root and location.former_home(state, lab.state_dir):
+        home = location.former_home(state, lab.state_dir)
+        if home is not None:
+            undo.note_origin(LabFiles(lab.root, lab.state_dir), _former_root(lab, state, home), home)
+        if home is not None and state.root:
             with IMPORT_LOCK:
                 from forge.host.key_material import follow_move
 
@@ -83,6 +88,16 @@ def down(
         plan, observed = _plan(lab, state, factories)
         _announce(lab, state, plan, listener)
         return plan, _run(lab, state, plan, observed, listener, cancel, parallel, factories)
+
+
+def _former_root(lab: Lab, state: State, home: Path) -> Path:
+    """Return where a moved lab's forge.yaml was. Of an early release, only the state's *home* is known."""
+    if state.root:
+        return Path(state.root)
+    for folder in (home, *home.parents):
+        if folder.name == DIRECTORY:
+            return folder.parent
+    return lab.root
 
 
 def _with_moved_volumes(lab: Lab, state: State) -> State:

@@ -9,8 +9,11 @@ from __future__ import annotations
 
 import hmac
 import json
-from collections.abc import Iterable
-from dataclasses import asdict, dataclass, field
+import re
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field, replace
+from pathlib import Path
 
 from forge import delete
 from forge.errors import OperationFailed
@@ -25,11 +28,15 @@ from forge.stack.invocation import Invocation
 
 FOLDER = "secrets/_undo"
 """In the state directory."""
+_DAMAGED = (ValueError, KeyError, TypeError)
 
 
 @dataclass(frozen=True, slots=True)
 class Undo:
-    """step: its name in errors. cluster_id, at: where and when it ran. is_done: its command succeeded."""
+    """step: its name in errors. cluster_id, at: where and when it ran. is_done: its command succeeded.
+
+    root, state_dir: where forge.yaml and the state were then. Earlier releases did not save them.
+    """
 
     step: str
     argv: tuple[str, ...] = field(repr=False)
@@ -37,9 +44,34 @@ class Undo:
     cluster_id: str
     at: float
     is_done: bool
+    root: str = ""
+    state_dir: str = ""
 
     def save(self, output: StepOutput, files: Files) -> None:
         files.write(output.name, json.dumps(asdict(self)).encode(), 0o600)
+
+    def moved(self, folders: Mapping[str, str]) -> Undo:
+        """Return it with the paths in each old folder pointing into the new one."""
+        if not folders or self.invocation.nodes is not None:
+            return self
+        innermost_first = "|".join(map(re.escape, sorted(folders, key=len, reverse=True)))
+        old_folder = re.compile(rf"(?<![\w./-])(?:{innermost_first})(?=/|$)")
+
+        def follow(text: str) -> str:
+            return old_folder.sub(lambda match: folders[match[0]], text)
+
+        env = {name: follow(value) for name, value in self.invocation.env.items()}
+        return replace(self, argv=tuple(map(follow, self.argv)), invocation=replace(self.invocation, env=env))
+
+
+def note_origin(files: Files, root: Path, state_dir: Path) -> None:
+    """Add a moved lab's former folders to the undos that an earlier release saved without them."""
+    for name in files.folder(f".forge/{FOLDER}") or ():
+        output = StepOutput(UNDO, f".forge/{FOLDER}/{name}")
+        with suppress(*_DAMAGED):  # reported when its turn comes
+            undo = _parse(files.read(output.name))
+            if not undo.root:
+                replace(undo, root=str(root), state_dir=str(state_dir)).save(output, files)
 
 
 def effect_of(resource: StepResource, fields: object) -> StepOutput:
@@ -111,10 +143,23 @@ def _load(output: StepOutput, context: ApplyContext) -> Undo | None:
     if not files.exists(output.name):
         return None
     try:
-        saved = json.loads(files.read(output.name))
-        return Undo(**{**saved, "invocation": Invocation(**saved["invocation"])})
-    except (ValueError, KeyError, TypeError):
+        undo = _parse(files.read(output.name))
+    except _DAMAGED:
         raise _failed("an exec step", "its saved command is damaged", output, context) from None
+    return undo.moved(_moved_folders(undo, files))
+
+
+def _parse(data: bytes) -> Undo:
+    saved = json.loads(data)
+    return Undo(**{**saved, "invocation": Invocation(**saved["invocation"])})
+
+
+def _moved_folders(undo: Undo, files: Files) -> dict[str, str]:
+    """Another root alone is no move, because `down --state-dir` runs from anywhere."""
+    state_dir = str(files.path(".forge"))
+    if not undo.root or (undo.state_dir == state_dir and Path(undo.root).exists()):
+        return {}
+    return {undo.root: str(files.config_dir), undo.state_dir: state_dir}
 
 
 def _failed(

@@ -224,7 +224,16 @@ class ExecStep(RunnableStep):
 
     def _undo(self, task: StepTask, captured: str, *, is_done: bool) -> Undo:
         argv, invocation = self._argv(self.undo, task.files), self._invocation(task.sources, captured)
-        return Undo(task.name, argv, invocation, task.identity, task.context.tools.now(), is_done)
+        return Undo(
+            task.name,
+            argv,
+            invocation,
+            task.identity,
+            task.context.tools.now(),
+            is_done,
+            root=str(task.files.config_dir),
+            state_dir=str(task.files.path(".forge")),
+        )
 
     def _argv(self, words: Sequence[str], files: Files) -> tuple[str, ...]:
         if self.nodes:

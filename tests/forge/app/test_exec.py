@@ -228,3 +228,32 @@ def test_a_capture_that_contains_a_secret_stays_out_of_the_state_and_the_output(
     assert len(password) > 20
     assert password not in "".join(path.read_text() for path in lab.lab.state_dir.glob("state*"))
     assert password not in str(lab.events)
+
+
+def forget(file, *fields):
+    saved = json.loads(file.read_text())
+    file.write_text(json.dumps({name: value for name, value in saved.items() if name not in fields}))
+
+
+@pytest.mark.parametrize("saved_by", ["this release", "the last", "one with no paths in its state"])
+def test_an_undo_follows_the_labs_folder(lab, saved_by):
+    (lab.folder / "tool").write_text('#!/bin/sh\ncat "${1#--from=}" "$MADE" >>log\n')
+    (lab.folder / "tool").chmod(0o755)
+    (lab.folder / "input").write_text("read\n")
+    step = {
+        "type": "exec",
+        "command": sh('echo written >"$MADE"'),
+        "undo": ["./tool", "--from=input"],
+        "env": {"MADE": ".forge/runtime/made"},
+        "reads": ["input"],
+        "writes": [".forge/runtime/made"],
+    }
+    up(lab, step)
+    if saved_by != "this release":
+        (saved,) = lab.folder.glob(".forge/secrets/_undo/*")
+        forget(saved, "root", "state_dir")
+    if saved_by == "one with no paths in its state":
+        forget(lab.lab.store.path, "root", "home")
+    lab.folder = lab.folder.rename(lab.folder.with_name("lab 2"))
+    assert lab.down().failed == {}
+    assert logged(lab) == ["read", "written"]
