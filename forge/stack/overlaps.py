@@ -13,6 +13,7 @@ from forge.plan.resources import StepResource
 from forge.plan.values import Key, Recorded
 from forge.stack.cluster_view import ClusterView
 from forge.stack.drift import is_helm_ref
+from forge.stack.helm.storage import last_revisions
 from forge.stack.inventory import identities
 
 
@@ -50,7 +51,16 @@ class StepOverlaps:
                 yield from (other for other in later if not self._is_identical(item, key, other))
             yield from self._later_followers(key, (*inventory.refs, *charted))
         for item in self._recorded(key) - declared:
-            yield from (other for other in self._writers.get(item, ()) if other != key)
+            for other in self._writers.get(item, ()):
+                if other != key and not self._is_superseded(other, key, declared):
+                    yield other
+
+    def _is_superseded(self, key: Key, by: Key, declared: set[Hashable]) -> bool:
+        """Whether a step only installs releases that a later one has *declared*, and so upgrades whole."""
+        objects = self._records[key].objects
+        releases = last_revisions(objects)
+        is_only_helm = bool(releases) and all(map(is_helm_ref, objects))
+        return is_only_helm and declared.issuperset(releases) and self._is_later(by, key)
 
     def _later_followers(self, key: Key, declared: tuple[ObjectRef, ...]) -> Iterator[Key]:
         charted = filter(is_helm_ref, self._records[key].objects) if key in self._records else ()

@@ -12,13 +12,14 @@ from forge.errors import ForgeError
 from forge.plan.fingerprint import keyed
 from forge.plan.interfaces.files import ANY_ROOT
 from forge.plan.interfaces.resource_kind import LabAdapters
-from forge.plan.objects import ObjectRef
+from forge.plan.objects import HelmRelease, ObjectRef
 from forge.plan.resources import StepResource
 from forge.plan.values import Desired, Key, Recorded
 from forge.stack.cluster_view import ClusterView
-from forge.stack.drift import observe_objects
+from forge.stack.drift import is_helm_ref, observe_objects
 from forge.stack.expand import expand_resource, leaf_steps
 from forge.stack.fingerprint import fingerprint
+from forge.stack.helm.storage import last_revisions
 from forge.stack.inventory import Identity, identities
 
 
@@ -65,9 +66,12 @@ def check_drift(
     last_writer = {ref.identity: key for key in steps if key in records for ref in records[key].objects}
 
     @cache
+    def view() -> ClusterView:
+        return ClusterView(next(iter(steps.values())), lab, lab.kube(cluster), records, Event())
+
+    @cache
     def deletions() -> dict[Identity, int]:
-        view = ClusterView(next(iter(steps.values())), lab, lab.kube(cluster), records, Event())
-        return {one: position[k] for k, s in steps.items() for one in identities(view.deleted_by(s))}
+        return {one: position[k] for k, s in steps.items() for one in identities(view().deleted_by(s))}
 
     def is_intact(key: Key, ref: ObjectRef) -> bool:
         if live := now.get(ref):
@@ -78,7 +82,11 @@ def check_drift(
 
     files = lab.files.within(ANY_ROOT)
     for key, record in records.items():
-        intact = all(is_intact(key, ref) for ref in {ref.identity: ref for ref in record.objects}.values())
+        last_written = {ref.identity: ref for ref in record.objects}
+        changed = {ref for ref in last_written.values() if not is_intact(key, ref)}
+        if any(map(is_helm_ref, changed)) and key in steps:
+            changed -= _superseded(record, view().releases_after(steps[key]))
+        intact = not changed
         written = all(files.exists(name) for kind, name in record.outputs if kind != "zone")
         edited = (
             not partial
@@ -90,6 +98,19 @@ def check_drift(
             yield key, record
         elif intact or record.releases or record.outputs or any(ref in now for ref in record.objects):
             yield key, replace(record, fingerprint="")
+
+
+def _superseded(record: Recorded, upgraded_later: Collection[HelmRelease]) -> set[ObjectRef]:
+    """Return a step's objects from revisions that the lab itself replaces: a release is its last step's."""
+    refs = list(filter(is_helm_ref, record.objects))
+    revisions = last_revisions(refs)
+    if not revisions:
+        return set()  # helm keeps its records elsewhere than in Secrets
+    superseded = set(refs)
+    for release, objects in revisions.items():
+        if release not in upgraded_later:
+            superseded.difference_update(objects)
+    return superseded
 
 
 def _is_edited(resource: StepResource, lab: LabAdapters) -> bool:

@@ -144,11 +144,9 @@ class RestartTracker:
         cluster = self._observed.get(Key("cluster", name))
         if cluster is None or cluster.phase is not Phase.RUNNING or cluster.owner != self._live_state.owner:
             return []
-        records = [
-            record
-            for key, record in self._live_state.recorded.items()
-            if key.cluster == name and (key in self._desired or key in self._observed)
-        ]
+        recorded = self._live_state.recorded
+        leaving = [key for key in self._observed if key not in self._desired]
+        records = [recorded[k] for k in (*leaving, *self._desired) if k.cluster == name and k in recorded]
         return self._clusters[name].observe(self._live_state.lab.kube(name), records) if records else []
 
     def _of_service(self, desired: Desired) -> Iterator[RestartTrigger]:

@@ -93,9 +93,12 @@ class WorkloadRestarts:
         )
 
     def observe(self, kube: Kube, records: Iterable[Recorded]) -> list[RestartTrigger]:
-        """Return a trigger for every input of the records' workloads. Changes nothing."""
+        """Return a trigger for every input of the records' workloads. Changes nothing.
+
+        The records are in apply order. A workload that several steps write belongs to the last.
+        """
         records = tuple(records)
-        self._observed = list(self._read(kube, records))
+        self._observed = list({one.uid: one for one in self._read(kube, records)}.values())
         unfinished = [
             RestartTrigger(one.step.key, "", changed=True, workload=str(one))
             for one in self._observed

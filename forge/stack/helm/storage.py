@@ -6,22 +6,36 @@ import gzip
 import json
 import re
 from base64 import b64decode, b64encode
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 
 from forge.errors import OperationFailed
-from forge.plan.objects import Chart, Object, ObjectRef
+from forge.plan.objects import Chart, HelmRelease, Object, ObjectRef
 from forge.stack.manifests import read
 
 _DOCUMENT_START = re.compile(r"^(?=---\s*$)", re.MULTILINE)
 _FILE_START = re.compile(r"^(?=---\n# Source: )", re.MULTILINE)
 _CRD_FILE = re.compile(r"---\n# Source: [^/\n]+(/charts/[^/\n]+)*/crds/")
+_RECORD_NAME = re.compile(r"sh\.helm\.release\.v1\.(.+)\.v\d+")
 
 
 def record_ref(release: Object) -> ObjectRef:
     """Return the Secret that stores this revision. `release` is the output of `helm status -o json`."""
     name = f"sh.helm.release.v1.{release['name']}.v{release['version']}"
     return ObjectRef("v1", "Secret", release["namespace"], name)
+
+
+def last_revisions(refs: Sequence[ObjectRef]) -> dict[HelmRelease, list[ObjectRef]]:
+    """Group a step's Helm objects by release. A step records each revision's Secret, then its objects."""
+    revisions: dict[HelmRelease, list[ObjectRef]] = {}
+    revision: list[ObjectRef] = []
+    for ref in refs:
+        record = _RECORD_NAME.fullmatch(ref.name)
+        if record and ref.kind == "Secret":
+            revision = []
+            revisions[HelmRelease(ref.namespace, record[1])] = revision
+        revision.append(ref)
+    return revisions
 
 
 def release_objects(release: Object) -> Iterator[ObjectRef]:

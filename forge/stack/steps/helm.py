@@ -34,6 +34,7 @@ from forge.stack.helm.handover import ReleaseObjects, is_known, reset_adopted, t
 from forge.stack.helm.storage import located_objects, record_ref, with_status
 from forge.stack.ignored_fields import DriftCheckedStep
 from forge.stack.inputs import File, StepInput, digest, is_local
+from forge.stack.inventory import identities
 from forge.stack.namespaces import DefaultNamespaces
 from forge.stack.other_labs import other_lab, taken
 from forge.stack.pod_status import first_unavailable
@@ -124,7 +125,7 @@ class HelmStep(DriftCheckedStep, RunnableStep):
         before = client.status()
         if before is not None and not is_known(task, release):
             context.intend(ApplyIntent(task.identity))
-            _check_dropped_data(task, ReleaseObjects(release, task.kube))
+            _check_dropped_data(task, self, ReleaseObjects(release, task.kube))
             _upgrade(task, self, release, _apply_crds(task, self, release), owned=False)
             return StepResult()
         aliases = [
@@ -135,7 +136,7 @@ class HelmStep(DriftCheckedStep, RunnableStep):
         detached = objects.offer(task.view, task.resource, task.key, context)
         objects.detach_moved(context.owner)
         objects.reclaim_fields(task.view)
-        _check_dropped_data(task, objects)
+        _check_dropped_data(task, self, objects)
         if before and (status := _RECOVERY.get(before["info"]["status"])):
             context.progress(f"release {release.name} was interrupted; running helm again")
             _set_status(before, status, task.kube)
@@ -215,10 +216,16 @@ class _ValuesFile(File):
         yield self.name, files.digest(self.name)
 
 
-def _check_dropped_data(task: StepTask, objects: ReleaseObjects) -> None:
+def _check_dropped_data(task: StepTask, step: HelmStep, objects: ReleaseObjects) -> None:
     """Ask the gate about the objects with data that the chart no longer has, since helm deletes them."""
     holding = delete.with_data(objects.strays(()), task.kube)
-    dropped = [ref for ref in holding if task.view.has_left(ref, objects.release)]
+    if holding and objects.release in task.view.releases_after(task.resource):
+        # The view has the chart with the values of the release's last step.
+        chart = step.render_chart(objects.release, task.sources)
+        kept = identities(map(ObjectRef.of, chart.objects))
+        dropped = [ref for ref in holding if ref.identity not in kept]
+    else:
+        dropped = [ref for ref in holding if task.view.has_left(ref, objects.release)]
     delete.before_helm(dropped, task.cluster, task.context)
 
 
