@@ -6,8 +6,10 @@ zone and loader variables are kept. Python output is unbuffered, as in most imag
 
 from __future__ import annotations
 
-import os
 from collections.abc import Mapping
+from pathlib import Path
+
+from forge.embedded.process.search_path import search_path
 
 _INHERITED = (
     "HOME",
@@ -22,14 +24,11 @@ _INHERITED = (
     "SSL_CERT_DIR",
     "SSL_CERT_FILE",
 )
-_DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 def base(outer: Mapping[str, str], programs: str) -> dict[str, str]:
-    """Filter the caller's environment and put the directory *programs* first on PATH."""
-    path = outer.get("PATH") or _DEFAULT_PATH
-    if path.partition(os.pathsep)[0] != programs:
-        path = f"{programs}{os.pathsep}{path}"
+    """Filter the caller's environment, and add the directory of Forge's *programs* to its PATH."""
+    path = search_path(outer, Path(programs))
     return {**_inherited(outer), "PATH": path, "PYTHONUNBUFFERED": "1"}
 
 

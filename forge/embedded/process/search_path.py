@@ -1,0 +1,58 @@
+"""The PATH of a supervised process: the caller's, with Forge's own commands.
+
+Those lie beside Forge's Python, which must not hide the user's: after `pipx install` it has none of their
+libraries.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shutil
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+_DEFAULT = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+_TOOL_RECEIPTS = ("pipx_metadata.json", "uv-receipt.toml")
+
+
+def search_path(outer: Mapping[str, str], programs: Path) -> str:
+    """Add *programs*, the directory of Forge's Python and commands, to the PATH in *outer*."""
+    path = outer.get("PATH") or _DEFAULT
+    if str(programs) not in path.split(os.pathsep):
+        if not _is_installed_apart(programs, path, outer):
+            return f"{programs}{os.pathsep}{path}"  # as with `.venv/bin/pytest`, it is the project's
+        path = f"{path}{os.pathsep}{programs}"
+    commands = [*programs.glob("praxis-*"), *programs.glob("grid-*")]
+    if all(_is_found(command, path) for command in commands):
+        return path
+    try:
+        return f"{_link_folder(commands, outer)}{os.pathsep}{path}"
+    except OSError:
+        return path  # without a writable cache, processes get the commands that the shell would
+
+
+def _is_installed_apart(programs: Path, path: str, outer: Mapping[str, str]) -> bool:
+    """Whether Forge has an environment to itself, or the user has activated another."""
+    is_tool = any((programs.parent / name).exists() for name in _TOOL_RECEIPTS)
+    is_linked = _is_found(programs / "praxis-forge", path)
+    active = outer.get("VIRTUAL_ENV") or str(programs.parent)
+    return is_tool or is_linked or Path(active) != programs.parent
+
+
+def _is_found(command: Path, path: str) -> bool:
+    found = shutil.which(command.name, path=path)
+    return found is not None and Path(found).resolve() == command.resolve()
+
+
+def _link_folder(commands: list[Path], outer: Mapping[str, str]) -> Path:
+    """Return a directory with only these commands, to go before those of another installation."""
+    cache = Path(outer.get("XDG_CACHE_HOME") or Path(outer.get("HOME", "/"), ".cache"))
+    installation = hashlib.sha256(bytes(commands[0].parent)).hexdigest()[:16]
+    folder = cache / "praxis-forge" / "commands" / installation
+    folder.mkdir(parents=True, exist_ok=True)
+    for command in commands:
+        with suppress(FileExistsError):
+            (folder / command.name).symlink_to(command)
+    return folder
