@@ -1,4 +1,4 @@
-# Needs Python 3.11 or newer and make; the rest goes into .venv.
+# Needs Python 3.11 or newer with its venv module, and make; the rest goes into .venv.
 PYTHON ?= python3
 VENV   ?= .venv
 BIN    := $(VENV)/bin
@@ -21,24 +21,36 @@ unexport PYTHONDONTWRITEBYTECODE
 unexport PYTHONUNBUFFERED
 
 .DEFAULT_GOAL := help
-.PHONY: help lab lab-down image lock compiled real-tools test test-slow test-real test-compiled test-long test-real-long lint docs site format bench bench-edge oracle clean
+.PHONY: no-python help lab lab-down image lock compiled real-tools test test-slow test-real test-compiled test-long test-real-long lint docs site format bench bench-edge oracle clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
 
-$(READY): pyproject.toml requirements/runtime.txt
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
-	  || { echo "Python 3.11 or newer is needed; say which one with: make PYTHON=python3.12 ..." >&2; exit 1; }
+# An interrupted `venv`, or the removal of its Python, leaves one that must be made again.
+define ensure_venv
+@$(BIN)/python -m pip install --help >/dev/null 2>&1 || { \
+  $(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
+    || { echo "Python 3.11 or newer is needed; say which one with: make PYTHON=python3.12 ..." >&2; exit 1; }; \
+  $(PYTHON) -c 'import ensurepip, venv' 2>/dev/null \
+    || { echo "$(PYTHON) cannot make a virtualenv; on Debian or Ubuntu: apt install python3-venv" >&2; exit 1; }; \
+  $(PYTHON) -m venv $(if $(wildcard $(VENV)/pyvenv.cfg),--clear) $(VENV); }
+endef
+# A package whose install was interrupted may look complete.
+REPAIR = $(if $(wildcard $@.unfinished),--force-reinstall)
+
+$(READY): pyproject.toml requirements/runtime.txt $(if $(realpath $(BIN)/python),,no-python)
 	@echo "preparing $(VENV) (once)"
-	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
-	@$(PIP) 'uv>=0.8' || true
-	@$(call install,-c requirements/runtime.txt --editable .)
-	@touch $@
+	$(ensure_venv)
+	@touch $@.unfinished
+	@$(PIP) $(REPAIR) 'uv>=0.8' || true
+	@$(call install,$(REPAIR) -c requirements/runtime.txt --editable .)
+	@rm $@.unfinished && touch $@
 
 $(TOOLS): $(READY) requirements/dev.txt
 	@echo "installing development tools (once)"
-	@$(call install,-r requirements/dev.txt,--compile-bytecode)
-	@touch $@
+	@touch $@.unfinished
+	@$(call install,$(REPAIR) -r requirements/dev.txt,--compile-bytecode)
+	@rm $@.unfinished && touch $@
 
 lab: $(READY) ## start the lab and run the failover scenario
 	@$(BIN)/grid-e2e run --config environments/grid-edge/forge.yaml --runtime $(LAB_RUNTIME) --only failover --keep
@@ -54,7 +66,7 @@ LOCK := $(BIN)/uv pip compile pyproject.toml --quiet --universal --python-versio
   --custom-compile-command 'make lock'
 
 lock: ## rewrite requirements/ from pyproject.toml; LOCK_FLAGS=--upgrade takes newer versions
-	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
+	$(ensure_venv)
 	@$(PIP) uv
 	$(LOCK) $(LOCK_FLAGS) --extra dev --extra otlp -o requirements/dev.txt
 	$(LOCK) -c requirements/dev.txt -o requirements/runtime.txt
