@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import re
-import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -34,9 +35,19 @@ def test_source_paths_exist(page: Path) -> None:
     assert [path for path in paths if not (ROOT / path).exists()] == []
 
 
+def sources() -> Iterator[Path]:
+    """The project's files outside the manual. A source archive has no git to list them."""
+    for folder, children, names in os.walk(ROOT):
+        if "pyvenv.cfg" in names or Path(folder) == ROOT / "docs":
+            children.clear()
+            continue
+        children[:] = [name for name in children if name in (".ci", ".github") or name[0] not in "._"]
+        yield from filter(Path.is_file, (Path(folder, name) for name in names))
+
+
 def test_pages_named_outside_the_manual_exist() -> None:
-    grep = ["git", "grep", "-I", "docs/", "--", ":!docs"]
-    lines = subprocess.run(grep, cwd=ROOT, capture_output=True, encoding="utf-8", check=True).stdout
+    contents = map(Path.read_bytes, sources())
+    lines = b"\n".join(data for data in contents if b"docs/" in data and b"\0" not in data).decode()
     named = set(re.findall(r"(?<![\w/])(?:\.\./)*(docs/[\w/-]+\.\w+)(?:#([\w-]+))?", lines))
     assert named
     assert [path for path, _ in named if not (ROOT / path).exists()] == []

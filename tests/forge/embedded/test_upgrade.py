@@ -11,6 +11,7 @@ from forge.embedded.process import record
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.spec import ProcessPhase, ProcessSpec
 from tests.kit import release
+from tests.kit.cel import needs_cel
 from tests.kit.embedded_cluster import definition, running, until
 
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
@@ -22,6 +23,7 @@ def upgrade(tree):
     shutil.copytree(release.ROOT / "forge", tree / "forge")
 
 
+@needs_cel
 def test_cluster_daemon_finds_its_lazy_imports(tmp_path, monkeypatch):
     tree = release.unpack(tmp_path / "source")
     monkeypatch.chdir(tree)  # `python -m` imports from the working directory first

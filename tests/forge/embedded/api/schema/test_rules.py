@@ -10,6 +10,9 @@ from hypothesis import strategies as st
 
 from forge.embedded.api.schema.structural import SchemaInvalid, parse, read_root
 from forge.embedded.api.schema.validate import validate
+from tests.kit.cel import needs_cel
+
+pytestmark = needs_cel
 
 FIELDS: dict[str, Any] = {
     "size": {"type": "integer"},

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from forge.embedded.api.schema.structural import SchemaInvalid, parse
+from tests.kit.cel import needs_cel
 
 AT = "spec.validation.openAPIV3Schema"
 
@@ -136,6 +137,7 @@ REFUSED = [
             )
         ],
         id="a rule on a field that is not declared",
+        marks=needs_cel,
     ),
 ]
 
