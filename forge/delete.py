@@ -1,16 +1,17 @@
-"""Delete a lab's things. Nothing else calls an adapter's delete, and each function here asks the gate first.
+"""Delete a lab's things. No plan or fault calls an adapter's delete except through this module.
 
-The gate raises if a deletion is not allowed. tests/forge/test_delete.py enforces both rules.
+Whatever may hold data passes the gate first, which raises if the deletion is not allowed. Forwards, pods,
+empty namespaces and saved undo commands hold none. tests/forge/test_delete.py enforces both rules.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 
 from forge.errors import OperationFailed
 from forge.plan import losses
-from forge.plan.gate import Deletion, DeletionGate
+from forge.plan.gate import Deletion
 from forge.plan.interfaces.files import ANY_ROOT
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.interfaces.progress import Cancel
@@ -21,13 +22,10 @@ from forge.plan.values import Key, Observed
 
 
 def service(live: Observed, context: ApplyContext) -> None:
-    """Remove a service. It counts as holding data only if the plan announced that loss.
-
-    A running service keeps writing files, so a second look here would often differ from the plan's.
-    """
-    is_ours = live.owner == context.owner
-    holds_data = context.gate.was_announced(live.key)
-    context.gate.check(Deletion(str(live.key), is_ours, holds_data))
+    """Remove a service, which may have written its first data since the plan was made."""
+    is_accepted = context.gate.accepts_loss_of(live.key)  # which saves a slow look at its files
+    may_hold_data = is_accepted or bool(context.host.written_files(live))
+    context.gate.check(Deletion(str(live.key), live.owner == context.owner, may_hold_data))
     context.host.remove_service(live)
 
 
@@ -48,7 +46,6 @@ def cluster(live: Observed, full_name: str, context: ApplyContext) -> None:
 
 
 def forward(live: Observed, context: ApplyContext) -> None:
-    context.gate.check(Deletion(str(live.key), is_ours=True, holds_data=False))
     context.lab.forwards.remove(live.key.name)
 
 
@@ -79,7 +76,6 @@ def own_objects(refs: Collection[ObjectRef], cluster: str, context: ApplyContext
 
 def empty_namespace(ref: ObjectRef, cluster: str, context: ApplyContext) -> None:
     """Delete a namespace of this lab in which the caller has found nothing."""
-    context.gate.check(Deletion(str(ref), is_ours=True, holds_data=False, cluster=cluster))
     context.kube(cluster).delete((ref,), owner=context.owner, cancel=context.cancel)
 
 
@@ -114,8 +110,6 @@ def _requested(name: str, cluster: str) -> Deletion:
 
 def pods(refs: Collection[ObjectRef], kube: Kube, context: ApplyContext, grace_s: int) -> bool:
     """Delete the pods of a workload that a fault names, and return whether there were any."""
-    for ref in refs:
-        context.gate.check(Deletion(str(ref), is_ours=False, holds_data=False, is_requested=True))
     return bool(kube.delete(refs, grace_s=grace_s, cancel=context.cancel))
 
 
@@ -206,12 +200,4 @@ def before_undo(output: StepOutput, cluster: str, context: ApplyContext) -> None
 
 def saved_undo(output: StepOutput, context: ApplyContext) -> None:
     """Forget an undo command."""
-    context.gate.check(Deletion(losses.undo_name(output), is_ours=True, holds_data=False))
     context.files.remove(output.name)
-
-
-def outside_a_plan(names: Iterable[str], gate: DeletionGate, remove: Callable[[], object]) -> None:
-    """Let *remove* delete things of Forge's that no plan covers: an orphaned lab, a cache or the state."""
-    for name in names:
-        gate.check(Deletion(name, is_ours=True, holds_data=True))
-    remove()

@@ -239,7 +239,7 @@ def _run(
     journal.begin_operation("down", state.runtime, state.allocation)
     gate = DeletionGate(DOWN)
     if not state.runtime:
-        state_cleanup.delete_state(lab.store, state.kept, gate, has_kept_data=False)
+        state_cleanup.delete_state(lab.store, state.kept, has_kept_data=False)
         return RunOutcome((), {}, {}, {})
     journal.activity.begin("down", len(plan.actions))
     outcome = _remove(journal, plan, observed, gate, listener, cancel, parallel, factories)
@@ -258,7 +258,7 @@ def _run(
         journal.end_operation("failed")
         return replace(outcome, skipped=dict.fromkeys(left, "it reappeared while `down` ran"))
     unmerge(lab, state.owner, listener.note)
-    state_cleanup.delete_state(lab.store, state.kept, gate, has_kept_data=bool(plan.kept))
+    state_cleanup.delete_state(lab.store, state.kept, has_kept_data=bool(plan.kept))
     registry.unregister(state.owner.environment_id)
     return outcome
 

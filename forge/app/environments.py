@@ -5,14 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
-from forge import delete
 from forge.errors import ForgeError
 from forge.host import leftovers
 from forge.host.engine import Engine
-from forge.plan.gate import GC, DeletionGate
 from forge.plan.reports.environments import EnvironmentStatus, EnvironmentSummary, unregistered_environments
 from forge.plan.values import Owner
 from forge.state import location, registry
@@ -95,7 +92,7 @@ def remove_orphans(
         names = leftovers.names(engine, line.owner) if line.on_engine else ()
         if not dry_run:
             if names:
-                delete.outside_a_plan(names, DeletionGate(GC), partial(leftovers.remove, engine, line.owner))
+                leftovers.remove(engine, line.owner)
             registry.unregister(line.owner.environment_id)
         results.append((line, names))
     return tuple(results)

@@ -5,12 +5,10 @@ from __future__ import annotations
 import shutil
 from collections.abc import Collection
 from contextlib import suppress
-from functools import partial
 from pathlib import Path, PurePath
 
-from forge import atomic, delete
+from forge import atomic
 from forge.host.embedded.mounted_files import save_mounted_files
-from forge.plan.gate import DeletionGate
 from forge.stack import undo
 from forge.state import activity
 from forge.state.overrides import OVERRIDES_FILE
@@ -43,18 +41,11 @@ def runtime_entries(store: StateStore, kept: Collection[str]) -> list[Path]:
     return [store.directory / "runtime" / name for name in store.kept() if name not in kept]
 
 
-def delete_state(
-    store: StateStore, kept: Collection[str], gate: DeletionGate, *, has_kept_data: bool
-) -> None:
+def delete_state(store: StateStore, kept: Collection[str], *, has_kept_data: bool) -> None:
     """Delete the state and Forge's other files, except the lock.
 
     With *has_kept_data*, the values of `--set` stay, because one may be the password to that data.
     """
-    remove = partial(_remove_files, store, kept, has_kept_data=has_kept_data)
-    delete.outside_a_plan([str(store.directory)], gate, remove)
-
-
-def _remove_files(store: StateStore, kept: Collection[str], *, has_kept_data: bool) -> None:
     for path in runtime_entries(store, kept):
         if path.is_dir() and not path.is_symlink():
             save_mounted_files(path)

@@ -1,4 +1,4 @@
-"""The gate that every deletion passes. It decides; forge/delete.py acts.
+"""The gate that a plan's deletions pass. It decides; forge/delete.py acts.
 
 A command makes one gate. The gate refuses a whole plan before anything changes, and is asked again before
 each single deletion, because some values exist only during a run.
@@ -15,10 +15,8 @@ from forge.plan.values import Change, Key, Plan
 
 UP: Final = "up"
 DOWN: Final = "down"
-GC: Final = "gc"
 CLUSTER_DELETE: Final = "cluster delete"
-CACHE_CLEAR: Final = "cache clear"
-_EXIST_TO_DELETE: Final = frozenset({DOWN, GC, CLUSTER_DELETE, CACHE_CLEAR})
+_EXIST_TO_DELETE: Final = frozenset({DOWN, CLUSTER_DELETE})
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,9 +76,10 @@ class DeletionGate:
             announced.update((change.key.cluster, name) for name in change.lost)
         return replace(self, announced=frozenset(announced))
 
-    def was_announced(self, key: Key) -> bool:
-        """Whether the plan found data in this resource."""
-        return (key.cluster, str(key)) in self.announced
+    def accepts_loss_of(self, key: Key) -> bool:
+        """Whether the command may delete this resource whatever data it holds."""
+        is_announced = (key.cluster, str(key)) in self.announced
+        return self.command in _EXIST_TO_DELETE or (self.may_lose_data and is_announced)
 
     def check(self, deletion: Deletion) -> None:
         """Return if the deletion may happen. Raises NotOurs FG0876, or UsageError FG0874 or FG0875."""
@@ -101,7 +100,7 @@ class DeletionGate:
             "FG0874",
             f"`{self.command}` does not make changes that may delete data",
             why="\n".join(reasons),
-            hint="undo the edit to forge.yaml, or accept the loss with `praxis-forge up`",
+            hint="undo the edit, or accept the loss with `praxis-forge up`",
             changed=changed,
         )
 

@@ -1,4 +1,4 @@
-"""Nothing reaches an adapter's delete without passing the gate."""
+"""Nothing with data reaches an adapter's delete without passing the gate."""
 
 import ast
 from pathlib import Path
@@ -16,11 +16,12 @@ DELETING = {"remove", "delete", "rmtree", "unlink"} | {
 }
 EXEMPT = {
     "app/clusters.py:unmerge": "Forge's own list of merged kubeconfigs",
-    "app/environments.py:remove_orphans": "handed to delete.outside_a_plan",
-    "app/state_cleanup.py:_remove_files": "handed to delete.outside_a_plan",
+    "app/environments.py:remove_orphans": "`gc`, which has no plan",
+    "app/state_cleanup.py:delete_state": "Forge's own files, at the end of `down`",
     "app/reconcile/executor.py:_remove": "a kind's `remove`, which this test covers",
     "stack/dependencies.py": "a list",
 }
+WITHOUT_DATA = {"forward", "empty_namespace", "pods", "saved_undo"}
 
 
 def functions(path):
@@ -45,10 +46,10 @@ def test_only_the_delete_module_calls_an_adapters_delete():
     assert found == set(EXEMPT)
 
 
-def test_each_function_of_the_delete_module_asks_the_gate_first():
+def test_each_function_that_may_delete_data_asks_the_gate_first():
     deleting = [function for function in functions(ROOT / "delete.py") if lines_with(function, DELETING)]
     assert len(deleting) > 10
-    for function in deleting:
+    for function in (one for one in deleting if one.name not in WITHOUT_DATA):
         asked = min(lines_with(function, {"check"}), default=None)
         assert asked is not None, function.name
         assert asked < min(lines_with(function, DELETING)), function.name

@@ -59,6 +59,7 @@ class Thing:
     restarts: int = 0
     lines: list[LogLine] = field(default_factory=list)
     image_id: str = ""
+    written: tuple[str, ...] = ()
 
 
 def _set() -> threading.Event:
@@ -212,7 +213,8 @@ class FakeHost:
         self.start_service(observed, self._container(observed).resource)
 
     def written_files(self, observed):
-        return ()
+        containers = list(self.machine.containers.values())
+        return next((thing.written for thing in containers if thing.id == observed.id), ())
 
     def stop_service(self, observed: Observed, grace_s: float = 10.0) -> None:
         with self._mutation(f"stop_service {observed.key.name}"):

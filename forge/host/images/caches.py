@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import dataclass
-from functools import partial
 
-from forge import delete
 from forge.errors import OperationFailed, UsageError
 from forge.host.engine import Engine, labels, volumes
 from forge.host.images.node_image import COMMENT
 from forge.plan.data import CACHE_VOLUMES
-from forge.plan.gate import CACHE_CLEAR, DeletionGate
 from forge.plan.node_images import REPOSITORY
 from forge.plan.registries import cached_host
 
@@ -87,10 +84,8 @@ def clear(
         )
     if dry_run:
         return caches, images
-    gate = DeletionGate(CACHE_CLEAR)
     for cache in caches:
-        delete.outside_a_plan([cache.volume], gate, partial(volumes.remove, engine, cache.volume))
+        volumes.remove(engine, cache.volume)
     for image in images:
-        remove = partial(engine.query, f"remove {image.name}", "image", "rm", image.name, skip_missing=True)
-        delete.outside_a_plan([image.name], gate, remove)
+        engine.query(f"remove {image.name}", "image", "rm", image.name, skip_missing=True)
     return caches, images

@@ -185,3 +185,20 @@ def test_a_restore_after_an_edit_only_ends_the_fault(lab, edit):
     assert "restoring from the state alone" in lab.notes[-1]
     write(lab)
     assert lab.plan() == ""
+
+
+@pytest.mark.parametrize(("command", "code"), [("up", "FG0875"), ("start", "FG0874")])
+def test_a_service_keeps_the_data_that_it_wrote_after_the_plan(lab, command, code):
+    service = {"name": "db", "image": "app:1", "args": ["serve"]}
+    up(lab, services=[service])
+    container = lab.machine.containers["lab-db"]
+
+    def on_plan(_):
+        container.written = ("/rows",)
+
+    write(lab, services=[service | {"env": {"A": "b"}}])
+    listener = up_case.RunListener(print, on_plan, print)
+    _, outcome = up_case.up(lab.lab, listener, lab.cancel, lab.request, command)
+    assert [error.code for error in outcome.failed.values()] == [code]
+    assert lab.machine.containers["lab-db"] is container
+    assert lab.up()[1].is_complete
