@@ -13,21 +13,28 @@ from pathlib import Path
 from forge.app.adapters import Adapters
 from forge.app.lab import Lab
 from forge.app.up import RunListener, RunOptions, up
+from forge.plan.editor_files import is_editor_file
+from forge.plan.gate import UP
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Plan
 from forge.spec.problems import ConfigErrors
 
 _POLL_S = 0.3
+_SAVE = "up --watch"
 
 
 class LabWatcher:
-    """Runs `up` and tracks its input files."""
+    """Runs `up` and tracks its input files.
+
+    Only the first run is one that someone typed. A save may delete no data, and repeats no `--replace`.
+    """
 
     def __init__(self, lab: Lab, options: RunOptions) -> None:
         self._lab = replace(lab, on_read=self._track)
         self._options = replace(options, open_adapters=partial(Adapters, on_read=self._track))
         self._stamps: dict[Path, object] = {lab.config: None}
+        self._command = UP
 
     def up(self, listener: RunListener, cancel: Cancel) -> tuple[Plan, RunOutcome]:
         def on_plan(plan: Plan) -> None:
@@ -38,11 +45,14 @@ class LabWatcher:
 
         self._stamps = self._current()  # earlier inputs stay tracked, since a failed run reads fewer
         try:
-            return up(self._lab, replace(listener, plan=on_plan), cancel, self._options)
+            return up(self._lab, replace(listener, plan=on_plan), cancel, self._options, self._command)
         except ConfigErrors as error:
             for problem in error.problems:
                 self._track(self._lab.root / problem.place.file)
             raise
+        finally:
+            self._command = _SAVE
+            self._options = replace(self._options, replace=())
 
     def wait(self, cancel: Cancel) -> list[Path]:
         """Return the changed files once they have stopped changing, or nothing if cancelled."""
@@ -55,6 +65,8 @@ class LabWatcher:
         return []
 
     def _track(self, path: Path) -> None:
+        if is_editor_file(path.name):
+            return
         if path not in self._stamps and not path.is_relative_to(self._lab.state_dir):
             self._stamps[path] = _stamp(path)
 
@@ -65,7 +77,7 @@ class LabWatcher:
 def _stamp(path: Path) -> object:
     try:
         if path.is_dir():
-            return frozenset(path.iterdir())
+            return frozenset(entry for entry in path.iterdir() if not is_editor_file(entry.name))
         status = path.stat()
     except OSError:
         return None

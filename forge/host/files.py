@@ -16,6 +16,7 @@ from typing import TypeVar
 from forge import atomic
 from forge.errors import OperationFailed
 from forge.host.digest_cache import DigestCache
+from forge.plan.editor_files import is_editor_file
 from forge.plan.ignore import DockerIgnore
 from forge.plan.interfaces.files import EXECUTABLE
 from forge.spec.files import resolve
@@ -119,7 +120,7 @@ class LabFiles:
                 name = posixpath.join(inner, entry.name)
                 if entry.is_dir(follow_symlinks=False):
                     yield from () if ignored.excludes_tree(name) else walk(name)
-                elif ignored.excludes(name):
+                elif is_editor_file(entry.name) or ignored.excludes(name):
                     continue
                 elif entry.is_symlink():
                     yield name, f"link {Path(entry).readlink()}"

@@ -10,6 +10,7 @@ import posixpath
 from collections.abc import Callable, Iterator
 
 from forge.errors import OperationFailed
+from forge.plan.editor_files import is_editor_file
 from forge.plan.interfaces.files import Files
 from forge.stack.manifests import is_manifest
 
@@ -49,7 +50,10 @@ def _walk(path: str, files: Files, skip: Callable[[str], bool], depth: int) -> I
         return
     if depth > MAX_DEPTH:
         raise _too_large(path, f"it is nested more than {MAX_DEPTH} directories deep")
-    for child in (posixpath.join(path, name) for name in names):
+    for name in names:
+        if name.startswith(".") and is_editor_file(name):  # helm would render one that is not hidden
+            continue
+        child = posixpath.join(path, name)
         yield from () if skip(child) else _walk(child, files, skip, depth + 1)
 
 

@@ -127,13 +127,18 @@ def test_watch_applies_saved_files_and_survives_a_mistake(forge):
         assert "notes.txt" not in output
         save("app.env", "WORD=two\n")
         assert ask(endpoint)["WORD"] == "two"
-        save("app/echo.py", PROGRAM.replace('"version": 1', '"version": 2'))
+        (forge.folder / "app/.echo.py.swp").touch()
+        output = save("app/echo.py", PROGRAM.replace('"version": 1', '"version": 2'))
         assert ask(endpoint)["version"] == 2
-        save(
+        assert "changed: app\n" not in output
+        key = ask(endpoint)["KEY"]
+        assert "FG0874" in save(
             "forge.yaml",
             (forge.folder / "forge.yaml").read_text().replace("{name: key}", "{name: key, bytes: 8}"),
         )
-        assert len(ask(endpoint)["KEY"]) == 16
+        assert ask(endpoint)["KEY"] == key
+    forge("up")
+    assert len(ask(endpoint)["KEY"]) == 16
     forge("evidence", "mark")
     forge("up", "--replace", "service/echo")
     assert "echo: id was" in forge("evidence", "diff", check=3).stdout
