@@ -22,6 +22,7 @@ _GENERATED_FILES = (
     "cache/file-digests.*",
     "cache/image-histories.*",
     "cache/image-layers.*",
+    "cache/image-parents.*",
     "evidence/*.tmp",
     "evidence/*.json",
     "logs/*.failed.log",

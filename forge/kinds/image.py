@@ -1,6 +1,7 @@
 """Container images: pulled or built before they are needed, and never removed.
 
-An image is rebuilt when its Containerfile, arguments, target or context files (after .dockerignore) change.
+An image is rebuilt when its Containerfile, arguments, target or context files (after .dockerignore) change,
+or an image that it is built from, and when its tag no longer names what this lab built.
 Files under `liveUpdate` are added as a layer instead (see forge/plan/live_update.py).
 The embedded runtime maps images to commands instead (see service.py).
 """
@@ -10,21 +11,24 @@ from __future__ import annotations
 import hashlib
 import posixpath
 from dataclasses import replace
+from graphlib import CycleError, TopologicalSorter
 from typing import Final
 
-from forge.errors import UsageError
+from forge.errors import OperationFailed, UsageError
+from forge.plan.build_file import BuildFile, read_build_file
 from forge.plan.fingerprint import LENGTH, fingerprint, keyed_hash
 from forge.plan.ignore import DockerIgnore
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.live_update import EVERYTHING, rules_for
 from forge.plan.resources import BuildRecipe, ImageResource, LiveRule, LiveSources, PullPolicy, Secret
-from forge.plan.values import Change, Desired, Key, Observed
-from forge.spec.images import Build, Image, LiveUpdateRule, declared_name
+from forge.plan.values import Change, Desired, Key, Need, Observed
+from forge.spec.images import Build, Image, LiveUpdateRule, declared_name, qualify
 from forge.spec.model import Environment
 
 KIND: Final = "image"
-_BUILD_FILES = ("Containerfile", "Dockerfile", ".dockerignore")
+_DEFAULT_FILES = ("Containerfile", "Dockerfile")
+_BUILD_FILES = (*_DEFAULT_FILES, ".dockerignore")
 _MOST_FILES = 20_000
 """Maximum files in a build context. More usually means dependencies missing from .dockerignore."""
 
@@ -38,18 +42,39 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
         declared_name(spec.spec.images, s.image) for s in spec.spec.services if s.auto_start
     )
     references |= dict.fromkeys(name for name, image in declared.items() if image.build or image.load)
-    return tuple(_desired(r, declared.get(r), context) for r in references)
+    keys = {qualify(reference): Key(KIND, reference) for reference in references}
+    images = tuple(_desired(r, declared.get(r), keys, context) for r in references)
+    _refuse_cycles(images)
+    return images
 
 
-def _desired(reference: str, image: Image | None, context: PlanContext) -> Desired:
+def _refuse_cycles(images: tuple[Desired, ...]) -> None:
+    try:
+        TopologicalSorter({image.key: image.follows for image in images}).prepare()
+    except CycleError as error:
+        raise OperationFailed(
+            "FG0711",
+            "these images are built from each other",
+            why=" -> ".join(key.name for key in error.args[1]),
+            hint="change the FROM or `COPY --from` of one of them",
+            changed=False,
+        ) from None
+
+
+def _desired(reference: str, image: Image | None, keys: dict[str, Key], context: PlanContext) -> Desired:
+    """keys: the lab's images, by qualified reference."""
     build = None if image is None or image.build is None else _recipe(reference, image.build, context)
     pull = PullPolicy.MISSING if image is None else PullPolicy(image.pull)
     resource = ImageResource(reference, pull, build=build)
+    parents = map(qualify, build.parents if build else ())
+    lab_parents = tuple(keys[parent] for parent in parents if parent in keys)
     return Desired(
         Key(KIND, reference),
         reference,
         fingerprint(resource),
         resource,
+        needs=tuple(map(Need, lab_parents)),
+        follows=lab_parents,
         owned=False,
         in_place=build is not None,
     )
@@ -66,18 +91,28 @@ def _recipe(reference: str, build: Build, context: PlanContext) -> BuildRecipe:
         return recipe
     rules = tuple(map(_live_rule, build.live_update))
     digest, mapped = _hash_files(reference, build, rules, context.files)
-    recipe = replace(recipe, digest=digest)
+    build_file = _build_file(build, context.files)
+    parents = tuple(parent for parent in build_file.parents if qualify(parent) != qualify(reference))
+    recipe = replace(recipe, digest=digest, parents=parents)
     if not rules:
         return recipe
     without_files = replace(recipe, live=LiveSources(rules, {}, ""))
     other_inputs = keyed_hash(fingerprint(ImageResource(reference, build=without_files)), context.key)
-    return replace(recipe, live=LiveSources(rules, mapped, other_inputs))
+    return replace(recipe, live=LiveSources(rules, mapped, other_inputs, copies=build_file.copies))
+
+
+def _build_file(build: Build, files: Files) -> BuildFile:
+    defaults = [posixpath.join(build.context, name) for name in _DEFAULT_FILES]
+    for path in [build.file] if build.file else defaults:
+        if files.exists(path):
+            return read_build_file(files.read(path).decode("utf-8", "replace"), build.args, build.target)
+    return BuildFile()
 
 
 def _live_rule(rule: LiveUpdateRule) -> LiveRule:
     source = posixpath.normpath(rule.source)
     target = "/" + posixpath.normpath(rule.target).lstrip("/")
-    return LiveRule("" if source == "." else source, target, rule.restart or EVERYTHING)
+    return LiveRule("" if source == "." else source, target, rule.restart or EVERYTHING, rule.exclude)
 
 
 def _path(path: str, context: PlanContext) -> str:

@@ -34,7 +34,7 @@ def diff(
     """
     wanted = {d.key: d for d in desired}
     _refuse_foreign(owner, wanted, observed)
-    changes = {key: _change(d, observed.get(key), recorded.get(key)) for key, d in wanted.items()}
+    changes = {key: change_of(d, observed.get(key), recorded.get(key)) for key, d in wanted.items()}
     for key, live in observed.items():
         if live.owner == owner and key not in wanted:
             changes[key] = (
@@ -137,12 +137,13 @@ def _describe_owner(live: Observed, owner: Owner) -> str:
     return f"belongs to environment {live.owner.environment!r}"
 
 
-def _change(desired: Desired, found: Observed | None, recorded: Recorded | None) -> Change:
+def change_of(desired: Desired, found: Observed | None, recorded: Recorded | None) -> Change:
+    """Return what a resource needs by itself, whatever happens to those that it follows."""
     key = desired.key
     if found is None:
         return _missing(desired, recorded)
     if not desired.owned:
-        return _unowned(desired, recorded)
+        return _unowned(desired, found, recorded)
     if desired.in_place and found.phase is Phase.BROKEN:
         return Change(Verb.UPDATE, key, found.detail or "its creation did not finish")
     if not desired.fingerprint:
@@ -157,8 +158,8 @@ def _change(desired: Desired, found: Observed | None, recorded: Recorded | None)
     return _running(desired, found, recorded)
 
 
-def _unowned(desired: Desired, recorded: Recorded | None) -> Change:
-    """Plan an image that is already present: keep it unless its build inputs changed."""
+def _unowned(desired: Desired, found: Observed, recorded: Recorded | None) -> Change:
+    """Plan an image that is already present: keep it if it is pulled, or this lab's current build."""
     key = desired.key
     if not desired.in_place:
         return Change(Verb.KEEP, key, "present")
@@ -170,6 +171,8 @@ def _unowned(desired: Desired, recorded: Recorded | None) -> Change:
         return Change(Verb.UPDATE, key, "its last build did not finish")
     if recorded.fingerprint != desired.fingerprint:
         return Change(Verb.UPDATE, key, "its build inputs changed")
+    if found.phase is Phase.BROKEN:
+        return Change(Verb.UPDATE, key, found.detail)
     return Change(Verb.KEEP, key, "present")
 
 

@@ -15,10 +15,19 @@ import hmac
 import json
 import re
 from collections.abc import Mapping
-from dataclasses import fields, is_dataclass, replace
+from dataclasses import Field, fields, is_dataclass, replace
 from typing import Any, TypeVar
 
-from forge.plan.resources import HASHED_IF_SET, HealthCheck, LabResource, Mount, PullPolicy, Resource, Secret
+from forge.plan.resources import (
+    HASHED_IF_SET,
+    NOT_HASHED,
+    HealthCheck,
+    LabResource,
+    Mount,
+    PullPolicy,
+    Resource,
+    Secret,
+)
 from forge.plan.values import Desired, Observed, Recorded
 
 T = TypeVar("T", Desired, Observed, Recorded)
@@ -59,6 +68,12 @@ def _prefix(key: bytes) -> str:
     return hmac.digest(key, b"id", "sha256").hex()[:8] + "-"
 
 
+def _is_hashed(field: Field[Any], value: object) -> bool:
+    if field.metadata == HASHED_IF_SET:
+        return bool(value != field.default)
+    return field.metadata != NOT_HASHED
+
+
 def _plain(value: Any) -> Any:
     match value:
         case Secret():
@@ -75,7 +90,7 @@ def _plain(value: Any) -> Any:
             named = {
                 f.name: _plain(getattr(value, f.name))
                 for f in fields(value)
-                if f.metadata != HASHED_IF_SET or getattr(value, f.name) != f.default
+                if _is_hashed(f, getattr(value, f.name))
             }
             return {"": type(value).__name__, **named}
         case _:

@@ -12,6 +12,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
+from forge.plan.context_copies import why_it_needs_a_build
+from forge.plan.ignore import DockerIgnore
 from forge.plan.resources import LiveRule, LiveSources
 
 MOST_UPDATES = 50
@@ -72,20 +74,37 @@ def pending_update(history: ImageHistory | None, sources: LiveSources, image_id:
         return None
     if len(history.versions) > MOST_UPDATES:
         return None
-    changed: list[str] = []
+    if needed_build(history, sources):
+        return None
+    changed = _changed_files(history, sources)
     restart: set[str] = set()
-    for path in sorted({*history.files, *sources.files}):
-        if history.files.get(path) == sources.files.get(path):
-            continue
-        changed.append(path)
+    for path in changed:
         for rule in rules_for(path, sources.rules):
             restart.update(rule.restart)
-    return LiveUpdate(tuple(changed), tuple(sorted(restart)))
+    return LiveUpdate(changed, tuple(sorted(restart)))
+
+
+def needed_build(history: ImageHistory, sources: LiveSources) -> str:
+    """Say why an edit of only mapped files takes a full build; empty if it does not."""
+    if history.other_inputs != sources.other_inputs:
+        return ""
+    for path in _changed_files(history, sources):
+        reason = why_it_needs_a_build(path, sources.copies, len(rules_for(path, sources.rules)))
+        if reason:
+            return reason
+    return ""
+
+
+def _changed_files(history: ImageHistory, sources: LiveSources) -> tuple[str, ...]:
+    paths = sorted({*history.files, *sources.files})
+    return tuple(path for path in paths if history.files.get(path) != sources.files.get(path))
 
 
 def rules_for(path: str, rules: Sequence[LiveRule]) -> list[LiveRule]:
     """Return the rules that map a path of the build context: those with the longest source that holds it."""
     holding = [rule for rule in rules if _holds(rule.source, path)]
+    if any(DockerIgnore.parse("\n".join(rule.exclude)).excludes(path) for rule in holding if rule.exclude):
+        return []
     longest = max((len(rule.source) for rule in holding), default=0)
     return [rule for rule in holding if len(rule.source) == longest]
 

@@ -14,11 +14,14 @@ from typing import TYPE_CHECKING, Any
 from forge.plan.impairment import LinkResource
 
 if TYPE_CHECKING:
+    from forge.plan.context_copies import ContextCopy
     from forge.spec.steps import Step
 
 
 HASHED_IF_SET = {"hashed_if_set": True}
 """Field metadata: the default is left out of fingerprints, so that adding a field replaces nothing."""
+NOT_HASHED = {"hashed": False}
+"""Field metadata: it follows from fields that are hashed."""
 
 
 class Secret:
@@ -68,11 +71,15 @@ class PullPolicy(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class LiveRule:
-    """source: a path in the build context, or empty for all of it. restart: patterns such as `service/db`."""
+    """source: a path in the build context, or empty for all of it. restart: patterns such as `service/db`.
+
+    exclude: .dockerignore patterns for the files that it does not map.
+    """
 
     source: str
     target: str
     restart: tuple[str, ...]
+    exclude: tuple[str, ...] = field(default=(), metadata=HASHED_IF_SET)
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,13 +87,14 @@ class LiveSources:
     """A build's inputs, divided for live updates.
 
     files: the digest of each file that a rule maps. other_inputs: a keyed hash of everything else.
-    is_rebuilt: this run builds in full, whatever has changed.
+    is_rebuilt: this run builds in full, whatever has changed. copies: how the build uses its context.
     """
 
     rules: tuple[LiveRule, ...]
     files: Mapping[str, str]
     other_inputs: str
     is_rebuilt: bool = False
+    copies: tuple[ContextCopy, ...] = field(default=(), metadata=NOT_HASHED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +103,7 @@ class BuildRecipe:
 
     context, file: absolute paths; `file` defaults to the context's Containerfile or Dockerfile. digest:
     hash of the build's files, apart from those in `live`. target: the stage to build; None for the last.
+    parents: the images that it is built from.
     """
 
     context: str
@@ -103,6 +112,7 @@ class BuildRecipe:
     digest: str = ""
     target: str | None = field(default=None, metadata=HASHED_IF_SET)
     live: LiveSources | None = field(default=None, metadata=HASHED_IF_SET)
+    parents: tuple[str, ...] = field(default=(), repr=False, metadata=NOT_HASHED)
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Mapping, Sequence
+from operator import not_
 from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
@@ -14,6 +15,7 @@ from forge.spec.fields import (
     EnvValue,
     ImageName,
     Label,
+    NonBlank,
     RelativePath,
     SpecModel,
     Text,
@@ -89,6 +91,11 @@ class LiveUpdateRule(SpecModel):
         default=None,
         description="What a change restarts, such as `service/web` or `deployment/api-*`, in every cluster "
         "and namespace. Defaults to everything that runs the image.",
+    )
+    exclude: tuple[NonBlank, ...] = Field(
+        default=(),
+        exclude_if=not_,
+        description="Files whose edits build in full, as .dockerignore patterns relative to the context.",
     )
 
 

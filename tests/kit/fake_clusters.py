@@ -270,6 +270,12 @@ class FakeImages:
     def __init__(self, fleet: Fleet) -> None:
         self.fleet = fleet
 
+    def has_new_parent(self, wanted: ImageResource) -> bool:
+        return False
+
+    def note_parents(self, wanted: ImageResource) -> None:
+        """Its images have no parents."""
+
     def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:
         call = f"build_image {wanted.reference}"
         self.fleet.began(call)

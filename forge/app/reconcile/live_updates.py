@@ -5,10 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
+from forge.plan.context_copies import later_runs
+from forge.plan.diff import change_of
 from forge.plan.interfaces.resource_kind import LabAdapters
-from forge.plan.live_update import EVERYTHING, ImageHistory, LiveUpdate, concerns, pending_update
+from forge.plan.live_update import (
+    EVERYTHING,
+    ImageHistory,
+    LiveUpdate,
+    concerns,
+    needed_build,
+    pending_update,
+)
 from forge.plan.resources import ImageResource, LiveSources
-from forge.plan.values import Change, Desired, Key, Observed, Verb
+from forge.plan.values import Change, Desired, Key, Observed, Phase, Recorded, Verb
 from forge.stack.pod_inputs import short_reference
 
 
@@ -16,9 +25,18 @@ class LiveUpdates:
     """A *user* of an image is a service or a workload, such as `service/db` or `deployment/web`."""
 
     def __init__(
-        self, lab: LabAdapters, desired: Mapping[Key, Desired], observed: Mapping[Key, Observed]
+        self,
+        lab: LabAdapters,
+        desired: Mapping[Key, Desired],
+        observed: Mapping[Key, Observed],
+        recorded: Mapping[Key, Recorded],
     ) -> None:
         self._lab = lab
+        self._desired = desired
+        self._observed = observed
+        self._recorded = recorded
+        self._full_builds: dict[str, str] = {}
+        self._skipped_runs: dict[str, list[int]] = {}
         self._histories: dict[str, ImageHistory | None] = {}
         self._pending: dict[str, LiveUpdate] = {}
         self._patterns: dict[str, list[str]] = {}
@@ -30,10 +48,24 @@ class LiveUpdates:
             name = short_reference(key.name)
             self._histories[name] = lab.images.history(key.name)
             self._patterns[name] = _restart_patterns(sources)
-            image_id = observed[key].id if key in observed else ""
-            update = pending_update(self._histories[name], sources, image_id)
+            history = self._histories[name]
+            if history is None or not self._has_same_parents(key):
+                continue
+            self._full_builds[name] = needed_build(history, sources)
+            update = pending_update(history, sources, observed[key].id)
             if update is not None and update.changed:
                 self._pending[name] = update
+                self._skipped_runs[name] = later_runs(update.changed, sources.copies)
+
+    def _has_same_parents(self, key: Key) -> bool:
+        """Whether the image sits on its parents as they are now, and this run leaves them so."""
+        if key not in self._observed or self._observed[key].phase is Phase.BROKEN:
+            return False
+        for parent in self._desired[key].follows:
+            change = change_of(self._desired[parent], self._observed.get(parent), self._recorded.get(parent))
+            if change.verb is not Verb.KEEP or not self._has_same_parents(parent):
+                return False
+        return True
 
     def needed_by(self, user: str, reference: str, image_id: str) -> str:
         """Return the version that a user must run while the image has that id."""
@@ -58,11 +90,23 @@ class LiveUpdates:
 
     def with_causes(self, changes: Iterable[Change]) -> Iterator[Change]:
         for change in changes:
-            update = self._pending.get(short_reference(change.key.name))
-            if update is not None and change.key.kind == "image" and change.verb is Verb.UPDATE:
-                yield replace(change, cause=update.cause)
-            else:
+            name = short_reference(change.key.name)
+            if change.key.kind != "image" or change.verb is not Verb.UPDATE:
                 yield change
+            elif name in self._pending:
+                yield replace(change, cause=self._pending[name].cause)
+            else:
+                yield replace(change, cause=self._full_builds.get(name) or change.cause)
+
+    def skipped_runs(self) -> Iterator[str]:
+        """Name the commands that a pending update leaves out, since Forge cannot tell what they read."""
+        for name, lines in self._skipped_runs.items():
+            if lines:
+                listed = ", ".join(map(str, lines))
+                yield (
+                    f"the {self._pending[name].cause} does not repeat RUN on line {listed} "
+                    f"of {name}; if that derives files from it, add it to the rule's `exclude`"
+                )
 
     def unmatched(self) -> Iterator[str]:
         """Describe the patterns that match none of the users that `may_restart` was asked about.

@@ -20,7 +20,7 @@ from forge.plan.fingerprint import has_other_key, keyed
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.pushes import pushed_images
-from forge.plan.resources import ClusterResource
+from forge.plan.resources import ClusterResource, ImageResource
 from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase
 from forge.stack.drift import PENDING
 from forge.stack.step_drift import check_drift, with_current_fingerprint
@@ -67,6 +67,10 @@ def observe_lab(
             found[key] = with_exit_judged(keyed(live, live_state.key), desired.get(key))
     for key in clusters.keys() & desired.keys() & found.keys():
         found[key] = _with_comparable_fingerprint(found[key], desired[key], recorded.get(key), live_state.key)
+    for key in desired.keys() & recorded.keys() & found.keys():
+        image = desired[key].resource
+        if isinstance(image, ImageResource) and image.build is not None:
+            found[key] = _with_build_checked(found[key], image, recorded[key], live_state.lab)
     found |= pushed_images(desired, recorded, found)
     for key in filter(is_named_volume, found):
         found[key] = with_retention(found[key], live_state.owner, desired.get(key), recorded.get(key))
@@ -99,6 +103,17 @@ def _readers(
     if linked:
         calls.append(lambda: _observe_links(live_state, linked, desired))
     return calls
+
+
+def _with_build_checked(
+    live: Observed, image: ImageResource, record: Recorded, lab: resource_kind.LabAdapters
+) -> Observed:
+    """Mark a built image as broken if it is out of date for a reason that its fingerprint cannot show."""
+    if record.phase is RecordPhase.CREATED and record.id not in ("", live.id):
+        return replace(live, phase=Phase.BROKEN, detail="its tag names an image that this lab did not build")
+    if lab.images.has_new_parent(image):
+        return replace(live, phase=Phase.BROKEN, detail="an image that it is built from has changed")
+    return live
 
 
 def _with_comparable_fingerprint(

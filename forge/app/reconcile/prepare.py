@@ -86,6 +86,8 @@ def prepare(
     restarts = RestartTracker(lab.state_dir, live_state, desired_state, observed)
     changes, forced = plan_changes(live_state, desired, observed, restarts.triggers(), replacements)
     changes = _explained(changes, desired, known.faults, restarts.live_updates)
+    for warning in restarts.live_updates.skipped_runs():
+        note(f"warning: {warning}")
     if not only:
         _warn_of_unmatched_restarts(restarts.live_updates, observed, note)
 

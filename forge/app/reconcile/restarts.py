@@ -15,7 +15,7 @@ from forge.app.reconcile.workload_restarts import WorkloadRestarts
 from forge.host.clusters.input_digests import InputDigests
 from forge.host.file_times import changed_since
 from forge.plan.interfaces.progress import Cancel, Progress
-from forge.plan.resources import LoadResource, StepResource
+from forge.plan.resources import ImageResource, LoadResource, StepResource
 from forge.plan.restarts import RestartTrigger
 from forge.plan.values import Action, Change, Desired, Key, Observed, Phase, Recorded, RecordPhase, Verb
 from forge.retry import Deadline
@@ -46,7 +46,10 @@ class RestartTracker:
         self._cancel: Cancel = Event()
         self._timeout_s = 0.0
         self._image_ids = {key: found.id for key, found in observed.items() if key.kind == "image"}
-        self.live_updates = LiveUpdates(live_state.lab, desired_state.resources, observed)
+        self._built = dict(_built_images(self._desired))
+        self.live_updates = LiveUpdates(
+            live_state.lab, desired_state.resources, observed, live_state.recorded
+        )
         self._clusters = {
             k.name: WorkloadRestarts(InputDigests(state_dir, k.name), self.live_updates)
             for k in desired_state.clusters
@@ -77,6 +80,8 @@ class RestartTracker:
         self._cancel, self._timeout_s = cancel, timeout_s
         for cluster in self._clusters.values():
             cluster.save_baseline()
+        for key in self._built.keys() & self._observed.keys():
+            self._live_state.lab.images.note_parents(self._built[key])
 
     def before(self, change: Change, progress: Progress) -> None:
         """Restart broken workloads before a step that waits for them, or it would only time out."""
@@ -163,6 +168,12 @@ class RestartTracker:
         for path in desired.watched:
             changed = found.started_at is not None and changed_since(Path(path), found.started_at)
             yield RestartTrigger(desired.key, f"volume {path}", changed, writers)
+
+
+def _built_images(desired: Mapping[Key, Desired]) -> Iterator[tuple[Key, ImageResource]]:
+    for key, one in desired.items():
+        if isinstance(one.resource, ImageResource) and one.resource.build is not None:
+            yield key, one.resource
 
 
 def _runs_commands(desired: Desired | None) -> bool:

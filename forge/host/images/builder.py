@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
+from forge.errors import OperationFailed
 from forge.host.engine import Engine
 from forge.host.images import live_update
 from forge.host.images.append import AppendedImage
@@ -35,13 +36,13 @@ class ImageBuilder:
         reference = wanted.reference
         recipe = wanted.build
         if recipe is None or recipe.live is None:
-            return build_image(self._engine, wanted, progress, cancel)
+            return self._build_in_full(wanted, progress, cancel)
         sources = recipe.live
         history = self._records.history(reference)
         old_id = self._engine.image_id(reference) or ""
         update = pending_update(history, sources, old_id)
-        if history is None or update is None:
-            new_id = build_image(self._engine, wanted, progress, cancel)
+        if history is None or update is None or self.has_new_parent(wanted):
+            new_id = self._build_in_full(wanted, progress, cancel)
             versions: tuple[ImageVersion, ...] = (ImageVersion(new_id, new_id, EVERYTHING),)
         elif not update.changed:  # an interrupted run got this far
             return old_id
@@ -52,12 +53,40 @@ class ImageBuilder:
                 new_id = self._append(reference, old_id, changes, owner, progress, cancel)
             except NeedsBuild as reason:
                 progress(f"building in full, because {reason}")
-                new_id = build_image(self._engine, wanted, progress, cancel)
+                new_id = self._build_in_full(wanted, progress, cancel)
             versions = history.versions
             if new_id != old_id:
                 versions = (*versions, ImageVersion(new_id, new_id, update.restart))
         self._records.set_history(reference, ImageHistory(sources.other_inputs, sources.files, versions))
         return new_id
+
+    def has_new_parent(self, wanted: ImageResource) -> bool:
+        """A parent that was pruned is not new: a build would only pull it again."""
+        recorded = self._records.parent_ids(wanted.reference)
+        if not recorded:
+            return False
+        return any(now and now != then for now, then in zip(self._parent_ids(wanted), recorded, strict=False))
+
+    def note_parents(self, wanted: ImageResource) -> None:
+        if self._records.parent_ids(wanted.reference) is None:
+            self._records.set_parent_ids(wanted.reference, self._parent_ids(wanted))
+
+    def _parent_ids(self, wanted: ImageResource) -> list[str]:
+        """The id is empty for a parent that the engine lacks. BuildKit does not tag those that it pulls."""
+        parents = wanted.build.parents if wanted.build else ()
+        try:
+            ids = self._engine.image_ids(parents)
+        except OperationFailed:  # an invalid reference, which the build reports with its line
+            ids = {}
+        return [ids.get(parent, "") for parent in parents]
+
+    def _build_in_full(self, wanted: ImageResource, progress: Progress, cancel: Cancel) -> str:
+        parent_ids = self._parent_ids(wanted)
+        image_id = build_image(self._engine, wanted, progress, cancel)
+        if not all(parent_ids):  # the build may have pulled them
+            parent_ids = [old or new for old, new in zip(parent_ids, self._parent_ids(wanted), strict=True)]
+        self._records.set_parent_ids(wanted.reference, parent_ids)
+        return image_id
 
     def _append(
         self,

@@ -58,6 +58,12 @@ class EmbeddedImages:
     def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:  # noqa: ARG002 - part of the interface
         return ""
 
+    def has_new_parent(self, wanted: ImageResource) -> bool:  # noqa: ARG002
+        return False
+
+    def note_parents(self, wanted: ImageResource) -> None:
+        """Do nothing: it builds no images."""
+
     def history(self, reference: str) -> ImageHistory | None:  # noqa: ARG002
         return None
 
@@ -103,6 +109,12 @@ class EngineImages:
 
     def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:
         return self._builder.build(wanted, owner, progress, cancel)
+
+    def has_new_parent(self, wanted: ImageResource) -> bool:
+        return self._builder.has_new_parent(wanted)
+
+    def note_parents(self, wanted: ImageResource) -> None:
+        self._builder.note_parents(wanted)
 
     def history(self, reference: str) -> ImageHistory | None:
         return self._records.history(reference)

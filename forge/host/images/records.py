@@ -1,7 +1,7 @@
 """What a lab remembers about its images, in its cache folder.
 
 A missing or damaged file counts as empty. That costs a load, or a full build and a restart, but never leaves
-old code running.
+old code running. Only an image's parents are taken to be unchanged, as earlier releases recorded none.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from forge.plan.live_update import ImageHistory, ImageVersion
 _NODE_IDS = "node-images.json"
 _LAYERS = "image-layers.json"
 _HISTORIES = "image-histories.json"
+_PARENTS = "image-parents.json"
 
 
 class ImageRecords:
@@ -80,6 +81,14 @@ class ImageRecords:
             "versions": [[version.id, version.restart] for version in history.versions],
         }
         self._update(_HISTORIES, {reference: stored})
+
+    def parent_ids(self, reference: str) -> list[str] | None:
+        """Return the ids that an image's parents had at its last full build, if they are known."""
+        stored = self._read(_PARENTS).get(reference)
+        return stored if isinstance(stored, list) else None
+
+    def set_parent_ids(self, reference: str, ids: list[str]) -> None:
+        self._update(_PARENTS, {reference: ids})
 
     def _read(self, name: str) -> dict[str, Any]:
         try:

@@ -157,6 +157,14 @@ class Images(Protocol):
         """Build or live-update the image, and return its id. Raises OperationFailed with the build's log."""
         ...
 
+    def has_new_parent(self, wanted: ImageResource) -> bool:
+        """Whether an image that this one is built from has changed since its last full build."""
+        ...
+
+    def note_parents(self, wanted: ImageResource) -> None:
+        """Take an image whose parents were never recorded to be built from the present ones."""
+        ...
+
     def history(self, reference: str) -> ImageHistory | None:
         """Return the versions of an image with live updates, if this lab has built it."""
         ...

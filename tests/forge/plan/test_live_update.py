@@ -7,7 +7,15 @@ from dataclasses import replace
 
 import pytest
 
-from forge.plan.live_update import EVERYTHING, MOST_UPDATES, ImageHistory, ImageVersion, pending_update
+from forge.plan.context_copies import ContextCopy
+from forge.plan.live_update import (
+    EVERYTHING,
+    MOST_UPDATES,
+    ImageHistory,
+    ImageVersion,
+    pending_update,
+    rules_for,
+)
 from forge.plan.patch_layer import FileChange, ImageFile, NeedsBuild, layer_entries, parents
 from forge.plan.resources import LiveRule, LiveSources
 
@@ -15,7 +23,7 @@ RULES = (LiveRule("src", "/app", EVERYTHING), LiveRule("src/web", "/app/web", ("
 FILES = {"src/main.py": "1", "src/web/page.py": "1", "src/webhook.py": "1"}
 BUILT = ImageVersion("built", "built-on-node", EVERYTHING)
 HISTORY = ImageHistory("inputs", FILES, (BUILT,))
-SOURCES = LiveSources(RULES, FILES, "inputs")
+SOURCES = LiveSources(RULES, FILES, "inputs", copies=(ContextCopy("src"),))
 
 
 @pytest.mark.parametrize(
@@ -137,3 +145,9 @@ def test_a_layer_gives_the_files_of_a_full_build_and_no_stale_bytecode(seed):
 def test_a_change_that_could_leave_old_code_running_needs_a_build(files, change, reason):
     with pytest.raises(NeedsBuild, match=reason):
         layer_entries([change], image_of(files), ["/app"])
+
+
+def test_an_excluded_file_is_mapped_by_no_rule():
+    rules = (RULES[0], replace(RULES[1], exclude=("**/*.scss",)))
+    assert rules_for("src/web/css/page.scss", rules) == []
+    assert rules_for("src/web/page.py", rules) == [rules[1]]

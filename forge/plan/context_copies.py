@@ -1,0 +1,75 @@
+"""Decide whether a build only copies a file of its context, or may also derive something from it."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+
+from forge.plan.ignore import DockerIgnore
+
+_DEPENDENCY_LISTS = (
+    *("*requirements*.txt", "*constraints*.txt", "pyproject.toml", "setup.py", "setup.cfg", "Pipfile"),
+    *("environment.y*ml", "package.json", "*-lock.json", "*-lock.yaml", "npm-shrinkwrap.json", "*.lock"),
+    *("go.mod", "go.sum", "Cargo.toml", "Gemfile", "composer.json", "mix.exs", "pom.xml", "*.gradle*"),
+    *("*.csproj", "Makefile"),
+)
+"""Files that a command such as `npm ci` reads without naming them."""
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class RunCommand:
+    """A RUN instruction. words: those of its script that may be paths or patterns."""
+
+    line: int
+    words: tuple[str, ...] = field(repr=False)
+
+    def names(self, path: str) -> bool:
+        name = posixpath.basename(path)
+        patterns = map(posixpath.basename, self.words)
+        return any(pattern != "*" and fnmatchcase(name, pattern) for pattern in patterns)
+
+
+@dataclass(frozen=True, slots=True)
+class ContextCopy:
+    """One source of a COPY, an ADD or a bind mount.
+
+    source: a path or pattern, or empty for the whole context. runs: the later commands, which may read it.
+    """
+
+    source: str
+    runs: tuple[RunCommand, ...] = ()
+
+    def holds(self, path: str) -> bool:
+        return not self.source or DockerIgnore(((self.source, True),)).excludes(path)
+
+    def feeds_a_command(self, path: str) -> bool:
+        """Whether a command evidently reads this file. That it follows the folder's COPY is no evidence."""
+        if not self.runs:
+            return False
+        is_copied_by_name = not self.holds(posixpath.dirname(path))
+        is_dependency_list = any(fnmatchcase(f"/{path}", f"*/{name}") for name in _DEPENDENCY_LISTS)
+        return is_copied_by_name or is_dependency_list or any(run.names(path) for run in self.runs)
+
+
+def why_it_needs_a_build(path: str, copies: Iterable[ContextCopy], mapped_places: int) -> str:
+    """Return nothing if it is enough to write the file to the places that `liveUpdate` maps."""
+    holding = [copy for copy in copies if copy.holds(path)]
+    if not holding:
+        return f"no COPY of {path} was found"
+    if any(copy.feeds_a_command(path) for copy in holding):
+        return f"a RUN may read {path}"
+    if len(holding) > mapped_places:
+        return f"the build uses {path} more than once"
+    return ""
+
+
+def later_runs(paths: Iterable[str], copies: Iterable[ContextCopy]) -> list[int]:
+    """Return the lines of the commands that a full build would repeat after a change to these files."""
+    paths = tuple(paths)
+    lines: set[int] = set()
+    for copy in copies:
+        if any(map(copy.holds, paths)):
+            lines.update(run.line for run in copy.runs)
+    return sorted(lines)
