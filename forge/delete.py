@@ -113,6 +113,11 @@ def pods(refs: Collection[ObjectRef], kube: Kube, context: ApplyContext, grace_s
     return bool(kube.delete(refs, grace_s=grace_s, cancel=context.cancel))
 
 
+def broken_pods(refs: Collection[ObjectRef], kube: Kube, cancel: Cancel) -> None:
+    """Delete the pods that block the rollout of a workload of this lab, which was to replace them."""
+    kube.delete(refs, cancel=cancel)
+
+
 def _of_objects(refs: Collection[ObjectRef], cluster: str, kube: Kube) -> list[Deletion]:
     holding = set(with_data(refs, kube))
     return [Deletion(str(ref), is_ours=True, holds_data=ref in holding, cluster=cluster) for ref in refs]

@@ -84,6 +84,8 @@ def plan(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS) 
     if missing is not None:
         note(f"warning: {missing.what}: {missing.why}; `up` will refuse to start")
     _preflight(prepared, note)
+    for warning in prepared.restarts.outdated(state.resources if state else {}, prepared.plan.actions):
+        note(f"warning: {warning}")
     return prepared
 
 
@@ -146,7 +148,13 @@ def up(
             raise missing
         _preflight(prepared, listener.note)
         return apply_plan(
-            prepared, gate, listener.event, cancel, parallel=request.parallel, timeout_s=request.timeout_s
+            prepared,
+            gate,
+            listener.event,
+            listener.note,
+            cancel,
+            parallel=request.parallel,
+            timeout_s=request.timeout_s,
         )
 
 

@@ -73,6 +73,8 @@ class _Stages:
                     self._copy(instruction)
                 case "RUN":
                     self._run(instruction)
+                case _:
+                    pass
 
     def inputs_of(self, target: str | None) -> BuildFile:
         stage = self._stage if target is None else self._by_name[target.lower()]

@@ -39,6 +39,8 @@ class PodInput:
 
 def pod_inputs(workload: Object) -> Iterator[PodInput]:
     template = (workload.get("spec") or {}).get("template") or {}
+    if workload.get("kind") == "Pod":
+        template = workload
     pod = template.get("spec") or {}
     for container in (*(pod.get("initContainers") or ()), *(pod.get("containers") or ())):
         yield PodInput(IMAGE, short_reference(container.get("image", "")))

@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from forge.errors import ForgeError, OperationFailed, Unhealthy
+from forge.plan import uptime
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.objects import Object, ObjectRef
 from forge.stack import in_place
@@ -56,6 +57,21 @@ class ConditionCheck:
                 return WaitResult(WaitState.WAITING, reason, pod["metadata"]["name"])
         return WaitResult(WaitState.MET)
 
+    def unprobed_runs(self) -> frozenset[tuple[str, str, int]] | None:
+        """Return the pod, name and restart count of each container without a probe; None if one is down."""
+        runs = set()
+        for pod in self._pods:
+            if pod["metadata"].get("deletionTimestamp") or pod["status"].get("phase") != "Running":
+                continue
+            unprobed = unprobed_containers(pod["spec"])
+            for status in pod["status"].get("containerStatuses") or ():
+                if status["name"] not in unprobed:
+                    continue
+                if not status.get("ready"):
+                    return None
+                runs.add((pod["metadata"]["uid"], status["name"], status["restartCount"]))
+        return frozenset(runs)
+
     def diagnostics(self) -> tuple[str, ...]:
         """Return the events and log tails of the failing pod, or the events of the object itself."""
         lines: list[str] = []
@@ -64,7 +80,9 @@ class ConditionCheck:
             for pod in named or self._pods[-1:]:
                 ref = ObjectRef.of(pod)
                 lines += [f"event of pod {ref.name}: {line}" for line in self._events(ref)]
-                for name in (one.get("name", "") for one in (pod.get("spec") or {}).get("containers") or ()):
+                spec = pod.get("spec") or {}
+                containers = (*(spec.get("initContainers") or ()), *(spec.get("containers") or ()))
+                for name in (one.get("name", "") for one in containers):
                     with suppress(ForgeError):  # a container that never started has no log
                         log = self.kube.pod_log(ref.namespace, ref.name, container=name, tail=_LOG_LINES)
                         lines += [f"{ref.name} {name}: {line}" for line in log]
@@ -90,6 +108,15 @@ def pods_of(kube: Kube, workload: Object) -> tuple[Object, ...]:
         return ()
 
 
+def unprobed_containers(pod_spec: Object) -> dict[str, str]:
+    """Return, by name, the image of each container that counts as ready as soon as it runs."""
+    return {
+        container["name"]: container.get("image", "")
+        for container in pod_spec.get("containers") or ()
+        if not container.get("readinessProbe") and not container.get("startupProbe")
+    }
+
+
 def first_unavailable(kube: Kube, objects: Iterable[Object]) -> tuple[str, tuple[str, ...]] | None:
     """Return the reason and the diagnostics of the first workload among *objects* that is not available."""
     condition = ConditionCheck(kube, parse_condition("available"))
@@ -107,12 +134,26 @@ class Rollout:
     def __init__(self, kube: Kube, ref: ObjectRef) -> None:
         self._ref = ref
         self._condition = ConditionCheck(kube, parse_condition("available"))
+        self._uptime = uptime.Uptime()
 
     def check(self) -> tuple[WaitState, str]:
         live = self._condition.kube.get(*self._ref.address)
         if not live or live["spec"].get("paused"):
             return WaitState.MET, ""
         return self._condition.check([live])
+
+    def check_uptime(self, now: float) -> tuple[WaitState, str]:
+        """Like `check`, but the containers without a probe must also have stayed up."""
+        live = self._condition.kube.get(*self._ref.address)
+        if not live or live["spec"].get("paused"):
+            return WaitState.MET, ""
+        state, reason = self._condition.check([live])
+        runs = self._condition.unprobed_runs() if state is WaitState.MET else None
+        if self._uptime.has_stayed_up(runs, now) or runs == frozenset():
+            return WaitState.MET, ""
+        if state is WaitState.MET:
+            return WaitState.WAITING, uptime.WAITING
+        return state, reason
 
     def failure(self, why: str, hint: str) -> Unhealthy:
         what = f"{self._ref} did not become available after its restart"

@@ -21,7 +21,7 @@ EXEMPT = {
     "app/reconcile/executor.py:_remove": "a kind's `remove`, which this test covers",
     "stack/dependencies.py": "a list",
 }
-WITHOUT_DATA = {"forward", "empty_namespace", "pods", "saved_undo"}
+WITHOUT_DATA = {"forward", "empty_namespace", "pods", "broken_pods", "saved_undo"}
 
 
 def functions(path):

@@ -40,6 +40,7 @@ def apply_plan(
     prepared: PreparedPlan,
     deletions: DeletionGate,
     on_event: Callable[[ActionEvent], None],
+    note: Callable[[str], None],
     cancel: Cancel,
     *,
     parallel: int,
@@ -50,9 +51,8 @@ def apply_plan(
     state = prepared.state
     if state is None:
         raise ValueError("a run needs a state to write to")
-    if not state.generation:
-        state = replace(state, kept=lab.store.kept())
-    state = replace(state, home=str(lab.state_dir.resolve()), root=str(lab.root))
+    kept = state.kept if state.generation else lab.store.kept()
+    state = replace(state, kept=kept, home=str(lab.state_dir.resolve()), root=str(lab.root))
     journal = Journal(lab.store, state, now)
     no_op = _is_no_op(prepared)
     if not no_op:
@@ -106,12 +106,28 @@ def apply_plan(
     outcome = apply(plan.actions, desired_state.resources, work, parallel=parallel, cancel=cancel)
     _clear_restored_faults(journal, prepared, outcome)
     if outcome.is_complete:
-        outcome = with_rollouts(outcome, prepared.restarts.rolling(), work, epoch)
-        prepared.restarts.await_services()
+        outcome = _await_restarted(prepared, journal, outcome, work, epoch)
+    for warning in prepared.restarts.outdated(journal.state.resources):
+        note(f"warning: {warning}")
     if not no_op:
         journal.activity.end(outcome)
         _record_outcome(journal, outcome)
     return replace(plan, desired=executor.desired), outcome
+
+
+def _await_restarted(
+    prepared: PreparedPlan, journal: Journal, outcome: RunOutcome, work: SchedulerCallbacks, epoch: float
+) -> RunOutcome:
+    """Wait until what the run has restarted is available, and then until it has stayed up."""
+    restarts = prepared.restarts
+    outcome = with_rollouts(outcome, restarts.rolling(), work, epoch)
+    if not outcome.is_complete:
+        return outcome
+    unprobed = restarts.start_uptime_checks(journal.state.resources)
+    restarts.await_services()
+    work = replace(work, await_gate=lambda key, _, progress: restarts.await_uptime(key, progress))
+    work = masked(work, prepared.desired_state.loaded, prepared.plan.desired, journal, prepared.lab)
+    return with_rollouts(outcome, unprobed, work, epoch)
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,19 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from itertools import chain
 from pathlib import Path
 from threading import Event
 
 from forge.app.reconcile.desired import DesiredState
 from forge.app.reconcile.live_updates import LiveUpdates
 from forge.app.reconcile.observed import ObservedState
-from forge.app.reconcile.rollouts import await_rollout
+from forge.app.reconcile.rollouts import await_check, await_rollout
+from forge.app.reconcile.uptime_checks import ServiceUptime, WorkloadUptime, is_crashing
 from forge.app.reconcile.workload_restarts import WorkloadRestarts
+from forge.errors import ForgeError
 from forge.host.clusters.input_digests import InputDigests
 from forge.host.file_times import changed_since
 from forge.plan.interfaces.progress import Cancel, Progress
-from forge.plan.resources import ImageResource, LoadResource, StepResource
+from forge.plan.resources import ImageResource, LoadResource, ServiceResource, StepResource
 from forge.plan.restarts import RestartTrigger
+from forge.plan.uptime import MIN_UPTIME_S
 from forge.plan.values import Action, Change, Desired, Key, Observed, Phase, Recorded, RecordPhase, Verb
 from forge.retry import Deadline
 from forge.spec.steps import ForEachStep
@@ -29,7 +34,8 @@ _PROXY_SYNC_S = 1.0
 
 class RestartTracker:
     """`triggers` serves `plan` and `status`. A run then calls `begin`, `before` and `after` for every action,
-    and at last `await_rollouts` for the steps that are still `rolling`, and `await_services`.
+    and at last `await_rollouts` for the steps that are still `rolling`, and `await_services`. Then it
+    calls `await_uptime` for each key of `start_uptime_checks`.
     """
 
     def __init__(
@@ -50,8 +56,10 @@ class RestartTracker:
         self.live_updates = LiveUpdates(
             live_state.lab, desired_state.resources, observed, live_state.recorded
         )
+        self._uptime_checks: dict[Key, list[ServiceUptime | WorkloadUptime]] = {}
+        built = [key.name for key in self._built]
         self._clusters = {
-            k.name: WorkloadRestarts(InputDigests(state_dir, k.name), self.live_updates)
+            k.name: WorkloadRestarts(InputDigests(state_dir, k.name), self.live_updates, built)
             for k in desired_state.clusters
         }
         for key, cluster in desired_state.clusters.items():
@@ -89,7 +97,9 @@ class RestartTracker:
         if record is None or change.verb is not Verb.UPDATE or not self._waits(key):
             return
         kube, found = self._live_state.lab.kube(str(key.cluster)), self._observed.get(key)
-        self._clusters[str(key.cluster)].restart_changed(kube, [record], progress, only_broken=True)
+        self._clusters[str(key.cluster)].restart_changed(
+            kube, [record], progress, self._cancel, only_broken=True
+        )
         is_unchanged = found is not None and found.fingerprint == self._desired[key].fingerprint
         if is_unchanged and record.phase is RecordPhase.CREATED:  # so running it cannot mend them
             self._await_within_step(key, progress)
@@ -115,7 +125,7 @@ class RestartTracker:
             if k.kind == "step" and k in records and k in self._desired and k not in self._pending
         ]
         if steps:
-            cluster.restart_changed(self._live_state.lab.kube(key.cluster), steps, progress)
+            cluster.restart_changed(self._live_state.lab.kube(key.cluster), steps, progress, self._cancel)
         if self._waits(key):
             self._await_within_step(key, progress)
 
@@ -135,6 +145,56 @@ class RestartTracker:
         """Let pods that restarted in place rejoin their Services. In a rollout, the old pods cover that."""
         if any(cluster.has_restarted_in_place for cluster in self._clusters.values()):
             self._cancel.wait(_PROXY_SYNC_S)
+
+    def start_uptime_checks(self, records: Mapping[Key, Recorded]) -> list[Key]:
+        """Return the services and steps that must stay up. Sampling all now lets their waits overlap."""
+        checks = self._uptime_checks
+        for key, desired in self._desired.items():
+            if isinstance(desired.resource, ServiceResource) and self._is_unproven(desired, records):
+                checks[key] = [ServiceUptime(self._live_state.host, key, desired.resource)]
+        for name, cluster in self._clusters.items():
+            for key, refs in cluster.unprobed.items():
+                checks[key] = [WorkloadUptime(self._live_state.lab.kube(name), key, ref) for ref in refs]
+        for one in chain.from_iterable(checks.values()):
+            with suppress(ForgeError):  # `await_uptime` retries or reports it
+                one.check()
+        return list(checks)
+
+    def await_uptime(self, key: Key, progress: Progress) -> None:
+        """Raises Unhealthy FG0402 or FG0767, or Interrupted."""
+        deadline = Deadline(self._cancel, self._timeout_s + MIN_UPTIME_S)
+        for one in self._uptime_checks[key]:
+            await_check(one.check, one.failure, key, deadline, progress)
+            if isinstance(one, WorkloadUptime):
+                self._clusters[str(key.cluster)].mark_restarted(one.ref)
+
+    def _is_unproven(self, service: Desired, records: Mapping[Key, Recorded]) -> bool:
+        """Whether a service of a built image was replaced or had crashed, and has no health check."""
+        before = self._observed.get(service.key)
+        is_built = any(need.key in self._built for need in service.needs)
+        if before is None or not is_built or service.gated or not service.start:
+            return False
+        if records[service.key].id != before.id:
+            return True
+        was_killed = any(fault.key == service.key for fault in self._live_state.faults)
+        return not was_killed and is_crashing(before, self._live_state.now)
+
+    def outdated(self, records: Mapping[Key, Recorded], planned: Iterable[Action] = ()) -> Iterator[str]:
+        """Describe what runs an earlier image and is not restarted, or will after the *planned* actions."""
+        changes = [action.change for action in planned]
+        changing = [change.key.name for change in changes if change.key in self._built]
+        replaced = {change.key for change in changes if change.verb is Verb.REPLACE}
+        staying = [records[key] for key in self._desired if key in records and key not in replaced]
+        for name, cluster in self._clusters.items():
+            yield from cluster.outdated([one for one in staying if one.key.cluster == name], changing)
+        for key, desired in self._desired.items():
+            found = self._observed.get(key)
+            if desired.start or found is None or found.phase is not Phase.RUNNING:
+                continue
+            is_same_container = key in records and records[key].id == found.id
+            for trigger in self._inputs_of(desired, found):
+                if trigger.changed and is_same_container:
+                    yield f"{key}: {trigger.drift}; run: praxis-forge service restart {key.name}"
 
     def _await_within_step(self, key: Key, progress: Progress) -> None:
         self.await_rollouts(key, lambda reason: progress(f"waiting: {reason}"))
@@ -156,8 +216,10 @@ class RestartTracker:
 
     def _of_service(self, desired: Desired) -> Iterator[RestartTrigger]:
         found = self._observed.get(desired.key)
-        if desired.key.kind != "service" or found is None or not desired.start:
-            return
+        if desired.key.kind == "service" and found is not None and desired.start:
+            yield from self._inputs_of(desired, found)
+
+    def _inputs_of(self, desired: Desired, found: Observed) -> Iterator[RestartTrigger]:
         for image in (need.key for need in desired.needs if need.key.kind == "image" and found.image_id):
             user = str(desired.key)
             running = self.live_updates.needed_by(user, image.name, found.image_id)

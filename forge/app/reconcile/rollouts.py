@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
+from functools import partial
 
 from forge.app.reconcile.executor import interrupt_error
 from forge.errors import ForgeError, Interrupted
@@ -24,12 +25,26 @@ _SLOWEST_POLL_S = 0.5
 def await_rollout(kube: Kube, step: Key, ref: ObjectRef, deadline: Deadline, progress: Progress) -> None:
     """Raises Unhealthy FG0767, or Interrupted."""
     rollout = Rollout(kube, ref)
-    state, reason = poll_until(rollout.check, _SLOWEST_POLL_S, deadline, progress)
+    await_check(rollout.check, partial(rollout.failure, hint=pods_hint(step, ref)), step, deadline, progress)
+
+
+def pods_hint(step: Key, ref: ObjectRef) -> str:
+    return f"run: praxis-forge cluster kubectl {step.cluster} -- -n {ref.namespace} get pods"
+
+
+def await_check(
+    check: Callable[[], tuple[WaitState, str]],
+    failure: Callable[[str], ForgeError],
+    key: Key,
+    deadline: Deadline,
+    progress: Progress,
+) -> None:
+    """Poll until the check is met. Raises the *failure* for its last reason, or Interrupted."""
+    state, reason = poll_until(check, _SLOWEST_POLL_S, deadline, progress)
     if state is WaitState.WAITING and not deadline.is_late:
-        raise interrupt_error(step)
+        raise interrupt_error(key)
     if state is not WaitState.MET:
-        hint = f"run: praxis-forge cluster kubectl {step.cluster} -- -n {ref.namespace} get pods"
-        raise rollout.failure(reason if state is WaitState.FAILED else f"timed out: {reason}", hint)
+        raise failure(reason if state is WaitState.FAILED else f"timed out: {reason}")
 
 
 def with_rollouts(

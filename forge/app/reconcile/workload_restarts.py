@@ -3,26 +3,30 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import cache, partial
 from typing import Final
 
+from forge import delete
 from forge.app.lab import now
 from forge.app.reconcile.live_updates import LiveUpdates
+from forge.app.reconcile.unrestarted import UnrestartedObjects
 from forge.app.reconcile.workloads import unless_refused, workloads_of
 from forge.errors import OperationFailed
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.interfaces.kube import Kube
-from forge.plan.interfaces.progress import Progress
+from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.restarts import RestartTrigger
 from forge.plan.values import Key, Recorded
 from forge.stack import in_place
+from forge.stack.old_pods import blocking_pods, why_pods_stay
 from forge.stack.pod_inputs import IMAGE, PodInput, pod_inputs, short_reference
-from forge.stack.pod_status import pods_of
+from forge.stack.pod_status import pods_of, unprobed_containers
 from forge.stack.readiness import readiness
+from forge.stack.workloads import pod_selector
 
 RESTARTED_AT: Final = "dev.praxis.forge/restarted-at"
 """The pod template annotation that starts a rollout."""
@@ -36,7 +40,7 @@ _UNKNOWN: Final = "unknown"
 class _Workload:
     """current: the digest of each input now. started: by input id, those it was last started with.
 
-    live: the object as it was read.
+    live: the object as it was read. is_unprobed: it runs an image that the lab builds, without a probe.
     """
 
     step: Recorded
@@ -48,6 +52,7 @@ class _Workload:
     started: Mapping[str, str]
     is_available: bool
     live: Object
+    is_unprobed: bool
 
     def __str__(self) -> str:
         return f"{self.kind} {self.namespace}/{self.name}"
@@ -58,7 +63,7 @@ class _Workload:
 
     @property
     def is_rolling(self) -> bool:
-        return _ROLLING in self.started and not self.is_available
+        return _ROLLING in self.started and (self.is_unprobed or not self.is_available)
 
     @property
     def digests(self) -> dict[str, str]:
@@ -66,9 +71,14 @@ class _Workload:
 
 
 class WorkloadRestarts:
-    """Compares inputs with the stored digests. An input without one is assumed to be up to date."""
+    """Compares inputs with the stored digests. An input without one is assumed to be up to date.
 
-    def __init__(self, store: InputDigests, live_updates: LiveUpdates) -> None:
+    built: the images that the lab builds. unprobed: by step, the restarted workloads that must also stay up.
+    """
+
+    def __init__(self, store: InputDigests, live_updates: LiveUpdates, built: Collection[str] = ()) -> None:
+        self._built = set(map(short_reference, built))
+        self._unrestarted = UnrestartedObjects(store, lambda name: self._image_ids.get(self._in_engine(name)))
         self._store = store
         self._live_updates = live_updates
         self._image_ids: dict[str, str] = {}
@@ -78,6 +88,8 @@ class WorkloadRestarts:
         self._readers: dict[tuple[str, str], dict[Key, None]] = {}
         """By kind and name of an input, the steps whose workloads were seen to read it."""
         self.rolling: dict[Key, dict[ObjectRef, None]] = {}
+        self.unprobed: dict[Key, dict[ObjectRef, None]] = {}
+        self._with_old_pods: dict[str, _Workload] = {}
         self.has_restarted_in_place = False
         self._lock = threading.Lock()
 
@@ -92,6 +104,10 @@ class WorkloadRestarts:
             map(short_reference, (reference, destination)), short_reference(reference)
         )
 
+    def _in_engine(self, reference: str) -> str:
+        name = short_reference(reference)
+        return self._pushed.get(name, name)
+
     def observe(self, kube: Kube, records: Iterable[Recorded]) -> list[RestartTrigger]:
         """Return a trigger for every input of the records' workloads. Changes nothing.
 
@@ -99,6 +115,10 @@ class WorkloadRestarts:
         """
         records = tuple(records)
         self._observed = list({one.uid: one for one in self._read(kube, records)}.values())
+        if self._image_ids:
+            self._unrestarted.observe(kube, records)
+        for workload in self._observed:
+            self._note_old_pods(kube, workload)
         unfinished = [
             RestartTrigger(one.step.key, "", changed=True, workload=str(one))
             for one in self._observed
@@ -118,7 +138,7 @@ class WorkloadRestarts:
 
     def _producers(self, one: PodInput, workload: _Workload, records: Iterable[Recorded]) -> tuple[Key, ...]:
         if one.kind == IMAGE:
-            name = self._pushed.get(one.name, one.name)
+            name = self._in_engine(one.name)
             if not self._live_updates.may_restart(_as_user(workload.kind, workload.name), name):
                 return ()
             return tuple(r.key for r in records if r.key.kind == "load" and short_reference(r.name) == name)
@@ -130,6 +150,13 @@ class WorkloadRestarts:
         """Store the observed inputs that have no digest yet, before a run changes them."""
         for workload in self._observed:
             self._save(workload.uid, {**workload.digests, **workload.started}, rolling=workload.is_rolling)
+        self._unrestarted.save()
+
+    def outdated(self, records: Iterable[Recorded], changing: Collection[str]) -> Iterator[str]:
+        """Describe what a restart does not reach. changing: the images that a plan may replace."""
+        yield from self._unrestarted.warnings(records, set(map(short_reference, changing)))
+        for workload in self._with_old_pods.values():
+            yield f"{workload} keeps pods with an earlier image or input, as {why_pods_stay(workload.live)}"
 
     def readers_of(self, record: Recorded, *, writes_anything: bool) -> list[Key]:
         """Return the steps whose workloads read an input that the resource may have written."""
@@ -139,22 +166,44 @@ class WorkloadRestarts:
             return [key for one in written for key in self._readers.get(one, ())]
 
     def restart_changed(
-        self, kube: Kube, records: Iterable[Recorded], progress: Progress, *, only_broken: bool = False
+        self,
+        kube: Kube,
+        records: Collection[Recorded],
+        progress: Progress,
+        cancel: Cancel,
+        *,
+        only_broken: bool = False,
     ) -> None:
         """Digests are saved after the restart, so an interrupted run can repeat one but never lose it."""
         with self._lock:
+            if self._image_ids:
+                self._unrestarted.observe(kube, records)
+                self._unrestarted.save()
             for workload in self._read(kube, records):
                 if only_broken and workload.is_available:
                     continue
                 self._refuse_stale(workload)
+                live = workload.live
                 if sources := dict.fromkeys(f"{one.kind} {one.name}" for one in workload.changed):
                     progress(f"restarting {workload}: {', '.join(sources)} changed")
                     if not self._restart_in_place(kube, workload):
-                        _start_rollout(kube, workload)
+                        live = _start_rollout(kube, workload)
+                        self._note_old_pods(kube, replace(workload, live=live))
                 if rolling := bool(sources) or workload.is_rolling:
                     ref = ObjectRef("apps/v1", workload.kind, workload.namespace, workload.name, workload.uid)
                     self.rolling.setdefault(workload.step.key, {})[ref] = None
+                    if workload.is_unprobed:
+                        self.unprobed.setdefault(workload.step.key, {})[ref] = None
+                    if workload.kind == "StatefulSet":
+                        _unblock(kube, replace(workload, live=live), progress, cancel)
                 self._save(workload.uid, workload.digests, rolling=rolling)
+
+    def _note_old_pods(self, kube: Kube, workload: _Workload) -> None:
+        self._with_old_pods.pop(workload.uid, None)
+        if why_pods_stay(workload.live):
+            stamp = _restarted_at(workload.live["spec"]["template"])
+            if any(_restarted_at(pod) != stamp for pod in _all_pods(kube, workload)):
+                self._with_old_pods[workload.uid] = workload
 
     def _restart_in_place(self, kube: Kube, workload: _Workload) -> bool:
         """Restart only the containers, if nothing but a live update concerns the workload."""
@@ -191,6 +240,11 @@ class WorkloadRestarts:
     def mark_rolled_out(self, step: Key, ref: ObjectRef) -> None:
         with self._lock:
             del self.rolling[step][ref]
+        if ref not in self.unprobed.get(step, ()):
+            self.mark_restarted(ref)
+
+    def mark_restarted(self, ref: ObjectRef) -> None:
+        with self._lock:
             self._save(ref.uid, self._store.get(ref.uid), rolling=False)
 
     def _save(self, uid: str, digests: Mapping[str, str], *, rolling: bool) -> None:
@@ -204,7 +258,7 @@ class WorkloadRestarts:
 
         def digest(one: PodInput, namespace: str, user: str) -> str | None:
             if one.kind == IMAGE:
-                reference = self._pushed.get(one.name, one.name)
+                reference = self._in_engine(one.name)
                 content = self._image_ids.get(reference)
                 if content is not None:
                     content = self._live_updates.needed_by(user, reference, content)
@@ -226,6 +280,7 @@ class WorkloadRestarts:
                     if (value := digest(one, namespace, user) or started.get(one.id))
                 }
                 is_available = readiness(found)[0].is_ok or bool(found["spec"].get("paused"))
+                unprobed = unprobed_containers(found["spec"].get("template", {}).get("spec", {}))
                 yield _Workload(
                     record,
                     found["kind"],
@@ -236,13 +291,34 @@ class WorkloadRestarts:
                     started,
                     is_available,
                     found,
+                    is_unprobed=any(self._in_engine(image) in self._built for image in unprobed.values()),
                 )
 
 
-def _start_rollout(kube: Kube, workload: _Workload) -> None:
+def _start_rollout(kube: Kube, workload: _Workload) -> Object:
     stamp = {RESTARTED_AT: datetime.fromtimestamp(now(), UTC).isoformat()}
     patch = {"spec": {"template": {"metadata": {"annotations": stamp}}}}
-    kube.patch("apps/v1", workload.kind, workload.namespace, workload.name, patch)
+    return kube.patch("apps/v1", workload.kind, workload.namespace, workload.name, patch)
+
+
+def _restarted_at(pod: Object) -> object:
+    return (pod["metadata"].get("annotations") or {}).get(RESTARTED_AT)
+
+
+def _all_pods(kube: Kube, workload: _Workload) -> tuple[Object, ...]:
+    selector = pod_selector(workload.live)
+    return unless_refused(lambda: kube.find("pods", workload.namespace, selector=selector)) or ()
+
+
+def _unblock(kube: Kube, workload: _Workload, progress: Progress, cancel: Cancel) -> None:
+    """Delete a StatefulSet's broken old pods. One that names its image by id would outlive every fix."""
+    refs = []
+    for pod in blocking_pods(workload.live, _all_pods(kube, workload), has_failed=workload.is_rolling):
+        name = pod["metadata"]["name"]
+        progress(f"deleting pod {name}, which blocks the rollout of {workload}")
+        refs.append(ObjectRef("v1", "Pod", workload.namespace, name, pod["metadata"]["uid"]))
+    if refs:
+        unless_refused(lambda: delete.broken_pods(refs, kube, cancel))
 
 
 def _cached_images(workload: Object) -> frozenset[str]:

@@ -72,6 +72,16 @@ def decode(record: str) -> Object:
     return dict(json.loads(gzip.decompress(b64decode(b64decode(record)))))
 
 
+def upgrade_hooks(record: str) -> list[Object]:
+    """Return the Jobs and Pods that each upgrade runs, from the Secret's `release` entry."""
+    objects: list[Object] = []
+    for hook in decode(record).get("hooks") or ():
+        is_upgrade = any(event.endswith("-upgrade") for event in hook.get("events") or ())
+        if is_upgrade and hook.get("kind") in ("Job", "Pod"):
+            objects.extend(chart_objects(hook["manifest"]))
+    return objects
+
+
 def without_objects(record: str, refs: Collection[ObjectRef]) -> str:
     """Drop objects from the Secret's `release` entry, so that helm does not delete them."""
     release = decode(record)

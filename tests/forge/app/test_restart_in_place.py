@@ -1,5 +1,6 @@
 """A restart in place that does not reach every pod leaves none of them with old code."""
 
+from threading import Event
 from types import SimpleNamespace
 
 import pytest
@@ -59,7 +60,7 @@ class TwoPods:
             raise self.failure
         else:
             self.images[name] = change["spec"]["containers"][0]["image"]
-        return {}
+        return self.get(api_version, kind, namespace, name)
 
 
 @pytest.fixture(params=["DaemonSet", "StatefulSet"])
@@ -74,7 +75,7 @@ def run(kube, tmp_path):
         record = Recorded(Key("step", "a/app/01-manifest"), RecordPhase.CREATED, objects=(ref,))
         restarts = WorkloadRestarts(InputDigests(tmp_path, "a"), LIVE_UPDATES)
         restarts.set_image("app:dev", image_id)
-        restarts.restart_changed(kube, [record], lambda _: None)
+        restarts.restart_changed(kube, [record], lambda _: None, Event())
 
     (tmp_path / "clusters/a").mkdir(parents=True)
     run(OLD)

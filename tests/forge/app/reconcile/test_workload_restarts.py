@@ -10,6 +10,7 @@ from forge.app import down, up
 from forge.app.adapters import Adapters
 from forge.app.lab import LabOptions, find
 from forge.host.clusters.input_digests import InputDigests
+from forge.plan.objects import ObjectRef
 from forge.plan.values import Owner
 from forge.stack.pod_inputs import RESTART_ON_MOUNT_CHANGE
 
@@ -150,3 +151,22 @@ def test_a_secret_cannot_be_read_or_guessed_from_what_is_stored(lab, tmp_path):
     assert value not in stored
     assert InputDigests(lab.lab.state_dir, "east").digest(f'"{value}"') in stored
     assert InputDigests(tmp_path, "east").digest(f'"{value}"') not in stored
+
+
+def test_what_a_restart_does_not_reach_is_named_until_it_is_recreated(lab):
+    def warnings():
+        notes = []
+        up.plan(lab.lab, notes.append, lab.request)
+        return sorted(" ".join(note.split()[1:4]) for note in notes if "default/once" in note)
+
+    spec = {"restartPolicy": "Never", "containers": [{"name": "c", "image": "app:1"}]}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "once"}, "spec": spec}
+    (lab.lab.root / "app.yaml").write_text(yaml.safe_dump_all([*WORKLOADS, pod]))
+    lab.up()
+    assert warnings() == []
+    lab.change("image")
+    lab.up()
+    assert warnings() == ["Pod default/once started"]
+    lab.kube.delete([ObjectRef.of(pod, "default")], cancel=lab.cancel)
+    lab.up()
+    assert warnings() == []

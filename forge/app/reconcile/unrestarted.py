@@ -1,0 +1,76 @@
+"""Name the Jobs and other objects of one cluster that ran an image's earlier version.
+
+Forge does not run them again unasked: a Job may load or delete data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from functools import partial
+from itertools import chain
+
+from forge.app.reconcile.workloads import unless_refused
+from forge.host.clusters.input_digests import InputDigests
+from forge.plan.interfaces.kube import Kube
+from forge.plan.objects import ObjectRef
+from forge.plan.values import Recorded
+from forge.stack.helm.storage import last_revisions, upgrade_hooks
+from forge.stack.pod_inputs import IMAGE, pod_inputs
+
+_KINDS = {("batch/v1", "Job"), ("v1", "Pod"), ("apps/v1", "ReplicaSet"), ("v1", "ReplicationController")}
+
+
+class UnrestartedObjects:
+    """image_id: returns what a new pod would get for a reference, if the lab provides that image."""
+
+    def __init__(self, store: InputDigests, image_id: Callable[[str], str | None]) -> None:
+        self._store = store
+        self._image_id = image_id
+        self._started: dict[str, Mapping[str, str]] = {}
+        """By an object's UID, the digest of each image that it was created with."""
+
+    def observe(self, kube: Kube, records: Iterable[Recorded]) -> None:
+        """Take each object that is seen for the first time to have the present images."""
+        for _, ref in _objects(records):
+            if ref.uid not in self._started:
+                self._started[ref.uid] = self._store.get(ref.uid) or self._digests(kube, ref)
+
+    def save(self) -> None:
+        for uid, digests in self._started.items():
+            self._store.put(uid, digests)
+
+    def warnings(self, records: Iterable[Recorded], changing: Collection[str]) -> Iterator[str]:
+        """changing: the images that a plan may replace."""
+        for record, ref in _objects(records):
+            is_hook = ref.kind == "Secret"
+            name = f"a Helm hook of {record.key}" if is_hook else str(ref)
+            remedy = f"to run it again: praxis-forge up --replace {record.key}"
+            for image, digest in self._started.get(ref.uid, {}).items():
+                image_id = self._image_id(image)
+                if image_id is not None and self._store.digest(image_id) != digest:
+                    yield f"{name} started with an earlier version of image {image}; {remedy}"
+                elif image in changing and not is_hook:  # a hook runs if the change upgrades its release
+                    yield f"{ref} is not run again if image {image} changes; {remedy}"
+
+    def _digests(self, kube: Kube, ref: ObjectRef) -> dict[str, str]:
+        live = unless_refused(partial(kube.get, *ref.address))
+        if live is None:
+            return {}
+        objects = upgrade_hooks(live["data"]["release"]) if ref.kind == "Secret" else [live]
+        digests = {}
+        for one in chain.from_iterable(map(pod_inputs, objects)):
+            image_id = self._image_id(one.name) if one.kind == IMAGE else None
+            if image_id is not None:
+                digests[one.name] = self._store.digest(image_id)
+        return digests
+
+
+def _objects(records: Iterable[Recorded]) -> Iterator[tuple[Recorded, ObjectRef]]:
+    """The Secret of a Helm release's revision stands for its hooks."""
+    for record in records:
+        for ref in record.objects:
+            if ref.uid and (ref.api_version, ref.kind) in _KINDS:
+                yield record, ref
+        for release, revision in last_revisions(record.objects).items():
+            if release in record.releases:
+                yield record, revision[0]
