@@ -141,7 +141,8 @@ def up(
     with lab.locked(name, f"praxis-forge {command}", listener.note, cancel.is_set, if_suspended=is_whole):
         _resume(lab, listener.note, cancel, request)
         state = lab.store.read_or_new(name)
-        prepared = _prepare(lab, state, listener.note, request, pull=cancel)
+        is_restore = command == "fault restore"  # it must start what ran, not a new build
+        prepared = _prepare(lab, state, listener.note, request, pull=cancel, trust_builds=is_restore)
         listener.plan(prepared.plan)
         gate = DeletionGate(command).admit(prepared.plan)
         if missing := _unsupported(prepared) or _missing_tool(prepared):
@@ -189,6 +190,8 @@ def _prepare(
     note: Callable[[str], None],
     request: RunOptions,
     pull: Cancel | None = None,
+    *,
+    trust_builds: bool = False,
 ) -> PreparedPlan:
     factories = request.factories(lab, state.owner if state is not None else Owner("", ""))
     return prepare(
@@ -200,4 +203,5 @@ def _prepare(
         replacements=request.replace,
         pull=pull,
         rebuild=request.rebuild,
+        trust_builds=trust_builds,
     )

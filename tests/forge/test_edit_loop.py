@@ -178,6 +178,22 @@ def test_every_up_fails_while_a_worker_crashes_after_its_start(app, docker, rest
         assert log_line in app("up", check=6).stderr
 
 
+@pytest.mark.docker
+@pytest.mark.long
+def test_a_new_parent_is_drift_which_the_end_of_a_fault_does_not_apply(app, docker):
+    app.create(docker, 0, QUICK_TO_STOP)
+    app.configure(services=[{"name": "worker", "image": app.image, **PROBED}])
+    app("up")
+    (app.folder / ".forge/cache/image-parents.json").unlink()  # as in a lab of an earlier release
+    assert app.data("up")["plan"]["changes"] == []
+    container = docker.container(f"{app.folder.name}-worker").id
+    app("fault", "kill", "worker")
+    app.pull_os()
+    app("fault", "restore", "--all")
+    assert docker.container(f"{app.folder.name}-worker").id == container
+    assert "an image that it is built from has changed" in app("status", check=6).stdout
+
+
 def workload(kind, name, **pod):
     pod["terminationGracePeriodSeconds"] = 1
     spec = {"template": {"metadata": {"labels": {"app": name}}, "spec": pod}}

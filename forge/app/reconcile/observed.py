@@ -52,8 +52,11 @@ def observe_lab(
     clusters: Mapping[Key, ClusterResource],
     *,
     partial: bool = False,
+    trust_builds: bool = False,
 ) -> dict[Key, Observed]:
     """Observe every desired, recorded or labelled resource. *partial* skips undesired records.
+
+    With *trust_builds*, an image counts as this lab's build from its present parents.
 
     The adapters report raw facts, which are then completed for the planner. Hashes get the lab's key, as the
     desired ones have. A server that exited has failed. Images in a registry are known from their records, and
@@ -69,7 +72,7 @@ def observe_lab(
         found[key] = _with_comparable_fingerprint(found[key], desired[key], recorded.get(key), live_state.key)
     for key in desired.keys() & recorded.keys() & found.keys():
         image = desired[key].resource
-        if isinstance(image, ImageResource) and image.build is not None:
+        if isinstance(image, ImageResource) and image.build is not None and not trust_builds:
             found[key] = _with_build_checked(found[key], image, recorded[key], live_state.lab)
     found |= pushed_images(desired, recorded, found)
     for key in filter(is_named_volume, found):

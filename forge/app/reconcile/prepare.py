@@ -57,7 +57,7 @@ class PreparedPlan:
     forced: frozenset[Key] = frozenset()
 
 
-def prepare(
+def prepare(  # noqa: PLR0913 - independent options
     lab: Lab,
     state: State | None,
     factories: RuntimeFactories,
@@ -67,6 +67,7 @@ def prepare(
     replacements: tuple[str, ...],
     pull: Cancel | None = None,
     rebuild: bool = False,
+    trust_builds: bool = False,
 ) -> PreparedPlan:
     """Plan the resources in *only*, or all. For *pull*, see `choose_runtime`."""
     desired_state, host = load_desired_state(lab, state, factories, note, pull)
@@ -78,7 +79,13 @@ def prepare(
     adapters = factories.adapters(desired_state.runtime)
     held = faulted_uids(known.faults)
     live_state = ObservedState(host, adapters, known.owner, now(), recorded, held, known.key, known.faults)
-    found = observe_lab(live_state, desired_state.resources, desired_state.clusters, partial=bool(only))
+    found = observe_lab(
+        live_state,
+        desired_state.resources,
+        desired_state.clusters,
+        partial=bool(only),
+        trust_builds=trust_builds,
+    )
     observed = _selected_observations(found, desired_state, only)
 
     desired = without_reruns(known.owner, desired_state.resources, observed, recorded)
