@@ -302,7 +302,7 @@ def _start_rollout(kube: Kube, workload: _Workload) -> Object:
 
 
 def _restarted_at(pod: Object) -> object:
-    return (pod["metadata"].get("annotations") or {}).get(RESTARTED_AT)
+    return (pod.get("metadata", {}).get("annotations") or {}).get(RESTARTED_AT)
 
 
 def _all_pods(kube: Kube, workload: _Workload) -> tuple[Object, ...]:
