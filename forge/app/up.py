@@ -84,6 +84,8 @@ def plan(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS) 
     if missing is not None:
         note(f"warning: {missing.what}: {missing.why}; `up` will refuse to start")
     _preflight(prepared, note)
+    for warning in prepared.restarts.outdated(state.resources if state else {}, prepared.plan.actions):
+        note(f"warning: {warning}")
     return prepared
 
 
@@ -149,14 +151,21 @@ def up(
     with lab.locked(name, f"praxis-forge {command}", listener.note, cancel.is_set, if_suspended=is_whole):
         _resume(lab, listener.note, cancel, request)
         state = lab.store.read_or_new(name)
-        prepared = _prepare(lab, state, listener.note, request, pull=cancel)
+        is_restore = command == "fault restore"  # it must start what ran, not a new build
+        prepared = _prepare(lab, state, listener.note, request, pull=cancel, trust_builds=is_restore)
         listener.plan(prepared.plan)
         gate = DeletionGate(command).admit(prepared.plan)
         if missing := _unsupported(prepared) or _missing_tool(prepared):
             raise missing
         _preflight(prepared, listener.note)
         return apply_plan(
-            prepared, gate, listener.event, cancel, parallel=request.parallel, timeout_s=request.timeout_s
+            prepared,
+            gate,
+            listener.event,
+            listener.note,
+            cancel,
+            parallel=request.parallel,
+            timeout_s=request.timeout_s,
         )
 
 
@@ -191,6 +200,8 @@ def _prepare(
     note: Callable[[str], None],
     request: RunOptions,
     pull: Cancel | None = None,
+    *,
+    trust_builds: bool = False,
 ) -> PreparedPlan:
     factories = request.factories(lab, state.owner if state is not None else Owner("", ""))
     return prepare(
@@ -202,4 +213,5 @@ def _prepare(
         replacements=request.replace,
         pull=pull,
         rebuild=request.rebuild,
+        trust_builds=trust_builds,
     )

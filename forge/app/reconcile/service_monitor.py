@@ -97,7 +97,7 @@ class ServiceGates:
             why=gate.detail,
             hint=f"read its full log with: praxis-forge service logs {key.name}",
             changed=True,
-            detail=_last_log_lines(self._host, key, resource),
+            detail=last_log_lines(self._host, key, resource),
         )
 
 
@@ -190,7 +190,7 @@ def _is_lab_address(value: str, resource: ServiceResource) -> bool:
         return False
 
 
-def _last_log_lines(host: Host, key: Key, resource: ServiceResource) -> tuple[str, ...]:
+def last_log_lines(host: Host, key: Key, resource: ServiceResource) -> tuple[str, ...]:
     """Return a service's last log lines with its `env` values redacted."""
     observed = host.inspect_service(key, resource.container)
     if observed is None:
