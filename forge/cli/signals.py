@@ -6,6 +6,7 @@ leaving the next run to repair the lab.
 
 from __future__ import annotations
 
+import _thread
 import os
 import signal
 import threading
@@ -23,6 +24,17 @@ class SignalCancel(threading.Event):
 
     signal_number: int = 0
 
+    def set_by_signal(self, number: int) -> None:
+        """The handler may have interrupted the holder of a lock that `set` or `Thread.start` needs."""
+        self.signal_number = number
+        _thread.start_new_thread(self.set, ())
+
+    def is_set(self) -> bool:
+        return bool(self.signal_number) or super().is_set()
+
+    def wait(self, timeout: float | None = None) -> bool:
+        return self.is_set() or super().wait(timeout)
+
 
 @contextmanager
 def cancel_on_signal(note: Callable[[str], None]) -> Iterator[SignalCancel]:
@@ -36,8 +48,7 @@ def cancel_on_signal(note: Callable[[str], None]) -> Iterator[SignalCancel]:
         if stop.is_set():
             _kill_children()
             os._exit(128 + number)
-        stop.signal_number = number
-        stop.set()
+        stop.set_by_signal(number)
         note("stopping: finishing running actions and saving the state; interrupt again to kill")
 
     handled = [n for n in SIGNALS if n is not signal.SIGHUP or signal.getsignal(n) is not signal.SIG_IGN]

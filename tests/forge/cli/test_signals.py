@@ -106,3 +106,15 @@ def test_a_signal_at_startup_or_exit_does_not_kill_the_process(moment: str, numb
     )
     assert (done.returncode, done.stderr) == (code, "")
     assert ("FG0401" in done.stdout) is (code == 0)
+
+
+def test_a_signal_at_the_start_of_a_wait_ends_it():
+    program = """
+import signal
+from forge.cli.signals import cancel_on_signal
+with cancel_on_signal(lambda _: None) as stop:
+    with stop._cond:  # which `wait` holds before it blocks
+        signal.raise_signal(signal.SIGTERM)
+    assert stop.is_set() and stop.wait()
+"""
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=30)
