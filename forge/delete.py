@@ -34,16 +34,22 @@ def volume(live: Observed, context: ApplyContext) -> None:
     context.host.remove_volume(live)
 
 
-def unsynced_data(volumes: Collection[Observed], kill: Callable[[], None], context: ApplyContext) -> None:
-    """Let *kill* end the services of named volumes, and discard what they had not synced."""
+def unsynced_data(volumes: Collection[Observed], kill: Callable[[], None], context: ApplyContext) -> set[Key]:
+    """Let *kill* end the services of named volumes, and discard what they had not synced.
+
+    Returns the volumes that are known to have lost nothing.
+    """
     for live in volumes:
         is_ours = live.owner == context.owner
         context.gate.check(Deletion(f"the unsynced data of {live.key}", is_ours, holds_data=True))
     with ExitStack() as stack:
         switches = [stack.enter_context(context.host.disks.power_switch(live)) for live in volumes]
         kill()
-        for cut_power in switches:
-            cut_power()
+        unchanged = set()
+        for live, cut_power in zip(volumes, switches, strict=True):
+            if not cut_power():
+                unchanged.add(live.key)
+    return unchanged
 
 
 def network(live: Observed, context: ApplyContext) -> None:

@@ -131,7 +131,7 @@ def undisturbed(requests: Sequence[Request], spans: Sequence[FaultSpan]) -> str:
             return ""
     return (
         "no fault disturbed any call, so the system may never have failed over; "
-        "hold each fault for longer than its election timeout, and aim at its leader"
+        "aim at its leader, and hold each fault until a new leader has taken writes"
     )
 
 

@@ -6,7 +6,7 @@ import itertools
 import math
 import threading
 import time
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import AsyncIterable, Awaitable, Callable, Hashable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -201,6 +201,11 @@ class Traffic:
         __tracebackhide__ = True
         if any(traffic.is_running for traffic in (self, *others)):
             raise invalid(f"the traffic {self.name} is still running", "read the writes back after its block")
+        if isinstance(
+            found, AsyncIterable | Awaitable
+        ):  # PyMongo's async cursor iterates as if it were empty
+            what = f"the {type(found).__name__} with the values that were found has not been awaited"
+            raise invalid(what, "read it into a list first, with `lab.run_async`")
         self._found = list(found)
         check = partial(check_no_lost_writes, found=self._found, allow_duplicates=allow_duplicates)
         self._judge(others, check, "lost", needs_reads=False)

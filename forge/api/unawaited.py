@@ -1,4 +1,4 @@
-"""Notice a forgotten `await` inside a traffic's function, which then succeeds without sending anything.
+"""Notice a forgotten `await` inside a test's function, which then succeeds without sending anything.
 
 Python's only sign of it is a RuntimeWarning, at the moment when the function drops the coroutine.
 """
@@ -20,6 +20,8 @@ def dropped_coroutines() -> Iterator[list[str]]:
     """Collect the warnings about coroutines that this block, or a task that it starts, never awaited."""
     if not isinstance(warnings.showwarning, _Observer):  # pytest puts the original back for each test
         warnings.showwarning = _Observer(warnings.showwarning)
+        # By default Python warns once for each line, and the function may have run before.
+        warnings.filterwarnings("always", "coroutine .* was never awaited", RuntimeWarning)
     found: list[str] = []
     token = _dropped.set(found)
     try:

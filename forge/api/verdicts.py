@@ -224,7 +224,9 @@ def of_history(
         if missing:
             return missing
         if finding.reason:
-            return f"undecided: {masker()(finding.reason)}"
+            requests = recordings[0].requests
+            causes = "" if any(r.ok for r in requests) else f": {_causes(requests, masker())}"
+            return f"undecided: {masker()(finding.reason)}{causes}"
         return unobserved_fault(recordings, needs_reads=needs_reads)
     mask = masker()
     began = origin or min(recording.began for recording in recordings)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from functools import partial
 
 from forge.api.calls import call_now, is_not_run
-from forge.api.observations import NO_CALL, Request
+from forge.api.observations import NO_AWAIT, NO_CALL, Request
+from forge.api.unawaited import dropped_coroutines
 from forge.threads import CallAbandoned, call_until
 
 _POLL_S = 0.05
@@ -21,9 +21,15 @@ def poll(condition: Callable[[], object], limit_s: float) -> Request:
     def elapsed() -> float:
         return time.monotonic() - began
 
+    def call() -> tuple[object, list[str]]:
+        with dropped_coroutines() as dropped:
+            return call_now(condition), dropped
+
     while True:
         try:
-            value = call_until(partial(call_now, condition), lambda: elapsed() > limit_s)
+            value, dropped = call_until(call, lambda: elapsed() > limit_s)
+            if dropped:
+                return Request(at, elapsed(), NO_AWAIT, dropped[0])
             if is_not_run(value):
                 return Request(at, elapsed(), f"it {NO_CALL}")
             if value:

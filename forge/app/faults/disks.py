@@ -20,6 +20,10 @@ _PARTIAL_LOSS = (
     "is a folder and not a disk, so only its unsynced new blocks were lost, and now read as zeros; "
     "unsynced overwrites, renames and deletions survive"
 )
+_NO_LOSS = (
+    "lost nothing: either all was synced, or the unsynced writes began no new 4 KiB block; "
+    "write larger values or raise the rate to tell which"
+)
 
 
 def power_loss_injections(context: FaultContext, names: Sequence[str]) -> list[Injection]:
@@ -50,10 +54,12 @@ def power_loss_injections(context: FaultContext, names: Sequence[str]) -> list[I
         if fault.key != services[-1].key:
             return
         applying = replace(context.apply_context(fault.name), gate=DeletionGate(POWER_LOSS))
-        delete.unsynced_data(list(volumes.values()), kill_all, applying)
+        unchanged = delete.unsynced_data(list(volumes.values()), kill_all, applying)
         for volume in volumes.values():
             if not volume.size:
                 context.note(f"warning: {volume.key} {_PARTIAL_LOSS}")
+            if volume.key in unchanged:
+                context.note(f"warning: {volume.key} {_NO_LOSS}")
 
     return [(Fault(str(service.key), how, now()), act) for service in services]
 

@@ -64,15 +64,17 @@ def why_unsupported(folder: Path) -> str:
     return f"{folder} is on ext4 that is nearly full or mounted without delayed allocation"
 
 
-def discard_unsynced(folder: Path) -> None:
-    """Zero the unsynced blocks of each file that exists only below *folder*."""
+def discard_unsynced(folder: Path) -> bool:
+    """Zero the unsynced blocks of each file that exists only below *folder*. Return whether any had data."""
+    has_lost_data = False
     links: Counter[int] = Counter()
     with _opened(folder) as root:
         for file in _regular_files(root, _mount_id(root)):
             status = os.fstat(file)
             links[status.st_ino] += 1
             if links[status.st_ino] == status.st_nlink:  # otherwise it may also be a file of the user's
-                _discard(file)
+                has_lost_data |= _discard(file)
+    return has_lost_data
 
 
 def _regular_files(entry: int, mount_id: str) -> Iterator[int]:
@@ -88,16 +90,28 @@ def _regular_files(entry: int, mount_id: str) -> Iterator[int]:
                 yield from _regular_files(child, mount_id)
 
 
-def _discard(file: int) -> None:
+def _discard(file: int) -> bool:
+    has_lost_data = False
     descriptor = _reopen_for_writing(file)
     try:
         for extent in list(_extents(descriptor)):
             if extent.flags & _UNWRITTEN:  # it stays preallocated
+                has_lost_data |= _has_cached_data(descriptor, extent)
                 _fallocate(descriptor, _ZERO_RANGE, extent)
             elif extent.flags & _DELALLOC:
+                has_lost_data = True
                 _fallocate(descriptor, _PUNCH_HOLE, extent)
     finally:
         os.close(descriptor)
+    return has_lost_data
+
+
+def _has_cached_data(descriptor: int, extent: Extent) -> bool:
+    """Preallocated space counts as a hole until the page cache holds some of it."""
+    try:
+        return os.lseek(descriptor, extent.start, os.SEEK_DATA) < extent.start + extent.length
+    except OSError:  # there is no more data
+        return False
 
 
 def _reopen_for_writing(file: int) -> int:

@@ -92,7 +92,7 @@ class EmbeddedDisks:
         with _reporting(f"cannot examine {volume.key}"):
             return extents.why_unsupported(Path(volume.id))
 
-    def power_switch(self, volume: Observed) -> AbstractContextManager[Callable[[], None]]:
+    def power_switch(self, volume: Observed) -> AbstractContextManager[Callable[[], bool]]:
         return nullcontext(partial(_cut_power, volume))
 
     def fill(self, volume: Observed) -> None:
@@ -109,14 +109,14 @@ class EmbeddedDisks:
         return str(self._state_dir / "runtime" / service.key.name / "root")
 
 
-def _cut_power(volume: Observed) -> None:
+def _cut_power(volume: Observed) -> bool:
     folder = Path(volume.id)
     with _reporting(f"cannot cut the power of {volume.key}"):
         if volume.size:
             loop.shut_down(folder, _image(folder))
             loop.mount(folder, _image(folder))
-        else:
-            extents.discard_unsynced(folder)
+            return True
+        return extents.discard_unsynced(folder)
 
 
 def _image(folder: Path) -> Path:

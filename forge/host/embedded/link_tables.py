@@ -33,11 +33,13 @@ class EmbeddedLinks:
             return
         report = self._report()
         unseen = [f"service {name}: {why}" for name, why in report["unseen"].items() if name in names]
-        unseen += _bypasses(report, paths).values()
+        bypasses = _bypasses(report, paths)
+        unseen += bypasses.values()
         why = report.get("error") or "; ".join(unseen)
         if why:
             what = "cannot impair the traffic between two services"
-            raise ToolMissing("FG0795", what, why=why, hint=_hint(), changed=False)
+            hint = "use that address in forge.yaml" if bypasses else _hint()
+            raise ToolMissing("FG0795", what, why=why, hint=hint, changed=False)
 
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:  # noqa: ARG002 - everything is rewritten
         clusters = embedded_faults.embedded_clusters(self._state_dir)

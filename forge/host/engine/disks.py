@@ -104,7 +104,7 @@ class EngineDisks:
         return self.why_no_size() or f"{volume.key} has no size"
 
     @contextmanager
-    def power_switch(self, volume: Observed) -> Iterator[Callable[[], None]]:
+    def power_switch(self, volume: Observed) -> Iterator[Callable[[], bool]]:
         """The helper holds the mount. Otherwise the engine would unmount, and so flush, after the kill."""
         what = f"cannot cut the power of {volume.key}"
         argv = self._engine.argv(*self._helper(volume.id, mounted=True), "shut-down")
@@ -143,7 +143,7 @@ class EngineDisks:
         return ["container", "run", *options, self._image, *disk_image.PYTHON_OPTIONS, disk_image.script()]
 
 
-def _request_shutdown(helper: subprocess.Popen[str], what: str) -> None:
+def _request_shutdown(helper: subprocess.Popen[str], what: str) -> bool:
     try:
         _, complaint = helper.communicate(f"{loop.SHUT_DOWN}\n", _SHUTDOWN_S)
     except subprocess.TimeoutExpired:
@@ -151,6 +151,7 @@ def _request_shutdown(helper: subprocess.Popen[str], what: str) -> None:
         raise _failure(what, f"no response within {_SHUTDOWN_S:g} s") from None
     if helper.returncode:
         raise _failure(what, complaint)
+    return True
 
 
 def _store(name: str) -> str:

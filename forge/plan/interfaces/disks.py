@@ -32,10 +32,11 @@ class Disks(Protocol):
         """Return why the volume cannot lose its unsynced data, or ""."""
         ...
 
-    def power_switch(self, volume: Observed) -> AbstractContextManager[Callable[[], None]]:
+    def power_switch(self, volume: Observed) -> AbstractContextManager[Callable[[], bool]]:
         """Keep the volume from being flushed when its services die, and yield the call that cuts its power.
 
         Make that call only once they are dead. They can start again after the block.
+        The call returns False if it is known to have discarded nothing.
         """
         ...
 

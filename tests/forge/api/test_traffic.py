@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import sys
 import threading
+import warnings
 
 import pytest
 import redis
@@ -82,14 +83,27 @@ def test_traffics_and_waits_share_one_event_loop(lab):
     assert lab.wait_until(loop, within="1m") is lab.run_async(loop())
 
 
-def test_a_forgotten_await_is_a_mistake():
+@pytest.mark.parametrize("action", ["default", "ignore"])
+def test_a_forgotten_await_is_a_mistake_in_every_call(lab, action):
     async def forget():
-        refuse()
+        return refuse() is not None
 
-    with pytest.warns(RuntimeWarning, match="never awaited"), Traffic(forget, timeout="1m") as traffic:
+    with warnings.catch_warnings(record=True, action=action):
+        lab.run_async(forget())
+        with Traffic(forget, rate=200, timeout="1m") as traffic:
+            traffic.wait(2)
+        with pytest.raises(AssertionError, match="a missing await: coroutine 'refuse' was never awaited"):
+            lab.wait_until(forget, within="1m")
+    assert {request.error for request in traffic.requests} == {"a missing await"}
+
+
+def test_a_check_names_an_unawaited_read_back_and_why_every_write_failed():
+    with Traffic(lambda _: refuse(), inputs=[1], timeout="1m") as writes:
         pass
-    with pytest.raises(AssertionError, match="a missing await: coroutine 'refuse' was never awaited"):
-        traffic.assert_no_failures()
+    with pytest.raises(UsageError, match="has not been awaited"):
+        writes.assert_no_lost_writes(Awaitable())
+    with pytest.raises(AssertionError, match=r"no write was acknowledged.*1 x ConnectionError"):
+        writes.assert_no_lost_writes([])
 
 
 def test_calls_begin_while_earlier_ones_still_run():

@@ -133,11 +133,21 @@ def test_unsynced_blocks_are_zeroed_however_many_extents_they_make(volume, preal
             for block in range(0, 1200, 2):
                 os.pwrite(file.fileno(), b"x", block * BLOCK)
         path.chmod(0o444)
-        extents.discard_unsynced(volume)
+        has_lost_data = extents.discard_unsynced(volume)
         if b"x" not in path.read_bytes():
             break
     assert path.read_bytes().count(b"x") == 0
     assert path.stat().st_mode & 0o777 == 0o444
+    assert has_lost_data
+
+
+def test_it_tells_when_there_was_nothing_to_discard(volume):
+    with (volume / "log").open("wb", buffering=0) as file:
+        os.posix_fallocate(file.fileno(), 0, 8 * BLOCK)
+        file.write(b"synced")
+        os.fsync(file)
+        file.write(b"in the same block")
+    assert not extents.discard_unsynced(volume)
 
 
 def test_links_to_the_users_files_are_left_alone(volume):
