@@ -18,7 +18,7 @@ import logging
 import os
 import select
 import socket
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -53,6 +53,7 @@ class _Member:
     is_filtered: bool = False
     unseen: str = ""
     localhost_ports: set[int] = field(default_factory=set)  # that it has connected to
+    published_ports: Collection[int] = ()
 
 
 class Switch:
@@ -84,7 +85,8 @@ class Switch:
         self._addresses[spec.name] = str(spec.address)
         for gate, side in self._gates_of(spec.name):
             gate.on_start(side)
-        self._members[spec.name] = _Member(pid, is_filtered=listener is not None)
+        published = [forward.port for forward in spec.publish]
+        self._members[spec.name] = _Member(pid, is_filtered=listener is not None, published_ports=published)
         if listener is not None:
             self.adopt(spec.name, listener, is_command=False)
         elif spec.env.get(OPT_OUT) == "1":
@@ -232,7 +234,7 @@ class Switch:
         return self._names.get(address[0])
 
     def _localhost_connections(self) -> list[tuple[str, str, int]]:
-        """Return who has connected to whose port by way of localhost, where no relay lies between them."""
+        """Return who has connected to whose port by way of localhost, where no link lies between them."""
         if not any(member.localhost_ports for member in self._members.values()):
             return []
         listeners = localhost_listeners()
@@ -240,7 +242,9 @@ class Switch:
         found = []
         for sender, receiver in itertools.permutations(self._members, 2):
             for port in self._members[sender].localhost_ports & listeners.keys():
-                if sockets[receiver].has_any(listeners[port]):
+                if port in self._members[receiver].published_ports or sockets[receiver].has_any(
+                    listeners[port]
+                ):
                     found.append((sender, receiver, port))
         return found
 

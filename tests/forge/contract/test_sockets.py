@@ -219,5 +219,5 @@ def test_localhost_is_no_way_around_a_partition(witnesses):
         lab.fault.partition("a")
     lab.fault.kill("b").restore()
     with pytest.raises(AssertionError, match=r"did not last.*at localhost"), lab.fault.partition("a"):
-        witnesses.ask("a", "call", "127.0.0.1", witnesses.ask("b", "listen"))
-    lab.fault.kill("b").restore()
+        witnesses.ask("a", "call", *witnesses.ports["b"])  # its published port
+    lab.fault.kill("a").restore()
