@@ -270,7 +270,8 @@ class TestLoad:
 
     def test_a_load_leaves_no_files_on_disk(self, images: Images, cluster: Made, tag: Any) -> None:
         load(images, cluster, tag("one"))
-        assert [p.name for p in (cluster.state_dir / "cache").iterdir() if p.name != "node-images.json"] == []
+        records = {"node-images.json", "image-parents.json"}  # builds in this cluster's lab write the second
+        assert {path.name for path in (cluster.state_dir / "cache").iterdir()} <= records
 
 
 @pytest.mark.kind
