@@ -1,0 +1,66 @@
+"""Certificate authorities, certificates and generated secrets."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from forge.plan.resources.fields import HASHED_IF_SET
+
+
+@dataclass(frozen=True, slots=True)
+class AuthorityResource:
+    """A certificate authority. directory: absolute path; ca.crt is written there. lifetime_s: seconds.
+
+    parent: the authority that signs it; None for a root. path_length: levels of authorities below it.
+    """
+
+    name: str
+    common_name: str
+    organization: str | None
+    lifetime_s: float
+    directory: str
+    parent: str | None = field(default=None, metadata=HASHED_IF_SET)
+    path_length: int = field(default=0, metadata=HASHED_IF_SET)
+
+
+@dataclass(frozen=True, slots=True)
+class LeafResource:
+    """A certificate and its key: tls.crt, tls.key (0600) and ca.crt in directory (absolute path).
+
+    reads: the template paths in its names.
+    """
+
+    name: str
+    authority: str
+    common_name: str
+    organization: str | None
+    dns: tuple[str, ...]
+    ip: tuple[str, ...]
+    uri: tuple[str, ...]
+    usages: tuple[str, ...]
+    lifetime_s: float
+    directory: str
+    reads: tuple[tuple[str, ...], ...] = field(default=(), metadata=HASHED_IF_SET)
+
+
+@dataclass(frozen=True, slots=True)
+class LeafSecretResource:
+    """A certificate and its key as a Secret. With `authority_format`, `leaf` names an authority."""
+
+    leaf: str
+    cluster: str
+    secret: str
+    namespace: str
+    authority_format: str | None = field(default=None, metadata=HASHED_IF_SET)
+    metadata: Mapping[str, Mapping[str, str]] | None = field(default=None, metadata=HASHED_IF_SET)
+
+
+@dataclass(frozen=True, slots=True)
+class SecretResource:
+    """A generated secret of `bytes` random bytes, encoded as `raw`, `hex` or `base64`."""
+
+    name: str
+    bytes: int
+    encoding: str
+    path: str

@@ -1,0 +1,32 @@
+"""Field metadata and the wrapper for sensitive values, which all resources share."""
+
+from __future__ import annotations
+
+HASHED_IF_SET = {"hashed_if_set": True}
+"""Field metadata: the default is left out of fingerprints, so that adding a field replaces nothing."""
+NOT_HASHED = {"hashed": False}
+"""Field metadata: it follows from fields that are hashed."""
+
+
+class Secret:
+    """A sensitive string that prints as `***` but still compares by value."""
+
+    __slots__ = ("_value",)
+
+    def __init__(self, value: str) -> None:
+        self._value = value
+
+    def reveal(self) -> str:
+        """Return the plain value. Call this only to hash it or pass it to the runtime."""
+        return self._value
+
+    def __repr__(self) -> str:
+        return "***"
+
+    __str__ = __repr__
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Secret) and self._value == other._value
+
+    def __hash__(self) -> int:
+        return hash((Secret, self._value))

@@ -1,0 +1,116 @@
+"""Images, their builds and their way into clusters."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import TYPE_CHECKING
+
+from forge.plan.resources.fields import HASHED_IF_SET, NOT_HASHED, Secret
+
+if TYPE_CHECKING:
+    from forge.plan.context_copies import ContextCopy
+
+
+class PullPolicy(StrEnum):
+    """When to pull an image. With NEVER it must already be present."""
+
+    MISSING = "missing"
+    NEVER = "never"
+
+
+@dataclass(frozen=True, slots=True)
+class LiveRule:
+    """source: a path in the build context, or empty for all of it. restart: patterns such as `service/db`.
+
+    exclude: .dockerignore patterns for the files that it does not map.
+    """
+
+    source: str
+    target: str
+    restart: tuple[str, ...]
+    exclude: tuple[str, ...] = field(default=(), metadata=HASHED_IF_SET)
+
+
+@dataclass(frozen=True, slots=True)
+class LiveSources:
+    """A build's inputs, divided for live updates.
+
+    files: the digest of each file that a rule maps. other_inputs: a keyed hash of everything else.
+    is_rebuilt: this run builds in full, whatever has changed. copies: how the build uses its context.
+    """
+
+    rules: tuple[LiveRule, ...]
+    files: Mapping[str, str]
+    other_inputs: str
+    is_rebuilt: bool = False
+    copies: tuple[ContextCopy, ...] = field(default=(), metadata=NOT_HASHED)
+
+
+@dataclass(frozen=True, slots=True)
+class BuildRecipe:
+    """Inputs of an image build.
+
+    context, file: absolute paths; `file` defaults to the context's Containerfile or Dockerfile. digest:
+    hash of the build's files, apart from those in `live`. target: the stage to build; None for the last.
+    parents: the images that it is built from.
+    """
+
+    context: str
+    file: str | None = None
+    args: Mapping[str, Secret] = field(default_factory=dict)
+    digest: str = ""
+    target: str | None = field(default=None, metadata=HASHED_IF_SET)
+    live: LiveSources | None = field(default=None, metadata=HASHED_IF_SET)
+    parents: tuple[str, ...] = field(default=(), repr=False, metadata=NOT_HASHED)
+
+
+@dataclass(frozen=True, slots=True)
+class ImageResource:
+    """A container image.
+
+    process: the argv that replaces it on the embedded runtime; () runs the service's args directly, and
+    None means unmapped. build: None if it is pulled or already present.
+    """
+
+    reference: str
+    pull: PullPolicy = PullPolicy.MISSING
+    process: tuple[str, ...] | None = None
+    build: BuildRecipe | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class RegistryRoute:
+    """An image's two names in the local registry: the engine pushes to one, and nodes pull the other."""
+
+    push: str
+    pull: str
+
+
+@dataclass(frozen=True, slots=True)
+class LoadResource:
+    """An image that must be on every node of a cluster, or in a registry for an existing one.
+
+    full_name: what kind calls the cluster. via: set if it goes through the local registry. push: the
+    reference to push it to instead of loading it.
+    """
+
+    reference: str
+    cluster: str
+    full_name: str = ""
+    via: RegistryRoute | None = field(default=None, metadata=HASHED_IF_SET)
+    push: str | None = field(default=None, metadata=HASHED_IF_SET)
+
+
+@dataclass(frozen=True, slots=True)
+class MirrorsResource:
+    """The lab's registries as a KIND cluster sees them.
+
+    hosts: registry -> its hosts.toml. discovery: the KEP-1755 description of the local registry, if any.
+    """
+
+    cluster: str
+    full_name: str
+    hosts: Mapping[str, str]
+    discovery: str | None = None

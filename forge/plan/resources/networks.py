@@ -1,0 +1,77 @@
+"""The lab network, routes between clusters, and forwarded ports."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from forge.plan.resources.fields import HASHED_IF_SET
+from forge.plan.resources.services import (
+    PortBinding,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class NetworkResource:
+    """The lab network.
+
+    subnet: CIDR, a loopback range on embedded. dynamic: the range from which the engine assigns addresses;
+    None for the whole subnet. ipv6: it is created with an IPv6 subnet too.
+    """
+
+    name: str
+    subnet: str
+    dynamic: str | None = None
+    ipv6: bool = field(default=False, metadata=HASHED_IF_SET)
+
+
+@dataclass(frozen=True, slots=True)
+class FlatMember:
+    """A cluster of a flat network, with the CIDRs of its pods and Services."""
+
+    name: str
+    pods: str
+    services: str
+
+
+@dataclass(frozen=True, slots=True)
+class RoutesResource:
+    """A cluster's routes to its peers. subnet, zone: the lab's. has_cni: pods run before any step does."""
+
+    own: FlatMember
+    peers: tuple[FlatMember, ...]
+    subnet: str
+    zone: str
+    has_cni: bool
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceTarget:
+    """A TCP port of a Kubernetes Service.
+
+    namespace: None for the context's. port: its number or name; None for the only one. direct: its pods
+    listen on this machine, as those of an embedded cluster do.
+    """
+
+    cluster: str
+    service: str
+    namespace: str | None = None
+    port: int | str | None = None
+    direct: bool = False
+
+    def __str__(self) -> str:
+        name = "/".join(filter(None, (self.cluster, self.namespace, self.service)))
+        return f"{name}:{self.port}" if self.port else name
+
+
+@dataclass(frozen=True, slots=True)
+class ForwardResource:
+    """A port of this machine that leads to a Service."""
+
+    name: str
+    target: ServiceTarget
+    bind: str
+    port: int
+
+    @property
+    def endpoint(self) -> str:
+        return PortBinding(self.bind, self.port, 0).endpoint

@@ -1,0 +1,129 @@
+"""Standalone services and their disks."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+from forge.plan.resources.fields import HASHED_IF_SET, Secret
+from forge.plan.resources.images import (
+    PullPolicy,
+)
+
+
+class NetworkMode(StrEnum):
+    """ENVIRONMENT: the lab network. HOST: the host's own. NONE: the engine's default network."""
+
+    ENVIRONMENT = "environment"
+    HOST = "host"
+    NONE = "none"
+
+
+class RestartPolicy(StrEnum):
+    NO = "no"
+    ON_FAILURE = "on-failure"
+    ALWAYS = "always"
+    UNLESS_STOPPED = "unless-stopped"
+
+
+@dataclass(frozen=True, slots=True)
+class PortBinding:
+    """A published port. `bind` is an IPv4 or IPv6 host address, 0.0.0.0 by default."""
+
+    bind: str
+    host: int
+    container: int
+    protocol: str = field(default="tcp", metadata=HASHED_IF_SET)
+
+    @property
+    def endpoint(self) -> str:
+        """The host side as ADDRESS:PORT."""
+        return f"[{self.bind}]:{self.host}" if ":" in self.bind else f"{self.bind}:{self.host}"
+
+    @property
+    def target(self) -> str:
+        """The container side: `80` or `53/udp`."""
+        return str(self.container) if self.protocol == "tcp" else f"{self.container}/{self.protocol}"
+
+
+@dataclass(frozen=True, slots=True)
+class Mount:
+    """A mount of a service.
+
+    create: a missing source is created as a directory. volume: the source is an engine volume.
+    is_foreign: the source is outside the lab, such as a socket, so the image's user is kept.
+    """
+
+    source: str
+    target: str
+    read_only: bool = False
+    create: bool = False
+    volume: bool = False
+    is_foreign: bool = False
+
+
+class ProbeType(StrEnum):
+    TCP = "tcp"
+    HTTP = "http"
+    EXEC = "exec"
+    IMAGE = "image"
+
+
+@dataclass(frozen=True, slots=True)
+class HealthCheck:
+    """A service's health check.
+
+    `port` is the container port. HTTP passes on status 200 to 399, exec on exit code 0. The service is
+    unhealthy after `retries` consecutive failures past `start_period_s`.
+    """
+
+    type: ProbeType
+    port: int = 0
+    path: str = "/"
+    command: tuple[str, ...] = ()
+    interval_s: float = 1.0
+    timeout_s: float = 1.0
+    retries: int = 3
+    start_period_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceResource:
+    """A standalone service.
+
+    container: its name on the engine. process: see `ImageResource`. network_name: set only for ENVIRONMENT.
+    address: its lab network address, if attached; always set on embedded. inherit_host_group: add the state
+    directory's group to the process.
+    """
+
+    name: str
+    container: str
+    image: str
+    process: tuple[str, ...] | None = None
+    pull: PullPolicy = PullPolicy.MISSING
+    args: tuple[str, ...] = ()
+    env: Mapping[str, Secret] = field(default_factory=dict)
+    mounts: tuple[Mount, ...] = ()
+    ports: tuple[PortBinding, ...] = ()
+    network: NetworkMode = NetworkMode.NONE
+    network_name: str | None = None
+    address: str | None = None
+    restart: RestartPolicy = RestartPolicy.NO
+    health: HealthCheck | None = None
+    inherit_host_group: bool = False
+    entrypoint: tuple[str, ...] | None = field(default=None, metadata=HASHED_IF_SET)
+    user: str | None = field(default=None, metadata=HASHED_IF_SET)
+    working_dir: str | None = field(default=None, metadata=HASHED_IF_SET)
+    shm_bytes: int | None = field(default=None, metadata=HASHED_IF_SET)
+
+    @property
+    def tcp_ports(self) -> tuple[PortBinding, ...]:
+        return tuple(port for port in self.ports if port.protocol == "tcp")
+
+
+@dataclass(frozen=True, slots=True)
+class DiskResource:
+    """A named volume with a size, in bytes."""
+
+    size: int
