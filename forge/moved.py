@@ -11,6 +11,9 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 
 MOVED = {
+    "forge.api.drawing": "forge.api.report.drawing",
+    "forge.api.latency_plot": "forge.api.report.latency_plot",
+    "forge.api.linearizability": "forge.api.history.linearizability",
     "forge.app.fault": "forge.app.faults.inject",
     "forge.app.fault_injections": "forge.app.faults.targets",
     "forge.app.monitor.links": "forge.app.monitor.link_items",

@@ -4,16 +4,17 @@ The names here are public, and docs/reference/python.md describes them. Failures
 `forge.errors`, and a check that does not hold raises AssertionError.
 """
 
+from forge import moved
 from forge.api.addresses import Address
 from forge.api.bounds import Duration, MeasuredTime, parse_bounds
 from forge.api.certificates import Certificate
-from forge.api.drawing import PAGE_STYLE, Lane, draw_timeline
 from forge.api.faults import Faults, Injection
 from forge.api.history import CompareAndSet, Finding, Read, Write, check_no_lost_writes, register_operations
+from forge.api.history.linearizability import check_linearizable
 from forge.api.inputs import unique_values
 from forge.api.lab import Lab, open_lab
-from forge.api.linearizability import check_linearizable
 from forge.api.observations import FaultSpan, Request, TimelineEvent
+from forge.api.report.drawing import PAGE_STYLE, Lane, draw_timeline
 from forge.api.traffic import Traffic
 from forge.app.monitor.monitor import Monitor
 from forge.app.monitor.views import Details, Item, ItemHealth, LogTail, Snapshot
@@ -59,3 +60,5 @@ __all__ = [
     "register_operations",
     "unique_values",
 ]
+
+moved.install()

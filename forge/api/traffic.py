@@ -17,7 +17,7 @@ from forge.api.bounds import Duration, invalid, seconds
 from forge.api.calls import call_now, function_name, is_not_run
 from forge.api.evidence import Recording, undisturbed
 from forge.api.history import Finding, check_no_lost_writes, history_json
-from forge.api.linearizability import BUDGET, check_linearizable
+from forge.api.history.linearizability import BUDGET, check_linearizable
 from forge.api.observations import (
     NO_AWAIT,
     NO_CALL,

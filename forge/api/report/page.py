@@ -10,9 +10,9 @@ from dataclasses import replace
 from html import escape
 
 from forge.api import verdicts
-from forge.api.drawing import PAGE_STYLE
-from forge.api.latency_plot import PLOT_STYLE, Series, draw_plot
 from forge.api.observations import FAULT, RESTORE, FaultSpan, Request
+from forge.api.report.drawing import PAGE_STYLE
+from forge.api.report.latency_plot import PLOT_STYLE, Series, draw_plot
 from forge.api.timeline import Timeline
 
 _GROUPS_SHOWN = 30

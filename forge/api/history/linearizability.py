@@ -20,7 +20,7 @@ from dataclasses import dataclass, replace
 from itertools import accumulate
 from typing import Final
 
-from forge.api.history import CompareAndSet, Finding, Read, Write, comparable, unsent_reason
+from forge.api.history.operations import CompareAndSet, Finding, Read, Write, comparable, unsent_reason
 from forge.api.observations import Request
 
 BUDGET: Final = 10_000_000

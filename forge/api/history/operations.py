@@ -1,0 +1,99 @@
+"""The operations of a history, and how their values compare. No I/O."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from random import Random
+from typing import Any, Literal
+
+from forge.api.observations import Request
+
+
+@dataclass(frozen=True, slots=True)
+class Read:
+    """An input of a traffic. The function returns the key's value, or None if it has none."""
+
+    key: Hashable
+
+
+@dataclass(frozen=True, slots=True)
+class Write:
+    """An input of a traffic. The function sets the key to the value."""
+
+    key: Hashable
+    value: Any
+
+
+@dataclass(frozen=True, slots=True)
+class CompareAndSet:
+    """An input of a traffic. The function sets the key if it holds *expected*, and else returns False."""
+
+    key: Hashable
+    expected: Any
+    value: Any
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """What a checker found. Only the verdict `holds` is true.
+
+    verdict: `holds`, `violated` or `undecided`. reason: why it does not hold. requests: the counter-example.
+    culprits: those of them that were lost, or saw what they could not have.
+    """
+
+    verdict: Literal["holds", "violated", "undecided"]
+    reason: str = ""
+    requests: tuple[Request, ...] = ()
+    culprits: tuple[Request, ...] = ()
+
+    def __bool__(self) -> bool:
+        return self.verdict == "holds"
+
+
+def register_operations(*keys: Hashable, seed: int = 0) -> Iterator[Read | Write]:
+    """Return endless reads and writes of these keys, or of `key`. Several traffics may share them.
+
+    Each write has a value of its own, as text, which makes a stale read plain and the check fast.
+    """
+    choices = keys or ("key",)
+
+    def operation(number: int) -> Read | Write:
+        random = Random(f"{seed} {number}")  # noqa: S311 - it must repeat
+        key = random.choice(choices)
+        return Read(key) if random.random() < 0.5 else Write(key, str(number))
+
+    return map(operation, itertools.count(1))
+
+
+def unsent_reason(unsent: Sequence[object], written: Sequence[object]) -> str:
+    """Explain values that were read although the history had not written them."""
+    what = f"this run had not sent {len(unsent)} of the values that were read, such as {unsent[0]!r}"
+    if written and has_other_type(unsent[0], written):
+        return f"{what}, while it wrote values such as {written[0]!r}; compare their types"
+    return f"{what}; give each run its own keys or `unique_values()`, and pass every traffic that writes"
+
+
+def has_other_type(value: object, written: Iterable[object]) -> bool:
+    return all(type(comparable(value)) is not type(comparable(one)) for one in written)
+
+
+def comparable(value: object) -> Hashable:
+    """Return a hashable stand-in that is equal when the values are, also for JSON documents.
+
+    Bytes equal the text that they encode, because many clients take text and return bytes.
+    """
+    if isinstance(value, bytes | bytearray | memoryview):
+        return bytes(value).decode(errors="surrogateescape")
+    if isinstance(value, dict):
+        return dict, frozenset((comparable(key), comparable(item)) for key, item in value.items())
+    if isinstance(value, list | tuple):
+        return list, tuple(map(comparable, value))
+    if isinstance(value, set | frozenset):
+        return frozenset(map(comparable, value))
+    try:
+        hash(value)
+    except TypeError:
+        return type(value).__name__, repr(value)
+    return value
