@@ -381,3 +381,11 @@ class Traffic:
                         return
                     self._changed.wait(0.05)  # nobody announces a timeout
                     self._expire()
+
+
+def recording_since(traffic: Traffic, began: float) -> Recording:
+    """Return a part of a running traffic for a verdict of its own, once its open calls have ended."""
+    whole = traffic._recording()
+    requests = [request for request in whole.requests if request.at >= began]
+    spans = [span for span in whole.spans if span.ended_at >= began]
+    return replace(whole, requests=requests, began=began, spans=spans)

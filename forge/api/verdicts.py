@@ -46,15 +46,15 @@ def failures(
     """
     requests = recording.requests
     if not on_restore:
-        requests = _with_held_as_failed(requests, recording.faults)
+        requests = with_held_as_failed(requests, recording.faults)
     has_allowance = on_restore or grace_s is not None
     windows = _windows(recording.spans, grace_s or 0.0, on_restore=on_restore) if has_allowance else []
     unexcused = [r for r in requests if not r.ok and not any(_covers(window, r) for window in windows)]
     if unexcused:
         where = f" outside the {grace_s or 0:g} s after a fault or restore" if has_allowance else ""
         when = _when(min(request.at for request in unexcused), recording.spans)
-        causes = _causes(unexcused, masker())
-        return f"{len(unexcused)} of {len(requests)} requests failed{where}{when}: {causes}"
+        why = causes(unexcused, masker())
+        return f"{len(unexcused)} of {len(requests)} requests failed{where}{when}: {why}"
     problem = missing_evidence(recording) or missed_rate(recording)
     if problem:
         return problem
@@ -68,10 +68,8 @@ def failures(
             return problem
     failed = [request for request in requests if not request.ok]
     if not requests[-1].ok:
-        causes = _causes(failed, masker())
-        return (
-            f"the last request failed, so nothing shows that they recover; keep the traffic going: {causes}"
-        )
+        why = causes(failed, masker())
+        return f"the last request failed, so nothing shows that they recover; keep the traffic going: {why}"
     return ""
 
 
@@ -108,7 +106,7 @@ def _slowest_during(requests: Sequence[Request], span: FaultSpan) -> float:
     return max((r.took_s for r in requests if r.ok and span.contains(r)), default=0.0)
 
 
-def _with_held_as_failed(requests: Sequence[Request], spans: Sequence[FaultSpan]) -> list[Request]:
+def with_held_as_failed(requests: Sequence[Request], spans: Sequence[FaultSpan]) -> list[Request]:
     """A request that hung until a restore released it would have failed if the fault had lasted."""
     judged = list(requests)
     for span in spans:
@@ -148,7 +146,7 @@ def _no_failover(
         return f"no request was answered while `{span.text}` lasted; {HOLD_LONGER}, or, {_EXPECT_RESTORE}"
     return (
         f"requests failed after `{span.text}`, and nothing shows that they recover while it lasts; "
-        f"hold the fault longer or, {_EXPECT_RESTORE}: {_causes(failed, masker())}"
+        f"hold the fault longer or, {_EXPECT_RESTORE}: {causes(failed, masker())}"
     )
 
 
@@ -225,8 +223,8 @@ def of_history(
             return missing
         if finding.reason:
             requests = recordings[0].requests
-            causes = "" if any(r.ok for r in requests) else f": {_causes(requests, masker())}"
-            return f"undecided: {masker()(finding.reason)}{causes}"
+            why = "" if any(r.ok for r in requests) else f": {causes(requests, masker())}"
+            return f"undecided: {masker()(finding.reason)}{why}"
         return unobserved_fault(recordings, needs_reads=needs_reads)
     mask = masker()
     began = origin or min(recording.began for recording in recordings)
@@ -248,7 +246,7 @@ def of_history(
     return "\n".join(lines)
 
 
-def _causes(failed: Sequence[Request], mask: Mask) -> str:
+def causes(failed: Sequence[Request], mask: Mask) -> str:
     """Count the failures by type, with the first message of each."""
     first = {request.error: request for request in reversed(failed)}
     counts = Counter(request.error for request in failed).most_common(_CAUSES_SHOWN)

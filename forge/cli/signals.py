@@ -11,7 +11,7 @@ import os
 import signal
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from types import FrameType
 
 import psutil
@@ -51,10 +51,38 @@ def cancel_on_signal(note: Callable[[str], None]) -> Iterator[SignalCancel]:
         stop.set_by_signal(number)
         note("stopping: finishing running actions and saving the state; interrupt again to kill")
 
+    with _handled_by(handle):
+        yield stop
+
+
+class SignalInterrupt(KeyboardInterrupt):
+    """Ctrl-C, or another signal that is to have the same effect."""
+
+    def __init__(self, number: int) -> None:
+        self.number = number
+
+
+def raise_on_signal(note: Callable[[str], None]) -> AbstractContextManager[None]:
+    """Raise SignalInterrupt in the main thread, for a command that is built on forge.api."""
+    received: list[int] = []
+
+    def handle(number: int, _frame: FrameType | None) -> None:
+        if received:
+            _kill_children()
+            os._exit(128 + number)
+        received.append(number)
+        note("stopping: restoring the lab; interrupt again to kill")
+        raise SignalInterrupt(number)
+
+    return _handled_by(handle)
+
+
+@contextmanager
+def _handled_by(handle: Callable[[int, FrameType | None], None]) -> Iterator[None]:
     handled = [n for n in SIGNALS if n is not signal.SIGHUP or signal.getsignal(n) is not signal.SIG_IGN]
     before = {number: signal.signal(number, handle) for number in handled}  # under nohup, it stays ignored
     try:
-        yield stop
+        yield
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)

@@ -1,0 +1,185 @@
+"""Run `fault sweep`: show its progress and rows, write its files, and restore the lab after a signal."""
+
+from __future__ import annotations
+
+import json
+import logging
+import shutil
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from rich.console import Console as RichConsole
+from typer import Exit
+
+from forge.api import Lab
+from forge.cli.console import Console
+from forge.cli.progress import ProgressDisplay
+from forge.cli.signals import SignalInterrupt, raise_on_signal
+from forge.errors import Interrupted, OperationFailed, Unhealthy, UsageError
+from forge.sweep import probes, report
+from forge.sweep.outcomes import Outcome, Row, sweep_passes
+from forge.sweep.run import Sweep, Timing
+from forge.sweep.selection import Experiment, select
+from forge.sweep.targets import possible_experiments
+
+_JSON = "sweep.json"
+
+
+@dataclass(frozen=True, slots=True)
+class SweepOptions:
+    """The command's flags. Either `url` or `command` is set."""
+
+    url: str | None
+    command: str | None
+    only: Sequence[str]
+    skipped: Sequence[str]
+    expected: Sequence[str]
+    timing: Timing
+    rate: float
+    request_timeout_s: float
+    report: Path | None
+
+
+def sweep(lab: Lab, console: Console, options: SweepOptions) -> None:
+    """Raises Exit unless the sweep passes."""
+    open_probe = _probe_opener(lab, options)
+    if options.report is not None:
+        _clear_report(options.report)
+    experiments: list[Experiment] = []
+    rows: list[Row] = []
+    try:
+        with raise_on_signal(console.note_from_signal), _warnings_shown(console):
+            with closing(ProgressDisplay(console)) as progress:
+                lab.up(keep_data=True, on_event=progress)
+            experiments = select(possible_experiments(lab), options.only, options.skipped, options.expected)
+            with open_probe() as probe:
+                _run_rounds(lab, console, options, probe, experiments, rows)
+    except SignalInterrupt as interrupt:
+        if not experiments:
+            raise Interrupted("FG0406", "the sweep was interrupted", signal_number=interrupt.number) from None
+        lab.fault.restore()  # the signal may have cancelled a round's own restore
+        for experiment in experiments[len(rows) :]:
+            rows.append(Row(experiment, Outcome.NOT_JUDGED, ("the sweep was interrupted",)))
+        _finish(lab, console, options, rows)
+        raise Exit(128 + interrupt.number) from None
+    _finish(lab, console, options, rows)
+    if not sweep_passes(rows):
+        raise Exit(Unhealthy.exit_code)
+
+
+def _probe_opener(lab: Lab, options: SweepOptions) -> Callable[[], AbstractContextManager[probes.Probe]]:
+    """Check the flags now. A URL's address is known only once the lab is up."""
+    if options.url and not options.command:
+        return partial(probes.url_probe, lab, probes.parse_url(options.url), options.request_timeout_s)
+    if options.command and not options.url:
+        probe = partial(probes.run_command, options.command, options.request_timeout_s)
+        return lambda: nullcontext(probe)
+    hint = "for example: praxis-forge fault sweep --url http://127.0.0.1:8080/"
+    raise UsageError("FG0941", "pass either --url or --command", hint=hint, changed=False)
+
+
+def _run_rounds(
+    lab: Lab,
+    console: Console,
+    options: SweepOptions,
+    probe: probes.Probe,
+    experiments: Sequence[Experiment],
+    rows: list[Row],
+) -> None:
+    """Add each row to *rows* as it is printed, so that an interrupt loses none."""
+    table = report.Table(experiments, console.out)
+    traffic = lab.traffic(probe, rate=options.rate, timeout=options.request_timeout_s, name="requests")
+    with traffic, closing(_StatusLine(console)) as status:
+        rounds = Sweep(lab, traffic, options.timing, status.show)
+        rounds.check_baseline()
+        status.close()
+        console.line(table.heading())
+        for row in rounds.rows(experiments):
+            rows.append(row)
+            status.close()
+            for line in table.lines(row):
+                console.line(line)
+
+
+class _StatusLine:
+    """Progress on stderr. On a terminal, the next row takes its place."""
+
+    def __init__(self, console: Console) -> None:
+        self._console = console
+        self._status = RichConsole(stderr=True).status("")
+
+    def show(self, text: str) -> None:
+        if self._console.is_live:
+            self._status.update(text)
+            self._status.start()
+        else:
+            self._console.note(text)
+
+    def close(self) -> None:
+        with suppress(OSError):  # the terminal was closed
+            self._status.stop()
+
+
+@contextmanager
+def _warnings_shown(console: Console) -> Iterator[None]:
+    """Print each of the API's warnings once."""
+    shown: set[str] = set()
+
+    def show(record: logging.LogRecord) -> bool:
+        if record.levelno >= logging.WARNING and record.getMessage() not in shown:
+            shown.add(record.getMessage())
+            console.note(record.getMessage())
+        return True
+
+    logging.getLogger("forge").addFilter(show)
+    try:
+        yield
+    finally:
+        logging.getLogger("forge").removeFilter(show)
+
+
+def _clear_report(folder: Path) -> None:
+    """Remove the files of an earlier sweep, so that CI never reads a stale result."""
+    names = ("logs", "timeline.html", "history-1.json", "junit.xml", _JSON)
+    with _writing(folder):
+        folder.mkdir(parents=True, exist_ok=True)
+        present = [folder / name for name in names if (folder / name).exists()]
+        if present and folder / _JSON not in present:
+            hint = "give --report a new directory"
+            raise UsageError("FG0415", f"{present[0]} is not from a sweep", hint=hint, changed=False)
+        for path in present:
+            if path.is_dir():
+                shutil.rmtree(path)
+            else:
+                path.unlink()
+
+
+def _finish(lab: Lab, console: Console, options: SweepOptions, rows: Sequence[Row]) -> None:
+    for line in ("", *report.summary_lines(rows, options.timing.hold_s)):
+        console.line(line)
+    # Not beside forge.yaml by default: that is often a build context, so the next run would build again.
+    folder = options.report or Path(tempfile.mkdtemp(prefix="forge-sweep-"))
+    data = report.sweep_json(rows)
+    with _writing(folder):
+        (folder / _JSON).write_text(json.dumps(data, indent=2) + "\n", encoding="utf-8")
+        (folder / "junit.xml").write_text(report.junit_xml(rows), encoding="utf-8")
+        data["timeline"] = str(lab.save_report(folder, title="fault sweep"))
+    console.line(f"Timeline and logs: {data['timeline']}")
+    console.line(console.hint("The lab is still up. Remove it with `praxis-forge down`."))
+    if sweep_passes(rows):
+        console.result((), data)
+    else:
+        console.failure(data)
+
+
+@contextmanager
+def _writing(folder: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        hint = "give --report a writable directory"
+        raise OperationFailed("FG0416", f"cannot write {folder}", why=str(error), hint=hint) from error

@@ -1,0 +1,60 @@
+"""The request that a sweep repeats. A probe raises an error if the request fails."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+
+import httpx
+
+from forge.api import Lab
+from forge.errors import UsageError
+from forge.host import command
+
+Probe = Callable[[], None]
+
+
+class RequestFailed(Exception):
+    """The answer had an error status, or the command did not exit with 0."""
+
+
+def parse_url(text: str) -> httpx.URL:
+    """Raises UsageError FG0941, without quoting the URL, which may have a password."""
+    try:
+        url = httpx.URL(text)
+    except httpx.InvalidURL:
+        url = httpx.URL()
+    if url.scheme not in ("http", "https") or not url.host:
+        hint = "write a URL such as http://127.0.0.1:8080/, or use --command for another protocol"
+        raise UsageError("FG0941", "--url is not an HTTP URL", hint=hint, changed=False)
+    return url
+
+
+@contextmanager
+def url_probe(lab: Lab, url: httpx.URL, timeout_s: float) -> Iterator[Probe]:
+    """Yield a GET on a new connection. The name of a service or a forward stands for its published port."""
+    spec = lab.spec()
+    names = [service.name for service in spec.services] + [forward.name for forward in spec.forwards]
+    if url.host in names:
+        address = lab.address(url.host, url.port)
+        url = url.copy_with(host=address.host, port=address.port)
+    # A transport of its own also keeps the client from using a proxy.
+    transport = httpx.HTTPTransport(limits=httpx.Limits(max_connections=None, max_keepalive_connections=0))
+    with transport:
+        yield partial(_get, transport, url, timeout_s)
+
+
+def _get(transport: httpx.HTTPTransport, url: httpx.URL, timeout_s: float) -> None:
+    # A shared client would keep a cookie that ties every request to one server.
+    response = httpx.Client(transport=transport, timeout=timeout_s).get(url)
+    if response.is_error:
+        raise RequestFailed(f"status {response.status_code}")
+
+
+def run_command(line: str, timeout_s: float) -> None:
+    with command.start(("/bin/sh", "-c", line)) as running:
+        output = running.output(timeout_s=timeout_s)
+    if output.code != 0:
+        last_line = output.text.rpartition("\n")[2]
+        raise RequestFailed(f"exit code {output.code} {last_line}")
