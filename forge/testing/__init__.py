@@ -1,1 +1,1 @@
-"""The pytest plugin, and the rules by which test processes share a lab."""
+"""What the pytest plugin runs, and the rules by which test processes share a lab."""

@@ -20,7 +20,15 @@ def prepared(engine: Engine, context: Path) -> str:
     """Copy the sources and dependency wheels into *context*, import the base image and return its name."""
     for package in ("forge", "grid", "edge", "e2e", "requirements"):
         shutil.copytree(ROOT / package, context / package, dirs_exist_ok=True)
-    for file in (".dockerignore", "LICENSE", "NOTICE", "README.md", "hatch_build.py", "pyproject.toml"):
+    for file in (
+        ".dockerignore",
+        "LICENSE",
+        "NOTICE",
+        "README.md",
+        "hatch_build.py",
+        "pyproject.toml",
+        "pytest_praxis_forge.py",
+    ):
         shutil.copy(ROOT / file, context)
     wheelhouse.make(context / "wheelhouse")
     base(engine, BASE)

@@ -123,17 +123,31 @@ def test_an_unrelated_run_imports_only_the_plugins_hooks(forge):
         "def lab(): return 'mine'\n"
         "def test_other(lab):\n"
         "    ours = [name for name in sys.modules if name.partition('.')[0] in ('forge', 'pydantic', 'yaml', 'httpx')]\n"
-        "    assert (lab, sorted(ours)) == ('mine', ['forge', 'forge.testing', 'forge.testing.plugin'])\n"
+        "    assert (lab, sorted(ours)) == ('mine', [])\n"
     )
     run_pytest(forge, "test_other.py")
     assert not (forge.folder / "xdg").exists()
+
+
+def test_a_users_own_test_package_may_be_called_forge(forge):
+    (forge.folder / "suite/forge").mkdir(parents=True)
+    (forge.folder / "suite/forge/__init__.py").touch()
+    (forge.folder / "suite/forge/test_anvil.py").write_text("def test_anvil(): assert __package__ == 'forge'")
+    run_pytest(forge, "suite")
+
+
+def test_the_plugin_loads_under_its_released_name(forge):
+    output, _ = run_pytest(
+        forge, "-p", "no:praxis_forge", "-p", "forge.testing.plugin", "--forge-keep", "--setup-plan"
+    )
+    assert "SETUP    F lab" in output
 
 
 def test_an_installed_wheel_is_not_recompiled_for_pytest(forge):
     """An editable install lists no packages, so this stands in for a wheel's list of files."""
     (info := forge.folder / "praxis_grid-0.dist-info").mkdir()
     (info / "METADATA").write_text("Name: praxis-grid\nVersion: 0\n")
-    (info / "entry_points.txt").write_text("[pytest11]\npraxis_forge = forge.testing.plugin\n")
+    (info / "entry_points.txt").write_text("[pytest11]\npraxis_forge = pytest_praxis_forge\n")
     (info / "RECORD").write_text("e2e/__init__.py,,\nother/__init__.py,,\n")
     for name in ("e2e", "other"):
         (forge.folder / name).mkdir()

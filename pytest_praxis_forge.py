@@ -1,0 +1,122 @@
+"""The pytest plugin.
+
+Every pytest run imports this module, and a project may have a test package of its own called `forge`. So
+nothing of that name is imported until a test asks for a lab.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterator
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+import pytest
+
+if TYPE_CHECKING:
+    from forge.api import Lab
+    from forge.testing.run import Run
+
+_RUN: pytest.StashKey[Run] = pytest.StashKey()
+
+
+def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
+    """pytest recompiles every package of a plugin's distribution to rewrite asserts, which takes seconds."""
+    marked: set[str] = getattr(getattr(pluginmanager, "rewrite_hook", None), "_must_rewrite", set())
+    marked -= {"forge", "grid", "edge", "e2e"}
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    add = parser.getgroup("praxis-forge", "labs for the `lab` fixture").addoption
+    add("--forge-config", metavar="PATH", help="Lab file. Default: the forge.yaml nearest to each test.")
+    add("--forge-name", metavar="NAME", help="Use a separate copy of the lab. {worker} is the xdist worker.")
+    add("--forge-runtime", metavar="RUNTIME", help="Override spec.runtime.provider.")
+    add("--forge-set", metavar="INPUT=VALUE", action="append", default=[], help="Set one of spec.inputs.")
+    add("--forge-keep", action="store_true", help="Leave a lab that the run started running.")
+    add(
+        "--forge-bound",
+        metavar="NAME=SECONDS",
+        action="append",
+        default=[],
+        help="Replace the time limit of the `wait_until` of that name.",
+    )
+    add(
+        "--forge-report",
+        metavar="DIR",
+        default="forge-report",
+        help="Directory for the timelines and logs of failed tests. Default: forge-report.",
+    )
+
+
+def _run(config: pytest.Config) -> Run:
+    from forge.testing.run import Run
+
+    if _RUN not in config.stash:
+        config.stash[_RUN] = Run(config)
+    return config.stash[_RUN]
+
+
+@pytest.fixture(scope="session")
+def _forge_run(pytestconfig: pytest.Config) -> Run:
+    """Also marks the tests that use this plugin's fixtures, and not others of the same name."""
+    return _run(pytestconfig)
+
+
+@pytest.fixture
+def lab(request: pytest.FixtureRequest, _forge_run: Run) -> Iterator[Lab]:
+    """The running lab of the nearest forge.yaml. No other test uses it meanwhile, and faults are restored.
+
+    A service that exits without a fault fails the test, and is started again for the next one.
+    """
+    with _forge_run.turn(request.node) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def module_lab(request: pytest.FixtureRequest, _forge_run: Run) -> Iterator[Lab]:
+    """Like `lab`, for fixtures of module or class scope. Its faults last until the module ends."""
+    with _forge_run.turn(request.node) as running:
+        yield running
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Join before any xdist worker runs a test, so that the first to finish does not remove the lab."""
+    if hasattr(session.config, "workerinput"):
+        for path in {
+            item.path for item in session.items if "_forge_run" in getattr(item, "fixturenames", ())
+        }:
+            _run(session.config).reserve(path)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
+    __tracebackhide__ = True
+    try:
+        yield
+    except (Exception, pytest.fail.Exception) as failure:
+        with suppress(Exception):  # the test's own failure matters more
+            if crashes := _crashes(item):
+                failure.add_note(crashes)
+        raise
+    if crashes := _crashes(item):
+        pytest.fail(crashes, pytrace=False)
+
+
+def _crashes(item: pytest.Item) -> str:
+    return item.config.stash[_RUN].crashes(item) if _RUN in item.config.stash else ""
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    if report.failed and _RUN in item.config.stash:
+        item.config.stash[_RUN].report_failure(item, call, report)
+    return report
+
+
+@pytest.hookimpl(trylast=True)  # after Ctrl-C, pytest's own hook tears the fixtures down
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    if _RUN in session.config.stash and not session.config.stash[_RUN].finish():
+        session.exitstatus = session.exitstatus or pytest.ExitCode.TESTS_FAILED
