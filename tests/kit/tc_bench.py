@@ -35,7 +35,7 @@ class Bench:
     """Collects a script. Each measurement prints `=NAME VALUE`."""
 
     def __init__(self):
-        self.lines, self._lanes = [_FUNCTIONS], {}
+        self.lines, self._classes = [_FUNCTIONS], {}
         for name in HOSTS:
             self.start(name)
         self.lines += [
@@ -60,9 +60,9 @@ class Bench:
     def apply(self, paths, *, known=True):
         interfaces = {end: [AT[name] for name in HOSTS if HOSTS[name] == end] for end in HOSTS.values()}
         for name, end in HOSTS.items():
-            before = self._lanes.get(name, ())
-            self._lanes[name] = tc.lanes(end, paths, interfaces, before)
-            if script := tc.script(before if known else None, self._lanes[name]):
+            before = self._classes.get(name, ())
+            self._classes[name] = tc.classes(end, paths, interfaces, before)
+            if script := tc.script(before if known else None, self._classes[name]):
                 self.lines.append(f"on {name} sh -ec {shlex.quote(script)}")
 
     def show(self, label, name):

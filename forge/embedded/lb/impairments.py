@@ -1,7 +1,7 @@
 """Links and network faults between an embedded cluster and its clients, enforced by its Service relays.
 
-`links.json` maps each impaired peer to where its processes are recorded, and to a lane in each direction. It
-is reloaded and confirmed like the file of partition.py.
+`links.json` maps each impaired peer to where its processes are recorded, and to a shaper in each direction.
+It is reloaded and confirmed like the file of partition.py.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from forge.embedded.process import record
-from forge.embedded.process.lanes import DIRECT, Lane, Route
 from forge.embedded.process.sessions import OwnedSockets
+from forge.embedded.process.shapers import DIRECT, Route, Shaper
 
 log = logging.getLogger(__name__)
 WANTED, APPLIED = "links.json", "links.applied"
@@ -46,7 +46,9 @@ class Links:
         try:
             text = (self.folder / WANTED).read_text(encoding="utf-8")
             peers = {
-                name: _Peer(Path(raw["records"]), raw["process"], Route(_lane(raw["in"]), _lane(raw["out"])))
+                name: _Peer(
+                    Path(raw["records"]), raw["process"], Route(_shaper(raw["in"]), _shaper(raw["out"]))
+                )
                 for name, raw in json.loads(text).items()
             }
         except FileNotFoundError:
@@ -55,7 +57,7 @@ class Links:
             log.warning("links not loaded", extra={"reason": repr(error)})
             return
         if peers != self._peers:
-            # An unchanged peer keeps its lanes, with the traffic that they have counted.
+            # An unchanged peer keeps its shapers, with the traffic that they have counted.
             self._peers = {n: self._peers[n] if self._peers.get(n) == p else p for n, p in peers.items()}
             tables: dict[str, list[str]] = {}
             self._snapshot = [peer.sockets(tables) for peer in self._peers.values()]
@@ -72,5 +74,5 @@ class Links:
         return next((peer.route for peer, sockets in pairs if sockets.has(protocol, client, service)), DIRECT)
 
 
-def _lane(settings: dict[str, float]) -> Lane | None:
-    return Lane(**settings) if any(settings.values()) else None  # type: ignore[arg-type]  # only its numbers
+def _shaper(settings: dict[str, float]) -> Shaper | None:
+    return Shaper(**settings) if any(settings.values()) else None  # type: ignore[arg-type]  # only its numbers

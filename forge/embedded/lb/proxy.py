@@ -20,8 +20,8 @@ from forge.embedded.lb.interface import NetworkInterface
 from forge.embedded.lb.partition import Partition
 from forge.embedded.node.objects import SERVICES, SLICES, ObjectClient, name_of
 from forge.embedded.node.recorder import EventRecorder
-from forge.embedded.process.lanes import BLOCKED, DIRECT, Route
 from forge.embedded.process.relay import TcpRelay
+from forge.embedded.process.shapers import BLOCKED, DIRECT, Route
 from forge.embedded.process.udp_relay import UdpRelay
 
 log = logging.getLogger(__name__)

@@ -8,8 +8,8 @@ import socket
 import struct
 from collections.abc import Callable
 
-from forge.embedded.process.gate import in_family, is_wildcard
-from forge.embedded.process.lanes import Lane, Route
+from forge.embedded.process.peer_relay import in_family, is_wildcard
+from forge.embedded.process.shapers import Route, Shaper
 from forge.embedded.process.socket_calls import Address, SocketCall
 from forge.embedded.process.udp_relay import UdpRelay
 
@@ -18,7 +18,7 @@ _IP_PKTINFO = 8
 
 
 class Datagrams:
-    """route: the lanes from one service to another and back. receiver_at: the service at an address."""
+    """route: the shapers from one service to another and back. receiver_at: the service at an address."""
 
     def __init__(
         self, route: Callable[[str, str], Route], receiver_at: Callable[[Address], str | None]
@@ -52,9 +52,9 @@ class Datagrams:
         if not any(message.to and self._receiver_at(message.to) for message in messages):
             return False
         first = messages[0]
-        lanes = [self._lane_to(sender, message.to) for message in messages]
+        shapers = [self._shaper_to(sender, message.to) for message in messages]
         with call.socket() as own:
-            if own.type != socket.SOCK_DGRAM or not (any(lanes) or is_wildcard(own)):
+            if own.type != socket.SOCK_DGRAM or not (any(shapers) or is_wildcard(own)):
                 return False
             data = call.payload(first)
             if data is None:
@@ -64,10 +64,10 @@ class Datagrams:
                 packet_info = struct.pack("4x4s4x", socket.inet_aton(source))
                 ancillary.insert(0, (socket.IPPROTO_IP, _IP_PKTINFO, packet_info))
             to = (in_family(own, first.to),) if first.to else ()
-            if lanes[0] is None:
+            if shapers[0] is None:
                 own.sendmsg([data], ancillary, socket.MSG_DONTWAIT, *to)
             else:
-                due = lanes[0].datagram_arrival(len(data), self._loop.time())
+                due = shapers[0].datagram_arrival(len(data), self._loop.time())
                 if due is not None and self._delayed < _MAX_DELAYED:
                     kept = socket.socket(fileno=own.detach())
                     self._loop.call_at(due, self._deliver, kept, data, ancillary, to)
@@ -86,8 +86,8 @@ class Datagrams:
         with own, contextlib.suppress(OSError):
             own.sendmsg([data], ancillary, socket.MSG_DONTWAIT, *to)
 
-    def _lane_to(self, sender: str, to: Address | None) -> Lane | None:
+    def _shaper_to(self, sender: str, to: Address | None) -> Shaper | None:
         if to is None or any(relay.has_address(to) for relay in self._relays.values()):
-            return None  # a relay applies the lane itself
+            return None  # a relay applies the shaper itself
         receiver = self._receiver_at(to)
         return self._route(sender, receiver).inbound if receiver else None

@@ -10,8 +10,8 @@ import socket
 import struct
 from enum import IntEnum
 
-from forge.embedded.process.lanes import BLOCKED, DIRECT, Lane, Route
 from forge.embedded.process.relay import Connection
+from forge.embedded.process.shapers import BLOCKED, DIRECT, Route, Shaper
 
 _IP_MINTTL = 21
 _SO_MEMINFO = 55
@@ -24,7 +24,7 @@ _HALF_OPEN_S = 900.0
 
 
 class Side(IntEnum):
-    """An end of a connection, and the index in a Route of the lane that it sends on."""
+    """An end of a connection, and the index in a Route of the shaper that it sends on."""
 
     CLIENT = 0
     SERVER = 1
@@ -44,12 +44,12 @@ class PeerConnection(Connection):
         self._route = route
         if self._closed:
             return
-        lanes = route if self._gone is None else BLOCKED
-        for end, lane in zip((self._client, self._server), lanes, strict=True):
+        shapers = route if self._gone is None else BLOCKED
+        for end, shaper in zip((self._client, self._server), shapers, strict=True):
             # No packet on loopback has so high a TTL. Unlike a firewall rule, this needs no privilege.
-            end.setsockopt(socket.IPPROTO_IP, _IP_MINTTL, 255 if _is_cut(lane) else 0)
-        for pump, lane in zip(self._pumps, lanes, strict=False):
-            pump.follow(lane, route.round_trip_s, is_held=_is_cut(lane))
+            end.setsockopt(socket.IPPROTO_IP, _IP_MINTTL, 255 if _is_cut(shaper) else 0)
+        for pump, shaper in zip(self._pumps, shapers, strict=False):
+            pump.follow(shaper, route.round_trip_s, is_held=_is_cut(shaper))
 
     def on_exit(self, side: Side) -> None:
         """Note that the service at one end has exited."""
@@ -90,5 +90,5 @@ class PeerConnection(Connection):
         return count
 
 
-def _is_cut(lane: Lane | None) -> bool:
-    return lane is not None and lane.loss == 1
+def _is_cut(shaper: Shaper | None) -> bool:
+    return shaper is not None and shaper.loss == 1

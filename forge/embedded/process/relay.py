@@ -2,7 +2,7 @@
 
 It listens only while it has endpoints, so clients are refused instead of accepted and dropped. A failed dial
 resets the client. Half-closes and resets are propagated, and each direction holds at most one buffer, or
-the window of its lane, which provides backpressure.
+the window of its shaper, which provides backpressure.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Self
 
-from forge.embedded.process.lanes import DIRECT, Lane, Route
+from forge.embedded.process.shapers import DIRECT, Route, Shaper
 
 _BUFFER = 64 * 1024
 _BACKLOG = 512
@@ -37,7 +37,7 @@ Address = tuple[str, int]
 class TcpRelay:
     """Relay TCP from the *listen* addresses. All must bind, except *optional* ones that the host lacks.
 
-    *route* returns the lanes that delay a client's data. While one is cut, its connections stay open and
+    *route* returns the shapers that delay a client's data. While one is cut, its connections stay open and
     carry nothing.
     """
 
@@ -199,8 +199,8 @@ class Connection:
     def follow(self, route: Route) -> None:
         """Change how the data travels, or stop it. None is lost."""
         self._route = route
-        for pump, lane in zip(self._pumps, route, strict=False):
-            pump.follow(lane, route.round_trip_s, is_held=route.stalls_streams)
+        for pump, shaper in zip(self._pumps, route, strict=False):
+            pump.follow(shaper, route.round_trip_s, is_held=route.stalls_streams)
 
     def reset(self) -> None:
         """Reset both sides, discarding data in flight."""
@@ -264,7 +264,7 @@ class _Pump:
         self._opens_at = opens_at
         self._finished = finished
         self._broken = broken
-        self._lane: Lane | None = None
+        self._shaper: Shaper | None = None
         self._round_trip_s = 0.0
         self._queue: deque[tuple[float, memoryview | None]] = deque()
         self._queued = 0
@@ -272,13 +272,13 @@ class _Pump:
         self._timer: asyncio.TimerHandle | None = None
         self._held = self._closed = self._at_eof = self._reading = self._writing = False
 
-    def follow(self, lane: Lane | None, round_trip_s: float, *, is_held: bool) -> None:
-        if lane is not self._lane:  # what waits for a fault must not outlast it
+    def follow(self, shaper: Shaper | None, round_trip_s: float, *, is_held: bool) -> None:
+        if shaper is not self._shaper:  # what waits for a fault must not outlast it
             now = self._loop.time()
-            latest = now + (lane.delay_s if lane else 0.0)
+            latest = now + (shaper.delay_s if shaper else 0.0)
             self._queue = deque((min(due, latest), data) for due, data in self._queue)
             self._opens_at = min(self._opens_at, now + 2 * round_trip_s)
-        self._lane = lane
+        self._shaper = shaper
         self._round_trip_s = round_trip_s
         self._held = is_held
         self._flush()
@@ -289,16 +289,16 @@ class _Pump:
             self._timer.cancel()
 
     def _readable(self) -> None:
-        lane, data = self._lane, None
+        shaper, data = self._shaper, None
         try:
-            data = memoryview(self._source.recv(lane.read_size if lane else _BUFFER))
+            data = memoryview(self._source.recv(shaper.read_size if shaper else _BUFFER))
         except BlockingIOError:
             return
         except OSError:
             pass
         size = len(data or b"")
         sent_at = max(self._loop.time(), self._opens_at)
-        due = lane.stream_arrival(size, sent_at, self._round_trip_s) if lane else self._opens_at
+        due = shaper.stream_arrival(size, sent_at, self._round_trip_s) if shaper else self._opens_at
         self._queue.append((due, data))
         self._queued += size
         self._at_eof = not size
@@ -319,7 +319,7 @@ class _Pump:
             except OSError:
                 self._broken()
         if not self._closed:
-            has_room = self._queued < (self._lane.window if self._lane else 1)
+            has_room = self._queued < (self._shaper.window if self._shaper else 1)
             self._watch(read=has_room and not (self._held or self._at_eof), write=is_full)
 
     def _send(self, data: memoryview | None) -> bool:

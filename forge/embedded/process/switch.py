@@ -24,10 +24,10 @@ from pathlib import Path
 
 from forge.embedded.process import procfs
 from forge.embedded.process.datagrams import Datagrams
-from forge.embedded.process.gate import Gate, bind_source, in_family
-from forge.embedded.process.lanes import Lane, Route
 from forge.embedded.process.peer_connection import Side
+from forge.embedded.process.peer_relay import PeerRelay, bind_source, in_family
 from forge.embedded.process.sessions import OwnedSockets
+from forge.embedded.process.shapers import Route, Shaper
 from forge.embedded.process.socket_calls import Address, SocketCall, why_unsupported
 from forge.embedded.process.socket_inodes import localhost_listeners
 from forge.embedded.process.spec import ProcessSpec
@@ -38,7 +38,7 @@ OPT_OUT = "FORGE_DIRECT_NETWORK"
 """A service with this variable set to 1 is left alone."""
 
 Paths = Mapping[str, Mapping[str, Mapping[str, float]]]
-"""By sender and receiver, the fields of a `Lane`."""
+"""By sender and receiver, the fields of a `Shaper`."""
 
 _HOST = "127.0.0.1"
 _TCP_CLOSE = 7
@@ -63,12 +63,12 @@ class Switch:
         self._wanted = wanted
         self._loop = asyncio.get_running_loop()
         self._paths: Paths = {}
-        self._lanes: dict[tuple[str, str], Lane] = {}
+        self._shapers: dict[tuple[str, str], Shaper] = {}
         self._names: dict[str, str] = {}  # by address
         self._addresses: dict[str, str] = {}  # by name
         self._members: dict[str, _Member] = {}
         self._escapes: dict[str, str] = {}  # what commands in a service did unseen under the present paths
-        self._gates: dict[tuple[str, str, str, Address], Gate] = {}
+        self._relays: dict[tuple[str, str, str, Address], PeerRelay] = {}
         self._datagrams = Datagrams(self._route, self._receiver_at)
         self._owners: dict[Address, str | None] = {}
         self.reload()
@@ -83,8 +83,8 @@ class Switch:
             return
         self._names[str(spec.address)] = spec.name
         self._addresses[spec.name] = str(spec.address)
-        for gate, side in self._gates_of(spec.name):
-            gate.on_start(side)
+        for relay, side in self._relays_of(spec.name):
+            relay.on_start(side)
         published = [forward.port for forward in spec.publish]
         self._members[spec.name] = _Member(pid, is_filtered=listener is not None, published_ports=published)
         if listener is not None:
@@ -104,7 +104,7 @@ class Switch:
         def report(why: str) -> None:
             if not is_command:
                 member.unseen = why
-            elif any(name in pair for pair in self._lanes):
+            elif any(name in pair for pair in self._shapers):
                 self._escapes[name] = f"a command that ran in it escaped: {why}"
 
         self._loop.add_reader(listener, self._on_ready, name, listener, report)
@@ -112,41 +112,41 @@ class Switch:
     def detach(self, name: str) -> None:
         """Note that a service has exited. Its address and paths stay, for its next run."""
         self._members.pop(name, None)
-        for gate, side in self._gates_of(name):
+        for relay, side in self._relays_of(name):
             with contextlib.suppress(OSError):  # without a free descriptor, its port refuses instead
-                gate.on_exit(side)
+                relay.on_exit(side)
 
-    def _gates_of(self, name: str) -> Iterator[tuple[Gate, Side]]:
-        for (sender, receiver, _, _), gate in self._gates.items():
+    def _relays_of(self, name: str) -> Iterator[tuple[PeerRelay, Side]]:
+        for (sender, receiver, _, _), relay in self._relays.items():
             if name in (sender, receiver):
-                yield gate, Side.CLIENT if name == sender else Side.SERVER
+                yield relay, Side.CLIENT if name == sender else Side.SERVER
 
     def forget(self, name: str) -> None:
         """Release the relays of a service that is removed."""
         self._names = {address: known for address, known in self._names.items() if known != name}
-        for key in [key for key in self._gates if key[1] == name]:
-            self._gates.pop(key).close()
+        for key in [key for key in self._relays if key[1] == name]:
+            self._relays.pop(key).close()
         self._datagrams.forget(name)
 
     def reload(self) -> None:
         """Apply the file, also to the open connections. A path that stays keeps its queue."""
         try:
             paths = json.loads(procfs.read(str(self._wanted)) or b"{}")
-            lanes = {}
+            shapers = {}
             for sender, receivers in paths.items():
                 for receiver, settings in receivers.items():
-                    lane = Lane(**settings)
-                    before = self._lanes.get((sender, receiver), lane)
-                    lanes[sender, receiver] = before if before == lane else lane
+                    shaper = Shaper(**settings)
+                    before = self._shapers.get((sender, receiver), shaper)
+                    shapers[sender, receiver] = before if before == shaper else shaper
         except (ValueError, TypeError, AttributeError):
             log.exception("links not loaded")
             return
         if paths != self._paths:
             self._escapes.clear()
         self._paths = paths
-        self._lanes = lanes
-        for (sender, receiver, _, _), gate in self._gates.items():
-            gate.follow(self._route(sender, receiver))
+        self._shapers = shapers
+        for (sender, receiver, _, _), relay in self._relays.items():
+            relay.follow(self._route(sender, receiver))
         self._datagrams.recheck()
 
     def report(self) -> dict[str, object]:
@@ -159,7 +159,7 @@ class Switch:
         }
 
     def _route(self, sender: str, receiver: str) -> Route:
-        return Route(self._lanes.get((sender, receiver)), self._lanes.get((receiver, sender)))
+        return Route(self._shapers.get((sender, receiver)), self._shapers.get((receiver, sender)))
 
     def _on_ready(self, name: str, listener: int, report: Callable[[str], None]) -> None:
         events = _events(listener)
@@ -213,23 +213,23 @@ class Switch:
                 return True
             if client.type != socket.SOCK_STREAM or not _is_unconnected(client):
                 return False
-            code = self._gate(sender, receiver, source, endpoint).connect(client)
+            code = self._relay(sender, receiver, source, endpoint).connect(client)
             if code == errno.EINPROGRESS and os.get_blocking(client.fileno()):
                 return False  # the kernel now only waits for the connection that has begun
         call.finish(code)
         return True
 
-    def _gate(self, sender: str, receiver: str, source: str, endpoint: Address) -> Gate:
+    def _relay(self, sender: str, receiver: str, source: str, endpoint: Address) -> PeerRelay:
         key = (sender, receiver, source, endpoint)
-        if key not in self._gates:
-            self._gates[key] = Gate(self._loop, source, endpoint)
-            self._gates[key].follow(self._route(sender, receiver))
+        if key not in self._relays:
+            self._relays[key] = PeerRelay(self._loop, source, endpoint)
+            self._relays[key].follow(self._route(sender, receiver))
             if receiver not in self._members:
-                self._gates[key].on_exit(Side.SERVER)
-        return self._gates[key]
+                self._relays[key].on_exit(Side.SERVER)
+        return self._relays[key]
 
     def _receiver_at(self, address: Address) -> str | None:
-        if address[0] == _HOST and self._lanes:
+        if address[0] == _HOST and self._shapers:
             return self._owner(address)
         return self._names.get(address[0])
 

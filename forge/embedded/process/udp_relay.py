@@ -12,7 +12,7 @@ import errno
 import socket
 from collections.abc import Callable, Sequence
 
-from forge.embedded.process.lanes import DIRECT, Lane, Route
+from forge.embedded.process.shapers import DIRECT, Route, Shaper
 
 Address = tuple[str, int]
 _IDLE_S = 30.0
@@ -26,7 +26,7 @@ _MAX_DELAYED = 10_000
 class UdpRelay:
     """A UDP relay on one address. It listens only while it has endpoints.
 
-    *route* returns the lanes that delay or drop a client's datagrams. The endpoints see them come from the
+    *route* returns the shapers that delay or drop a client's datagrams. The endpoints see them come from the
     address *source*, if it is given.
     """
 
@@ -180,16 +180,16 @@ class _UdpSession:
         self._active_at = self._loop.time()
         self._carry(self.route.inbound, data, self._socket.send)
 
-    def _carry(self, lane: Lane | None, data: bytes, send: Callable[[bytes], object]) -> None:
+    def _carry(self, shaper: Shaper | None, data: bytes, send: Callable[[bytes], object]) -> None:
         def deliver() -> None:
             self._delayed -= 1
             with contextlib.suppress(OSError):
                 send(data)
 
-        if lane is None:
+        if shaper is None:
             self._delayed += 1
             deliver()
-        elif self._delayed < _MAX_DELAYED and (due := lane.datagram_arrival(len(data), self._loop.time())):
+        elif self._delayed < _MAX_DELAYED and (due := shaper.datagram_arrival(len(data), self._loop.time())):
             self._delayed += 1
             self._active_at = due
             self._loop.call_at(due, deliver)

@@ -1,6 +1,6 @@
 """Apply links in KIND nodes and service containers.
 
-`runtime/.links.json` remembers each container's lanes, and what `tc` printed after they were applied. Drift
+`runtime/.links.json` remembers each container's classes, and what `tc` printed after they were applied. Drift
 is any other output, so nothing parses it, and it may differ between versions of iproute2.
 """
 
@@ -12,8 +12,9 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Annotated
 
-from pydantic import TypeAdapter, ValidationError
+from pydantic import Field, TypeAdapter, ValidationError
 
 from forge import atomic
 from forge.errors import OperationFailed
@@ -27,21 +28,21 @@ from forge.plan.values import Key
 
 @dataclass(frozen=True, slots=True)
 class _Applied:
-    """run: the container's run that has these lanes; empty while they change. shown: a hash, for nodes."""
+    """run: the container's run that has these classes; empty while they change. shown: a hash, for nodes."""
 
     run: str = ""
     shown: str = ""
-    lanes: tuple[tc.Lane, ...] = ()
+    classes: Annotated[tuple[tc.TrafficClass, ...], Field(alias="lanes")] = ()  # its name in the file
 
 
 @dataclass(frozen=True, slots=True)
 class _Member:
-    """A running container, with the lanes that it was given and those that it should have."""
+    """A running container, with the classes that it was given and those that it should have."""
 
     end: Key
     container: ContainerInfo
     applied: _Applied
-    lanes: tuple[tc.Lane, ...]
+    classes: tuple[tc.TrafficClass, ...]
 
     @property
     def run(self) -> str:
@@ -67,32 +68,32 @@ class ContainerLinks:
 
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:
         members = self._members(wanted)
-        known = {m.container.name: m.applied for m in members if m.applied.lanes}
+        known = {m.container.name: m.applied for m in members if m.applied.classes}
         changing = {
             m.container.name: m
             for m in members
-            if m.lanes != m.applied.lanes
-            or (m.lanes and m.run != m.applied.run)
+            if m.classes != m.applied.classes
+            or (m.classes and m.run != m.applied.run)
             or (m.end in verify and m.end.kind == "cluster")
         }
         self._write(
-            known | {name: _Applied(lanes=m.lanes or m.applied.lanes) for name, m in changing.items()}
+            known | {name: _Applied(classes=m.classes or m.applied.classes) for name, m in changing.items()}
         )
         with ThreadPoolExecutor() as pool:
             self._write(known | dict(zip(changing, pool.map(self._change, changing.values()), strict=True)))
 
     def drift(self, wanted: Topology) -> Mapping[frozenset[Key], str]:
-        members = [member for member in self._members(wanted) if member.lanes]
+        members = [member for member in self._members(wanted) if member.classes]
         with ThreadPoolExecutor() as pool:
             intact = list(pool.map(self._is_intact, members))
         found = {}
         for member, is_intact in zip(members, intact, strict=True):
             name = member.container.name
             lost = f"{name} has no rules for it" if member.run != member.applied.run else ""
-            for lane in member.lanes:
-                if not is_intact or not any(_covers(old, lane) for old in member.applied.lanes):
+            for tc_class in member.classes:
+                if not is_intact or not any(_covers(old, tc_class) for old in member.applied.classes):
                     why = f"the tc rules of {name} {'are out of date' if is_intact else 'were changed'}"
-                    found[frozenset((member.end, Key.parse(lane.peer)))] = lost or why
+                    found[frozenset((member.end, Key.parse(tc_class.peer)))] = lost or why
         return found
 
     def _members(self, wanted: Topology) -> list[_Member]:
@@ -111,7 +112,7 @@ class ContainerLinks:
                 interfaces.setdefault(end, []).append(_interface(container, str(network)))
         known = self._read()
         return [
-            _Member(end, container, applied, tc.lanes(end, wanted.paths, interfaces, applied.lanes))
+            _Member(end, container, applied, tc.classes(end, wanted.paths, interfaces, applied.classes))
             for end, container in found
             if (container.is_up if end.kind == "service" else container.status == "running")
             for applied in (known.get(container.name, _Applied()),)
@@ -124,11 +125,11 @@ class ContainerLinks:
         return member.end.kind == "service" or self._execute(member, "") == member.applied.shown
 
     def _change(self, member: _Member) -> _Applied:
-        script = tc.script(member.applied.lanes if self._is_intact(member) else None, member.lanes)
+        script = tc.script(member.applied.classes if self._is_intact(member) else None, member.classes)
         if not script:
             return member.applied
         shown = self._execute(member, script)
-        return _Applied() if shown is None else _Applied(member.run, shown, member.lanes)
+        return _Applied() if shown is None else _Applied(member.run, shown, member.classes)
 
     def _execute(self, member: _Member, script: str) -> str | None:
         """Run a script and return a hash of the resulting rules, or None if the container has just ended."""
@@ -172,7 +173,8 @@ class ContainerLinks:
     def _write(self, known: Mapping[str, _Applied]) -> None:
         try:
             self._path.parent.mkdir(mode=0o700, exist_ok=True)
-            atomic.write(self._path, _FILE.dump_json({name: one for name, one in known.items() if one.lanes}))
+            impaired = {name: one for name, one in known.items() if one.classes}
+            atomic.write(self._path, _FILE.dump_json(impaired, by_alias=True))
         except OSError as error:
             raise OperationFailed("FG0827", f"cannot write {self._path}", why=str(error)) from error
 
@@ -184,7 +186,7 @@ def _interface(container: ContainerInfo, network: str) -> tc.Interface:
     return tc.Interface(found.mac_address or "", found.ip_address or "", found.global_ipv6_address or "")
 
 
-def _covers(old: tc.Lane, lane: tc.Lane) -> bool:
+def _covers(old: tc.TrafficClass, tc_class: tc.TrafficClass) -> bool:
     """Selectors for a peer's containers that have stopped since are no drift."""
-    has_selectors = {*old.ipv4} >= {*lane.ipv4} and {*old.ipv6} >= {*lane.ipv6}
-    return has_selectors and replace(old, ipv4=lane.ipv4, ipv6=lane.ipv6) == lane
+    has_selectors = {*old.ipv4} >= {*tc_class.ipv4} and {*old.ipv6} >= {*tc_class.ipv6}
+    return has_selectors and replace(old, ipv4=tc_class.ipv4, ipv6=tc_class.ipv6) == tc_class

@@ -1,6 +1,6 @@
 """Build the `tc` commands of one container. No I/O.
 
-Each impaired peer has a lane: an HTB class, the filters that lead to it, and a netem or blackhole queue.
+Each impaired peer has an HTB class, the filters that lead to it, and a netem or blackhole queue.
 Other packets pass HTB unclassified.
 
     node to node         on the sender, by the receiver's MAC address
@@ -51,7 +51,7 @@ class Interface:
 
 
 @dataclass(frozen=True, slots=True)
-class Lane:
+class TrafficClass:
     """The traffic with one peer on one device. ipv4, ipv6: u32 selectors. queue: a qdisc with its options."""
 
     device: str
@@ -62,36 +62,36 @@ class Lane:
     number: int = 0
 
 
-def lanes(
-    own: Key, paths: Paths, interfaces: Mapping[Key, Sequence[Interface]], before: Sequence[Lane] = ()
-) -> tuple[Lane, ...]:
-    """Return the lanes of a container of *own*. Those that it had *before* keep their numbers."""
-    numbers = {(lane.device, lane.peer): lane.number for lane in before}
+def classes(
+    own: Key, paths: Paths, interfaces: Mapping[Key, Sequence[Interface]], before: Sequence[TrafficClass] = ()
+) -> tuple[TrafficClass, ...]:
+    """Return the classes of a container of *own*. Those that it had *before* keep their numbers."""
+    numbers = {(tc_class.device, tc_class.peer): tc_class.number for tc_class in before}
     taken = set(numbers.values())
     free = (number for number in count(1) if number not in taken)
     return tuple(
-        replace(lane, number=numbers.get((lane.device, lane.peer)) or next(free))
-        for lane in _lanes(own, paths, interfaces)
-        if lane.ipv4 or lane.ipv6
+        replace(tc_class, number=numbers.get((tc_class.device, tc_class.peer)) or next(free))
+        for tc_class in _classes(own, paths, interfaces)
+        if tc_class.ipv4 or tc_class.ipv6
     )
 
 
-def _lanes(own: Key, paths: Paths, interfaces: Mapping[Key, Sequence[Interface]]) -> Iterator[Lane]:
+def _classes(own: Key, paths: Paths, interfaces: Mapping[Key, Sequence[Interface]]) -> Iterator[TrafficClass]:
     for (sender, receiver), how in sorted(paths.items()):
         if sender == own and receiver.kind == "service":
             yield _by_address(OUT, receiver, interfaces.get(receiver, ()), how)
         elif sender == own and own.kind == "cluster":
             macs = tuple(f"ether dst {one.mac}" for one in interfaces.get(receiver, ()) if one.mac)
-            yield Lane(OUT, str(receiver), macs, macs, _queue(how))
+            yield TrafficClass(OUT, str(receiver), macs, macs, _queue(how))
         elif receiver == own and (sender.kind, own.kind) == ("service", "cluster"):
             yield _by_address(IN, sender, interfaces.get(sender, ()), how)
 
 
-def _by_address(device: str, peer: Key, found: Sequence[Interface], how: Impairment) -> Lane:
+def _by_address(device: str, peer: Key, found: Sequence[Interface], how: Impairment) -> TrafficClass:
     side = "dst" if device == OUT else "src"
     ipv4 = tuple(f"ip {side} {one.ipv4}/32" for one in found if one.ipv4)
     ipv6 = tuple(f"ip6 {side} {one.ipv6}/128" for one in found if one.ipv6)
-    return Lane(device, str(peer), ipv4, ipv6, _queue(how))
+    return TrafficClass(device, str(peer), ipv4, ipv6, _queue(how))
 
 
 def _queue(how: Impairment) -> str:
@@ -105,20 +105,20 @@ def _queue(how: Impairment) -> str:
     )
 
 
-def script(before: Sequence[Lane] | None, after: Sequence[Lane]) -> str:
-    """Change the rules, and leave unchanged lanes alone: they keep their packets, and a cut never opens.
+def script(before: Sequence[TrafficClass] | None, after: Sequence[TrafficClass]) -> str:
+    """Change the rules, and leave unchanged classes alone: they keep their packets, and a cut never opens.
 
     *before* is None if the present rules are unknown.
     """
     lines = []
     for device in (OUT, IN):
-        old = {lane.number: lane for lane in before or () if lane.device == device}
-        new = {lane.number: lane for lane in after if lane.device == device}
+        old = {tc_class.number: tc_class for tc_class in before or () if tc_class.device == device}
+        new = {tc_class.number: tc_class for tc_class in after if tc_class.device == device}
         if before is None or (old and not new):
             lines += _remove_device(device)
         if new:
             lines += [] if old else _add_device(device)
-            lines += [line for n in sorted({*old, *new}) for line in _change_lane(old.get(n), new.get(n))]
+            lines += [line for n in sorted({*old, *new}) for line in _change_class(old.get(n), new.get(n))]
     return "".join(f"{line}\n" for line in lines)
 
 
@@ -147,11 +147,11 @@ def _add_device(device: str) -> list[str]:
     ]
 
 
-def _change_lane(old: Lane | None, new: Lane | None) -> Iterator[str]:
-    lane = new or old
-    if lane is None:
+def _change_class(old: TrafficClass | None, new: TrafficClass | None) -> Iterator[str]:
+    tc_class = new or old
+    if tc_class is None:
         return
-    device, name = f"dev {lane.device}", f"{_ROOT}{lane.number:x}"
+    device, name = f"dev {tc_class.device}", f"{_ROOT}{tc_class.number:x}"
     if old is None:
         yield f"tc class add {device} parent {_ROOT} classid {name} {_CLASS}"
     if new and (old is None or old.queue != new.queue):
@@ -160,7 +160,7 @@ def _change_lane(old: Lane | None, new: Lane | None) -> Iterator[str]:
         (0, "ip", old.ipv4 if old else (), new.ipv4 if new else ()),
         (1, "ipv6", old.ipv6 if old else (), new.ipv6 if new else ()),
     ):
-        where = f"{device} parent {_ROOT} prio {2 * lane.number + offset} protocol {protocol}"
+        where = f"{device} parent {_ROOT} prio {2 * tc_class.number + offset} protocol {protocol}"
         if was != wanted:
             yield from [f"tc filter del {where}"] if was else []
             yield from (f"tc filter add {where} u32 match {selector} flowid {name}" for selector in wanted)

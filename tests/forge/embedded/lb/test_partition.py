@@ -10,8 +10,8 @@ import sys
 import pytest
 
 from forge.embedded.lb.partition import APPLIED, WANTED, Partition
-from forge.embedded.process.lanes import BLOCKED, DIRECT
 from forge.embedded.process.relay import TcpRelay
+from forge.embedded.process.shapers import BLOCKED, DIRECT
 from forge.embedded.process.spec import ProcessSpec
 from forge.embedded.process.supervisor import Supervisor
 from forge.embedded.process.udp_relay import UdpRelay

@@ -78,17 +78,17 @@ def test_cuts_follow_their_direction_and_leave_nothing_behind(namespaces):
         pytest.param(CUT, "blackhole", id="a cut needs no netem"),
     ],
 )  # fmt: skip
-def test_the_queue_of_a_lane(how, queue):
-    lanes = tc.lanes(DB, {(DB, WEB): how}, {WEB: [tc.Interface(ipv4="10.0.0.9")]})
-    lines = tc.script((), lanes).splitlines()
+def test_the_queue_of_a_class(how, queue):
+    classes = tc.classes(DB, {(DB, WEB): how}, {WEB: [tc.Interface(ipv4="10.0.0.9")]})
+    lines = tc.script((), classes).splitlines()
     assert f"tc qdisc replace dev eth0 parent 70:1 {queue}" in lines
     assert lines[-1].endswith("protocol ip u32 match ip dst 10.0.0.9/32 flowid 70:1")
 
 
 def test_a_change_leaves_the_other_lanes_alone():
     interfaces = {WEST: [AT["west"]], NORTH: [AT["north"]]}
-    before = tc.lanes(EAST, {(EAST, WEST): CUT}, interfaces)
-    after = tc.lanes(EAST, {(EAST, WEST): CUT, (EAST, NORTH): Impairment(0.04)}, interfaces, before)
+    before = tc.classes(EAST, {(EAST, WEST): CUT}, interfaces)
+    after = tc.classes(EAST, {(EAST, WEST): CUT, (EAST, NORTH): Impairment(0.04)}, interfaces, before)
     for script in (tc.script(before, after), tc.script(after, before)):
         assert script
         assert all("70:2" in line or "prio 4" in line or "prio 5" in line for line in script.splitlines())

@@ -10,16 +10,16 @@ import select
 import socket
 from collections import deque
 
-from forge.embedded.process.lanes import DIRECT, Route
 from forge.embedded.process.peer_connection import PeerConnection, Side
 from forge.embedded.process.relay import Address, open_listener
+from forge.embedded.process.shapers import DIRECT, Route
 
 _BACKLOG = 4096
 _ACCEPT_PAUSE_S = 0.1
 _IP_BIND_ADDRESS_NO_PORT = 24
 
 
-class Gate:
+class PeerRelay:
     """Relays to *endpoint* from the address *source*. Raises OSError.
 
     It listens on the endpoint's address, so a client sees only another port. While its route is cut or the

@@ -21,7 +21,7 @@ _BACKLOG_S: Final = 1.0
 
 
 @dataclass(slots=True)
-class Lane:
+class Shaper:
     """loss: 0 to 1. rate: bits per second for all of its traffic together, or 0."""
 
     delay_s: float = 0.0
@@ -51,7 +51,7 @@ class Lane:
         return self._last_datagram
 
     def stream_arrival(self, size: int, now: float, round_trip_s: float) -> float:
-        """Return when all segments of a piece of a stream have arrived. Not for a lane that is cut."""
+        """Return when all segments of a piece of a stream have arrived. Not for a shaper that is cut."""
         stall_s, timeout_s, left = 0.0, _MIN_RTO_S + round_trip_s, max(1, -(-size // SEGMENT))
         while stall_s < _MAX_RTO_S and (left := sum(self.random.random() < self.loss for _ in range(left))):
             stall_s, timeout_s = stall_s + timeout_s, 2 * timeout_s
@@ -64,20 +64,20 @@ class Lane:
 
 
 class Route(NamedTuple):
-    """The lanes from a client to the relay's endpoint and back. None leaves the traffic alone."""
+    """The shapers from a client to the relay's endpoint and back. None leaves the traffic alone."""
 
-    inbound: Lane | None = None
-    outbound: Lane | None = None
+    inbound: Shaper | None = None
+    outbound: Shaper | None = None
 
     @property
     def stalls_streams(self) -> bool:
         """TCP needs both directions, so a cut in either one stops it."""
-        return any(lane is not None and lane.loss == 1 for lane in self)
+        return any(shaper is not None and shaper.loss == 1 for shaper in self)
 
     @property
     def round_trip_s(self) -> float:
-        return sum(lane.delay_s for lane in self if lane is not None)
+        return sum(shaper.delay_s for shaper in self if shaper is not None)
 
 
 DIRECT: Final = Route()
-BLOCKED: Final = Route(Lane(loss=1.0), Lane(loss=1.0))
+BLOCKED: Final = Route(Shaper(loss=1.0), Shaper(loss=1.0))

@@ -1,4 +1,4 @@
-"""A lane delays, drops and throttles as declared, and relays deliver by it."""
+"""A shaper delays, drops and throttles as declared, and relays deliver by it."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from random import Random
 
 import pytest
 
-from forge.embedded.process.lanes import DIRECT, SEGMENT, Lane, Route
 from forge.embedded.process.relay import TcpRelay
+from forge.embedded.process.shapers import DIRECT, SEGMENT, Route, Shaper
 from forge.embedded.process.udp_relay import UdpRelay
 from tests.kit.ports import free_port
 
@@ -18,9 +18,9 @@ HOST = "127.0.0.1"
 
 
 def test_datagrams_are_lost_at_the_given_share_and_the_rest_stay_in_order():
-    lane = Lane(0.05, 0.02, 0.1, random=Random(1))
+    shaper = Shaper(0.05, 0.02, 0.1, random=Random(1))
     sent = [n * 0.01 for n in range(5000)]
-    arrived = [(at, due) for at in sent if (due := lane.datagram_arrival(100, at)) is not None]
+    arrived = [(at, due) for at in sent if (due := shaper.datagram_arrival(100, at)) is not None]
     assert len(arrived) == pytest.approx(4500, abs=100)
     assert arrived == sorted(arrived, key=lambda pair: pair[1])
     delays = [due - at for at, due in arrived]
@@ -28,13 +28,13 @@ def test_datagrams_are_lost_at_the_given_share_and_the_rest_stay_in_order():
 
 
 def test_a_rate_spaces_datagrams_and_drops_what_would_wait_over_a_second():
-    lane = Lane(rate=32_000)
-    assert [lane.datagram_arrival(1000, 0.0) for _ in range(6)] == [0.25, 0.5, 0.75, 1.0, 1.25, None]
+    shaper = Shaper(rate=32_000)
+    assert [shaper.datagram_arrival(1000, 0.0) for _ in range(6)] == [0.25, 0.5, 0.75, 1.0, 1.25, None]
 
 
 def test_a_lost_segment_stalls_a_stream_for_a_timeout_that_doubles():
-    lane = Lane(0.04, loss=0.2, random=Random(1))
-    delays = [round(lane.stream_arrival(SEGMENT, 0.0, 0.08), 3) for _ in range(2000)]
+    shaper = Shaper(0.04, loss=0.2, random=Random(1))
+    delays = [round(shaper.stream_arrival(SEGMENT, 0.0, 0.08), 3) for _ in range(2000)]
     assert sorted(set(delays))[:3] == [0.04, 0.32, 0.88]
     assert delays.count(0.04) == pytest.approx(1600, abs=80)
 
@@ -81,7 +81,7 @@ class Relayed:
 
 async def test_a_slow_lossy_stream_arrives_whole_and_no_faster_than_its_rate():
     data = Random(1).randbytes(200_000)
-    async with Relayed(socket.SOCK_STREAM, Route(Lane(0.02, 0.02, 0.02, 8e6, Random(1)))) as link:
+    async with Relayed(socket.SOCK_STREAM, Route(Shaper(0.02, 0.02, 0.02, 8e6, Random(1)))) as link:
         begun, received = link.loop.time(), b""
 
         async def send():
@@ -97,7 +97,7 @@ async def test_a_slow_lossy_stream_arrives_whole_and_no_faster_than_its_rate():
 
 
 async def test_a_reset_does_not_overtake_delayed_data():
-    async with Relayed(socket.SOCK_STREAM, Route(None, Lane(0.05))) as link:
+    async with Relayed(socket.SOCK_STREAM, Route(None, Shaper(0.05))) as link:
         link.client.send(b"ask")
         await link.read(link.server)
         link.server.send(b"last words")
@@ -108,9 +108,9 @@ async def test_a_reset_does_not_overtake_delayed_data():
             await link.read(link.client)
 
 
-@pytest.mark.parametrize("lane", [Lane(60.0), Lane(loss=1.0)], ids=["delay", "cut"])
-async def test_a_stream_goes_on_as_soon_as_its_fault_ends(lane):
-    async with Relayed(socket.SOCK_STREAM, Route(lane)) as link:
+@pytest.mark.parametrize("shaper", [Shaper(60.0), Shaper(loss=1.0)], ids=["delay", "cut"])
+async def test_a_stream_goes_on_as_soon_as_its_fault_ends(shaper):
+    async with Relayed(socket.SOCK_STREAM, Route(shaper)) as link:
         link.client.send(b"late")
         await link.is_silent(link.server)
         link.change(DIRECT)
@@ -118,7 +118,7 @@ async def test_a_stream_goes_on_as_soon_as_its_fault_ends(lane):
 
 
 async def test_datagrams_are_delayed_one_way_and_cut_the_other():
-    async with Relayed(socket.SOCK_DGRAM, Route(Lane(0.1), Lane(loss=1.0))) as link:
+    async with Relayed(socket.SOCK_DGRAM, Route(Shaper(0.1), Shaper(loss=1.0))) as link:
         begun = link.loop.time()
         link.client.send(b"there")
         data, peer = await link.loop.sock_recvfrom(link.server, 9)
