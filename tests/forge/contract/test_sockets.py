@@ -8,6 +8,8 @@ import json
 import secrets
 import shutil
 import socket
+import subprocess
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass, field
@@ -194,6 +196,35 @@ def test_who_answers_and_which_bytes_arrive(witnesses, faults):
     for stream in streams:
         if OTHER[stream.sender] not in model.dead:
             witnesses.expect(stream.received_after(model), OTHER[stream.sender], "received", stream.name)
+
+
+@pytest.mark.long
+def test_a_delay_holds_packets_back_and_a_loss_drops_some(witnesses):
+    lab = witnesses.lab
+    if lab.fault.why_no_netem():
+        pytest.skip(lab.fault.why_no_netem())
+    stream = witnesses.connect("a")
+    with lab.fault.delay("a", by="2s"):
+        sent_at = time.monotonic()
+        witnesses.ask("a", "send", stream, "late")
+        witnesses.expect(["late"], "b", "received", stream)
+        assert time.monotonic() - sent_at >= 2
+    with lab.fault.loss("a", percent=30):
+        for answer in (witnesses.addresses["a"], "silent"):
+            witnesses.expect(answer, "a", "datagram", witnesses.addresses["b"], False)
+
+
+@pytest.mark.long
+def test_a_suspended_lab_keeps_its_connections(witnesses):
+    stream = witnesses.connect("a")
+    subprocess.run(witnesses.lab.command("suspend"), check=True)
+    with socket.create_connection(witnesses.ports["a"], 2) as control:
+        control.sendall(b'["address"]\n')
+        with pytest.raises(TimeoutError):
+            control.recv(1)
+    subprocess.run(witnesses.lab.command("resume"), check=True)
+    witnesses.ask("a", "send", stream, "after")
+    witnesses.expect(["after"], "b", "received", stream)
 
 
 def test_a_keepalive_notices_a_partition(witnesses):
