@@ -42,6 +42,7 @@ spec:
           command:
             - etcd
             - --name={{ cluster.name }}
+            - --pre-vote  # a member that returns from a partition does not unseat the leader
             - --data-dir=/data/etcd
             - --listen-peer-urls=https://0.0.0.0:2380
             - --listen-client-urls=https://0.0.0.0:2379

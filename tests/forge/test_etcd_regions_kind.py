@@ -12,6 +12,7 @@ import pytest
 from tests.kind import fetch
 from tests.kind.flat import booted, on_node, planned
 from tests.kit.desktop import block_host_to_bridge
+from tests.kit.guides import ROOT
 from tests.kit.host_contract import eventually
 from tests.kit.images import import_tree, tar
 from tests.kit.praxis_forge import Forge
@@ -19,7 +20,8 @@ from tests.kit.user_pytest import failure, run_pytest
 
 pytestmark = [pytest.mark.kind, pytest.mark.long]
 
-IMAGE = "praxis.test/etcd:dev"
+IMAGE = re.search(r"image: (\S+)", (ROOT / "environments/etcd-regions/etcd.yaml").read_text())[1]
+"""The test's engine has a stand-in of this name."""
 
 
 @pytest.fixture(scope="module")
@@ -29,9 +31,6 @@ def forge(docker, kind, tmp_path_factory):
     )
     folder = tmp_path_factory.mktemp("etcd")
     Forge(folder)("config", "init", "--template", "etcd-regions")
-    manifest = folder / "etcd.yaml"
-    text = re.sub(r"image: \S+", f"image: {IMAGE}", manifest.read_text())
-    manifest.write_text(re.sub(r"( +- )etcd\n", r"\g<0>\1--pre-vote\n", text))  # the default since etcd 3.5
     with booted(folder, docker, kind, IMAGE) as forge:
         yield forge
 

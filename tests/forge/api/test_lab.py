@@ -114,6 +114,16 @@ def test_what_the_lab_made_is_read(lab):
     assert "only-in" not in lab.masker()("the word is only-in-the-cluster")
 
 
+def test_following_logs_goes_on_across_a_restart_until_it_is_told_to_end(lab):
+    done = threading.Event()
+    lines = lab.follow_logs("db", until=done, tail=1)
+    next(lines)
+    lab.fault.kill("db").restore()
+    lab.wait_until(lambda: next(lines).text == "listening", within="1m")
+    done.set()
+    lab.wait_until(lambda: next(lines, None) is None, within="1m")
+
+
 def test_exec_captures_checks_and_times_out(lab):
     assert lab.exec("db", "sh", "-c", "echo $MODE").stdout == "test\n"
     assert lab.exec("db", "sh", "-c", "exit 3", check=False).returncode == 3

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 
 from tests.kit.embedded_node import EmbeddedNode, deployment, eventually, server, shell
@@ -9,6 +10,30 @@ from tests.kit.embedded_node import EmbeddedNode, deployment, eventually, server
 
 def _revisions(node: EmbeddedNode, name: str) -> list[str]:
     return re.findall(r"^\d+", node.kubectl(f"rollout history deploy/{name}"), re.MULTILINE)
+
+
+def _pod_changes(node, name, command):
+    """Run a rollout. Return, after each change of a pod, whether each pod that has not ended serves."""
+
+    def serves(pod):
+        conditions = {one["type"]: one["status"] for one in pod["status"].get("conditions", ())}
+        return conditions.get("Ready") == "True" and "deletionTimestamp" not in pod["metadata"]
+
+    path = f"/api/v1/namespaces/default/pods?labelSelector=app%3D{name}"
+    before = json.loads(node.kubectl(f"get --raw {path}"))
+    node.kubectl(command)
+    node.kubectl(f"rollout status deploy/{name} --timeout=60s")
+    since = before["metadata"]["resourceVersion"]
+    events = node.kubectl(f"get --raw {path}&watch=1&timeoutSeconds=1&resourceVersion={since}")
+    pods = {pod["metadata"]["name"]: serves(pod) for pod in before["items"]}
+    changes = []
+    for event in map(json.loads, events.splitlines()):
+        pod = event["object"]
+        pods[pod["metadata"]["name"]] = serves(pod)
+        if event["type"] == "DELETED" or pod["status"]["phase"] in ("Succeeded", "Failed"):
+            del pods[pod["metadata"]["name"]]
+        changes.append(dict(pods))
+    return changes
 
 
 def test_two_replicas_become_available(node: EmbeddedNode) -> None:
@@ -23,12 +48,9 @@ def test_a_rollout_replaces_every_pod_and_keeps_minimum_availability(node: Embed
     node.apply(deployment("rolls", 3, server(), strategy=strategy))
     node.kubectl("rollout status deploy/rolls --timeout=60s")
     before = set(node.kubectl("get pods -l app=rolls -o name").split())
-    node.kubectl("rollout restart deploy/rolls")
-    least = 3
-    while node.get("deploy", "rolls")["status"].get("updatedReplicas", 0) < 3 or least < 0:
-        least = min(least, node.get("deploy", "rolls")["status"].get("availableReplicas", 0))
-    node.kubectl("rollout status deploy/rolls --timeout=60s")
-    assert least == 3
+    changes = _pod_changes(node, "rolls", "rollout restart deploy/rolls")
+    assert min(sum(ready.values()) for ready in changes) == 3
+    assert max(sum(ready.values()) for ready in changes) == 4
     after = eventually(
         lambda: set(node.kubectl("get pods -l app=rolls -o name").split()), lambda names: len(names) == 3
     )
@@ -70,8 +92,7 @@ def test_a_stuck_rollout_keeps_the_working_pods(node: EmbeddedNode) -> None:
 def test_recreate_stops_old_pods_before_starting_new_ones(node: EmbeddedNode) -> None:
     node.apply(deployment("again", 2, server(), strategy={"type": "Recreate"}))
     node.kubectl("rollout status deploy/again --timeout=30s")
-    node.kubectl("set env deploy/again COLOR=red")
-    node.kubectl("rollout status deploy/again --timeout=30s")
+    assert {} in _pod_changes(node, "again", "set env deploy/again COLOR=red")
     node.until("get deploy again", r"2/2 +2 +2")
 
 
