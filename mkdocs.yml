@@ -37,6 +37,7 @@ nav:
           - guides/forge/data-and-secrets.md
           - guides/forge/from-a-script.md
           - guides/forge/faults.md
+          - guides/forge/sweep.md
           - guides/forge/failover-tests.md
           - guides/forge/histories.md
           - guides/forge/findings.md

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import PurePosixPath
@@ -25,7 +26,11 @@ def possible_experiments(lab: Lab) -> list[Experiment]:
     services = {service.name for service in spec.services}
     ambiguous = services.intersection(cluster.name for cluster in spec.clusters)
     experiments: list[Experiment] = []
-    for row in lab.status().rows:
+    dependents: Counter[str] = Counter()
+    for service in spec.services:
+        dependents.update(dependency.name for dependency in service.depends_on)
+    # What others depend on comes last, because its faults are the likeliest to leave the lab broken.
+    for row in sorted(lab.status().rows, key=lambda row: dependents[row.key.name]):
         is_running = row.live is not None and row.live.phase is Phase.RUNNING
         if row.key.kind == "service" and row.key.name in services and is_running:
             label = str(row.key) if row.key.name in ambiguous else row.key.name

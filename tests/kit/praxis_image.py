@@ -35,8 +35,8 @@ def prepared(engine: Engine, context: Path) -> str:
     return BASE
 
 
-def base(engine: Engine, tag: str) -> None:
-    """This machine's Python with pip and venv, as an image."""
+def base(engine: Engine, tag: str, installed: dict[str, Path] | None = None) -> None:
+    """This machine's Python with pip and venv, as an image. installed: further files for its site-packages."""
     pip = Path(str(importlib.import_module("pip").__file__)).parent
     files = python_files()
     library = next(Path(place).parent for place in files if place.endswith("/os.py"))
@@ -47,7 +47,12 @@ def base(engine: Engine, tag: str) -> None:
         for path in pip.rglob("*")
         if path.is_file() and "__pycache__" not in path.parts
     }
-    tree = tar(files | compiled(files) | library_files(wheels_libraries()))
+    extensions = wheels_libraries()
+    for name, path in (installed or {}).items():
+        files[str(library / packages / name)] = path
+        if path.suffix == ".so":
+            extensions.append(path)
+    tree = tar(files | compiled(files) | library_files(extensions))
     import_tree(engine, tag, tree)
 
 

@@ -21,7 +21,11 @@ if [ "$(id -u)" = 0 ]; then
   chown postgres "$PGDATA" /var/run/postgresql
   exec setpriv --reuid postgres --regid postgres --clear-groups "$0" "$@"
 fi
-[ -e "$PGDATA/PG_VERSION" ] || initdb --no-sync --auth=trust
+if [ ! -e "$PGDATA/PG_VERSION" ]; then
+  initdb --no-sync --auth=trust
+  echo "listen_addresses = '*'" >>"$PGDATA/postgresql.conf"
+  echo "host all all all ${POSTGRES_HOST_AUTH_METHOD:-scram-sha-256}" >>"$PGDATA/pg_hba.conf"
+fi
 exec postgres "$@"
 """
 

@@ -22,7 +22,7 @@ def make(folder: Path) -> None:
     folder.mkdir(parents=True)
     for name in sorted((needed(PROJECT) | needed("hatchling")) - {PROJECT}):
         found = metadata.distribution(name)
-        files = dict(_installed(found))
+        files = dict(installed_files(found))
         tag = _tag(found)
         title = f"{found.metadata['Name'].replace('-', '_')}-{found.version}"
         _wheel(folder / f"{title}-{tag}.whl", files, _info(found))
@@ -60,7 +60,7 @@ def _tag(found: metadata.Distribution) -> str:
     return next((str(tag) for tag in sys_tags() if str(tag) in built_for), "py3-none-any")
 
 
-def _installed(found: metadata.Distribution) -> Iterator[tuple[str, Path]]:
+def installed_files(found: metadata.Distribution) -> Iterator[tuple[str, Path]]:
     """List the distribution's files in site-packages; the installer generates the others."""
     for file in found.files or ():
         path = Path(str(file.locate()))

@@ -1,0 +1,5 @@
+FROM python:3.12-slim
+RUN python3 -m pip install --no-cache-dir "psycopg[binary]" redis
+COPY shop.py /app/shop.py
+STOPSIGNAL SIGINT
+CMD ["python3", "/app/shop.py"]

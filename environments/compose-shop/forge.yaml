@@ -1,0 +1,9 @@
+# A Compose project with two single points of failure and one bug. To find them, run:
+#
+#   praxis-forge fault sweep --url http://balancer/
+apiVersion: forge.praxis.dev/v1alpha1
+kind: Environment
+metadata:
+  name: compose-shop
+include:
+  - compose.yaml

@@ -1,0 +1,118 @@
+"""`fault sweep` on embedded labs."""
+
+import json
+import signal
+from contextlib import contextmanager
+
+import pytest
+
+from tests.kit.forked_forge import ForkedForge
+from tests.kit.ports import dead_port, free_port
+from tests.kit.praxis_forge import processes_left
+from tests.kit.processes import eventually
+
+SWEEP = (
+    "fault",
+    "sweep",
+    "--hold=1s",
+    "--rest=200ms",
+    "--rate=5",
+    "--request-timeout=20s",
+    "--report=report",
+)
+URL = "--url=http://proxy/"
+
+
+@contextmanager
+def template(name, folder):
+    env = {
+        "FORGE_RUNTIME": "embedded",
+        "XDG_STATE_HOME": str(folder / "xdg"),
+        "http_proxy": f"http://127.0.0.1:{dead_port()}",
+    }
+    forge = ForkedForge(folder, env, 600)
+    forge("config", "init", "--template", name)
+    yield forge
+    forge("down")
+    assert processes_left(folder) == {}
+
+
+@pytest.fixture(scope="module")
+def forge(tmp_path_factory):
+    with template("failover", tmp_path_factory.mktemp("sweep")) as forge:
+        yield forge
+
+
+def outcomes(forge):
+    report = json.loads((forge.folder / "report/sweep.json").read_text())
+    return {row["name"]: row["outcome"] for row in report["faults"]}
+
+
+def test_an_expected_outage_passes(forge):
+    output = forge(*SWEEP, URL, "kill:proxy", "--expect=proxy").stdout
+    assert "down until restored (expected)" in output
+    assert "kill service/proxy" in (forge.folder / "report/timeline.html").read_text()
+
+
+@pytest.mark.slow
+def test_rows_after_a_lab_that_never_recovered_are_not_judged(forge):
+    """The command stands for a client that stays broken once it has seen a fault."""
+    command = "--command=test ! -e broken || { echo gone >&2; exit 3; }"
+    with forge.running(*SWEEP, command, "--recovery=1s", "--hold=3s", "standby", "--skip=kill:*") as sweep:
+        eventually(lambda: forge.data("fault", "list")["faults"], bool)
+        (forge.folder / "broken").touch()
+        assert "exit code 3 gone" in sweep.communicate()[0]
+        assert sweep.returncode == 6
+    assert outcomes(forge) == {
+        "pause:standby": "broken",
+        "partition:standby": "not-judged",
+        "kill:standby": "skipped",
+    }
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("number", [signal.SIGINT, pytest.param(signal.SIGTERM, marks=pytest.mark.long)])
+def test_a_signal_restores_the_lab(forge, number):
+    with forge.running(*SWEEP, URL, "kill:primary", "--hold=10m") as sweep:
+        eventually(lambda: forge.data("fault", "list")["faults"], bool)
+        sweep.send_signal(number)
+        assert sweep.wait(120) == 128 + number
+    assert outcomes(forge) == {"kill:primary": "not-judged"}
+    assert forge.data("fault", "list")["faults"] == []
+    forge("status")
+
+
+@pytest.mark.slow
+def test_a_failing_baseline_ends_the_sweep_and_shows_no_password(forge):
+    done = forge(*SWEEP, f"--url=http://me:hunter2@127.0.0.1:{dead_port()}/", "--recovery=100ms", check=6)
+    assert "FG0940" in done.stderr
+    assert "refused" in done.stderr
+    assert "hunter2" not in done.stdout + done.stderr
+    assert not (forge.folder / "report/sweep.json").exists()
+
+
+@pytest.mark.parametrize(
+    "flags", [[], ["--url=localhost:80"], [URL, "--command=true"], [URL, "--hold=0"], [URL, "--report=."]]
+)
+def test_bad_flags_start_nothing_and_delete_nothing(flags, tmp_path):
+    with template("failover", tmp_path) as forge:
+        (tmp_path / "logs").mkdir()
+        forge("fault", "sweep", *flags, check=2)
+        assert [(tmp_path / name).exists() for name in (".forge", "logs")] == [False, True]
+
+
+@pytest.mark.long
+def test_each_part_of_a_chain_of_clusters_is_a_single_point_of_failure(tmp_path):
+    with template("two-clusters", tmp_path) as forge:
+        config = tmp_path / "forge.yaml"
+        config.write_text(config.read_text().replace("18090", str(free_port())))
+        forge.env.pop("http_proxy")
+        report = forge.data(*SWEEP, "--url=http://door/", "--hold=2s", check=6)
+    assert sorted(report["singlePointsOfFailure"]) == [
+        "door",
+        "east",
+        "east/echo/deployment/echo",
+        "west",
+        "west/echo/deployment/echo",
+    ]
+    assert list(outcomes(forge).values()) == ["down"] * 11

@@ -1,0 +1,72 @@
+"""The sweep finds what is wrong with the compose-shop template, on real nginx, PostgreSQL and Redis."""
+
+import json
+import re
+from importlib import metadata
+
+import pytest
+from tests.kit.compose import compose_environ
+
+from tests.kit import praxis_image, wheelhouse
+from tests.kit.guides import blocks
+from tests.kit.praxis_forge import Forge
+from tests.kit.server_images import nginx_image, postgres_image, program_image
+
+pytestmark = pytest.mark.docker
+
+SURVIVED = ("unaffected", "recovered")
+
+
+@pytest.fixture(scope="module")
+def environ(docker, tmp_path_factory):
+    nginx_image(docker, "nginx:1.28")
+    postgres_image(docker, "postgres:17")
+    program_image(docker, "redis:7", "redis-server")
+    packages = {}
+    for name in {"psycopg-binary"} | wheelhouse.needed("psycopg") | wheelhouse.needed("redis"):
+        packages.update(wheelhouse.installed_files(metadata.distribution(name)))
+    praxis_image.base(docker, "python:3.12-slim", packages)
+    yield docker.environ() | compose_environ(tmp_path_factory.mktemp("client"))
+    docker.run("image", "rm", "--force", "nginx:1.28", "postgres:17", "redis:7", "python:3.12-slim")
+
+
+@pytest.fixture
+def forge(docker, environ, tmp_path):
+    forge = Forge(tmp_path, environ | {"XDG_STATE_HOME": str(tmp_path / "xdg")}, 800)
+    forge("config", "init", "--template", "compose-shop")
+    yield forge
+    forge("down")
+    docker.run("volume", "rm", "--force", "compose-shop_data.forge")
+
+
+def sweep(forge, *arguments):
+    output = forge("fault", "sweep", "--report=report", *arguments, check=6).stdout
+    print(output)  # noqa: T201 - shown with -s and on failure
+    report = json.loads((forge.folder / "report/sweep.json").read_text())
+    return output, {row["name"]: row["outcome"] for row in report["faults"]}
+
+
+def test_the_application_never_reconnects_and_a_tmpfs_is_spared(forge):
+    override = "services: {cache: {tmpfs: [/data]}, balancer: {ports: !override ['127.0.0.1::80']}}"
+    (forge.folder / "compose.override.yaml").write_text(override)
+    quick = ("--hold=1s", "--rest=500ms", "--recovery=5s", "--rate=5", "--request-timeout=20s")
+    output, outcomes = sweep(forge, "--url=http://balancer/", *quick, "kill:[cd]*")
+    assert outcomes == {"kill:cache": "skipped", "kill:db": "broken"}
+    assert "the tmpfs at /data" in output
+    assert "status 500" in output
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("run", range(5))
+def test_the_readmes_sweep(forge, run):
+    output, outcomes = sweep(forge, "--url", "http://127.0.0.1:8080/")
+    assert len(outcomes) == 15
+    assert {name: outcome for name, outcome in outcomes.items() if outcome not in SURVIVED} == {
+        "pause:balancer": "down",
+        "partition:balancer": "down",
+        "kill:balancer": "down",
+        "pause:db": "down",
+        "partition:db": "down",
+        "kill:db": "broken",
+    }
+    assert re.search("(?m)^Single points.*\n.*", output)[0] in blocks("README.md", "text")[0]

@@ -1,0 +1,124 @@
+"""A round's requests give its row, and patterns choose the rounds."""
+
+from xml.etree import ElementTree as ET
+
+import pytest
+
+from forge.api import FaultSpan, Request
+from forge.api.evidence import Recording
+from forge.errors import UsageError
+from forge.sweep.outcomes import Outcome, Row, judge, sweep_passes
+from forge.sweep.report import junit_xml, result_text
+from forge.sweep.selection import Experiment, select
+from forge.sweep.targets import loss_with_memory, loss_with_pods
+
+KILL = Experiment("kill", "service/db", "db")
+STEP_S = 0.25
+
+
+def recording(during, after="........", lapse=""):
+    """One request for each character: `.` succeeds, `x` fails, `h` hangs until the restore, ` ` is not sent."""
+    restored_at = len(during) * STEP_S
+    requests = []
+    for number, letter in enumerate(during + after):
+        at = number * STEP_S
+        if letter != " ":
+            requests.append(
+                Request(
+                    at, restored_at - at + 0.1 if letter == "h" else 0.01, "refused" if letter == "x" else ""
+                )
+            )
+    span = FaultSpan("service/db", "kill service/db", 0, 0, restored_at, restored_at + 0.1, lapse)
+    return Recording(requests, 0, len(during + after) * STEP_S, 1 / STEP_S, [span])
+
+
+@pytest.mark.parametrize(
+    ("recorded", "result", "failed"),
+    [
+        (recording("................"), "unaffected", 0),
+        (recording("xxxxxx.........."), "recovered after 1.5 s", 6),
+        (recording("x.x.x.xx........"), "recovered after 2.0 s", 5),
+        (recording("................", "xx......"), "recovered after 0.5 s", 2),
+        (recording("xxxx............", "xx......"), "recovered after 1.0 s", 6),
+        (recording("xxxxxxxxxxxxxxxx", "xx......"), "down until restored", 18),
+        (recording("x..x..x..x..x..."), "down until restored", 5),
+        (recording("..........xxxxxx"), "down until restored", 6),
+        (recording("hhhhhhhhhhhhhhhh"), "down until restored", 12),
+        (recording(".h.h.h.h.h.h.h.h"), "down until restored", 6),
+        (recording("hh"), "not judged", 0),
+        (recording(" "), "not judged", 0),
+        (recording(".       .       "), "not judged", 0),
+        (recording("................", lapse="it runs again"), "not judged", 0),
+    ],
+)
+def test_the_result_of_a_round(recorded, result, failed):
+    row = judge(KILL, recorded, "", str)
+    assert (result_text(row), row.failed) == (result, failed)
+    assert sweep_passes([row]) == result.startswith(("unaffected", "recovered"))
+
+
+def test_an_expected_outage_passes_only_if_the_lab_comes_back():
+    (expected,) = select([KILL], (), (), ["db"])
+    assert judge(expected, recording("xxxxxxxx"), "", str).passes
+    assert not judge(expected, recording("xxxxxxxx", "xxxx"), "requests fail", str).passes
+
+
+def test_a_sweep_that_judged_nothing_does_not_pass():
+    assert not sweep_passes([])
+    assert not sweep_passes([Row(KILL, Outcome.SKIPPED)])
+
+
+def test_junit_has_a_case_for_each_row_whatever_a_command_printed():
+    rows = [Row(KILL, outcome, ("\x1b[31m<b>\0",), recovered_after_s=1) for outcome in Outcome]
+    (suite,) = ET.fromstring(junit_xml(rows))
+    assert [suite.get(name) for name in ("tests", "failures", "errors", "skipped")] == ["6", "2", "1", "1"]
+    assert "<b>" in suite.find("testcase/failure").get("message")
+
+
+QUEUE = "east/shop/deployment/queue"
+POSSIBLE = [
+    KILL,
+    Experiment("pause", "service/db", "db"),
+    Experiment("kill", QUEUE, QUEUE, "it would delete data"),
+    Experiment("pause", QUEUE, QUEUE),
+]
+
+
+@pytest.mark.parametrize(
+    ("only", "skipped", "runs"),
+    [
+        ([], [], ["pause:db", f"pause:{QUEUE}", "kill:db"]),
+        (["service/db"], [], ["pause:db", "kill:db"]),
+        (["kill:*"], [], ["kill:db"]),
+        (["east/deployment/queue"], [], [f"pause:{QUEUE}"]),
+        ([f"kill:{QUEUE}"], [], [f"kill:{QUEUE}"]),
+        ([], ["pause:*"], ["kill:db"]),
+    ],
+)
+def test_patterns(only, skipped, runs):
+    assert [str(one) for one in select(POSSIBLE, only, skipped, ()) if not one.skip_reason] == runs
+
+
+@pytest.mark.parametrize("patterns", [(["bd"], [], []), ([], ["kil:db"], []), ([], [], ["db:kill"])])
+def test_a_pattern_that_matches_nothing_is_refused(patterns):
+    with pytest.raises(UsageError, match="matches no fault"):
+        select(POSSIBLE, *patterns)
+
+
+@pytest.mark.parametrize(
+    ("volume", "mount", "retention", "losses"),
+    [
+        ({"emptyDir": {}}, {"mountPath": "/data"}, "Retain", [True, False]),
+        ({"emptyDir": {"medium": "Memory"}}, {"mountPath": "/tmpdata"}, "Retain", [True, True]),
+        ({"ephemeral": {}}, {"mountPath": "/data"}, "Retain", [True, False]),
+        ({"emptyDir": {}}, {"mountPath": "/var/cache/nginx"}, "Retain", [False, False]),
+        ({"emptyDir": {}}, {"mountPath": "/etc/app", "readOnly": True}, "Retain", [False, False]),
+        ({"persistentVolumeClaim": {}}, {"mountPath": "/data"}, "Retain", [False, False]),
+        ({"persistentVolumeClaim": {}}, {"mountPath": "/data"}, "Delete", [True, False]),
+    ],
+)
+def test_which_faults_delete_a_workloads_data(volume, mount, retention, losses):
+    pod = {"containers": [{"volumeMounts": [{"name": "v", **mount}]}], "volumes": [{"name": "v", **volume}]}
+    spec = {"template": {"spec": pod}, "persistentVolumeClaimRetentionPolicy": {"whenScaled": retention}}
+    workload = {"metadata": {"name": "db"}, "spec": spec}
+    assert [bool(loss_with_pods(workload)), bool(loss_with_memory(workload))] == losses
