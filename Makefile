@@ -12,8 +12,8 @@ PIP    := PRAXIS_COMPILE=0 $(BIN)/python -m pip install --quiet --disable-pip-ve
 # uv is several times faster. It does not read pip's settings, so it is told pip's index, and pip is the fallback.
 # It needs the system's certificates behind a company's proxy.
 INDEX   = $${PIP_INDEX_URL:-$$($(BIN)/python -m pip config get global.index-url 2>/dev/null)}
-install = (index=$(INDEX); [ -z "$$index" ] || export UV_DEFAULT_INDEX="$$index"; \
-  UV_SYSTEM_CERTS=$${UV_SYSTEM_CERTS:-1} PRAXIS_COMPILE=0 $(BIN)/uv pip install --quiet --python $(BIN)/python $(1) $(2)) \
+UV_ENV  = index=$(INDEX); [ -z "$$index" ] || export UV_DEFAULT_INDEX="$$index"; export UV_SYSTEM_CERTS=$${UV_SYSTEM_CERTS:-1};
+install = ($(UV_ENV) PRAXIS_COMPILE=0 $(BIN)/uv pip install --quiet --python $(BIN)/python $(1) $(2)) \
   || { echo "uv failed; installing with pip instead, which is slower"; $(PIP) $(1); }
 # Without bytecode, each of a lab's processes would compile its imports again.
 unexport PYTHONDONTWRITEBYTECODE
@@ -21,7 +21,7 @@ unexport PYTHONDONTWRITEBYTECODE
 unexport PYTHONUNBUFFERED
 
 .DEFAULT_GOAL := help
-.PHONY: no-python help lab lab-down image lock compiled real-tools test test-slow test-real test-compiled test-long test-real-long lint docs site format bench bench-edge oracle clean
+.PHONY: no-python help lab lab-down image lock compiled test-tools real-tools test test-slow test-real test-readme test-compiled test-long test-real-long lint docs site format bench bench-edge oracle clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
@@ -105,6 +105,9 @@ test: $(TOOLS) ## run the tests that need neither root nor Docker
 test-slow: $(TOOLS) ## run the slower tests on the embedded runtime
 	$(PYTEST) $(PARALLEL) --modules-marked=slow -m 'slow and not (long or $(REAL))'
 
+test-tools: $(TOOLS) ## install the programs without which test and test-slow skip some tests (Debian, as root)
+	tests/real/install $(BIN)/python basic
+
 real-tools: $(TOOLS) ## install Docker, kind, Kubernetes, helm and llama.cpp for test-real (Debian, as root)
 	tests/real/install $(BIN)/python
 
@@ -113,11 +116,15 @@ test-real: real-tools ## run the tests on real Docker, kube-apiserver, helm, lla
 	$(ISOLATED) -n 2 -m 'kind and not long' $(DRIVER)
 	$(ISOLATED) --modules-marked=kind -m 'kind and not long' $(addprefix --ignore=,$(DRIVER))
 
+test-readme: real-tools ## follow the README as another user, on the newest and the oldest versions that we declare (as root)
+	$(UV_ENV) $(PYTEST) -n 2 tests/real/walk_readme.py
+
 test-long: $(TOOLS) ## run test, test-slow and the exhaustive tests
 	$(PYTEST) $(PARALLEL) --hypothesis-profile random -m 'not ($(REAL))'
 
 test-real-long: real-tools ## run the real-component tests that CI has no time for (as root)
 	$(BIN)/python -m tests.real.vm
+	$(BIN)/python -m tests.real.stock_kernel
 	$(ISOLATED) --modules-marked=docker,kind,apiserver,llama -m 'long and ($(REAL))' $(addprefix --ignore=,$(MODELS))
 	$(ISOLATED) -n $(JOBS) -m 'long and ($(REAL))' $(MODELS)
 

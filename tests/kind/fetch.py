@@ -313,10 +313,13 @@ def run(argv: list[str], folder: Path | None = None) -> str:
 
 def main() -> int:
     try:
-        for suite in SUITES:
-            _say(suite, binary := kind(suite), run([str(binary), "version"]))
         for version in KUBECTLS:
             _say(version, binary := kubectl(version), run([str(binary), "version", "--client"]))
+        sys.stdout.write(f"valkey: {unsupported() or valkey()}\n")
+        if sys.argv[1:] == ["basic"]:
+            return 0
+        for suite in SUITES:
+            _say(suite, binary := kind(suite), run([str(binary), "version"]))
         _say("docker", binary := docker() / "dockerd", run([str(binary), "--version"]))
         sys.stdout.write(f"kubernetes: {unsupported() or kubernetes()}\n")
         sys.stdout.write(f"helm 3: {unsupported() or helm_3()}\n")
@@ -324,7 +327,6 @@ def main() -> int:
         sys.stdout.write(f"nats: {nats_server()}\n")
         sys.stdout.write(f"podman: {unsupported() or podman()}\n")
         sys.stdout.write(f"actionlint: {unsupported() or actionlint()}\n")
-        sys.stdout.write(f"valkey: {unsupported() or valkey()}\n")
         sys.stdout.write(f"llama.cpp: {unsupported() or llama_server()}\n")
         sys.stdout.write(f"MCP SDK: {unsupported() or mcp_sdk()}\n")
         sys.stdout.write(f"model: {unsupported() or model()}\n")
