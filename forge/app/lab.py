@@ -18,6 +18,7 @@ from forge.host.files import LabFiles
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import Key
+from forge.spec.compose.project import ComposeRequest, Project
 from forge.spec.files import FolderFiles
 from forge.spec.load import Loaded, load
 from forge.spec.model import EnvironmentSpec
@@ -76,10 +77,19 @@ class Lab:
         """Load forge.yaml with the overrides. Raises ConfigErrors, or UsageError for an unknown input."""
         overrides = self.overrides()
         files = FolderFiles(self.root, self.on_read)
+        environ = {**os.environ, **overrides.inputs}
+
+        def read_compose(request: ComposeRequest) -> Project:
+            with IMPORT_LOCK:
+                from forge.host.compose import read_project
+
+            return read_project(request, self.root, environ, self.on_read)
+
         loaded = load(
-            self.config, environ={**os.environ, **overrides.inputs}, files=files, name=overrides.name
+            self.config, environ=environ, files=files, name=overrides.name, read_compose=read_compose
         )
         declared = [entry.name for entry in loaded.environment.spec.inputs]
+        declared += loaded.compose_variables
         for name, value in self.options.inputs:
             if value is not None and name not in declared:
                 hint = did_you_mean(name, declared) if declared else f"declare it: inputs: [{{name: {name}}}]"

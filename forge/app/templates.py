@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from forge.errors import OperationFailed, UsageError
+from forge.spec.compose.sources import DEFAULT_FILES, is_compose_file
 
 _PACKAGES = Path(__file__).parents[2]
 _BUNDLED = _PACKAGES / "forge" / "_project"
@@ -40,6 +41,21 @@ def template_files(name: str, config: Path) -> dict[Path, bytes]:
                 files[path] = _into_source(included)
         files |= _project_files(config.parent / "source")
     return {config: text, **files}
+
+
+def find_compose_file(folder: Path) -> str | None:
+    """Return the name of the file that `docker compose` would read in *folder*."""
+    return next((name for name in DEFAULT_FILES if is_compose(folder / name)), None)
+
+
+def is_compose(file: Path) -> bool:
+    """Whether this is a Compose file that a forge.yaml beside it could include."""
+    try:
+        if file.name == "forge.yaml" or not file.is_file():
+            return False
+        return is_compose_file(file.name, file.read_text("utf-8-sig", errors="replace"))
+    except OSError:
+        return False
 
 
 def write_new_files(files: dict[Path, bytes], *, force: bool) -> None:

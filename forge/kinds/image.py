@@ -65,7 +65,7 @@ def _desired(reference: str, image: Image | None, keys: dict[str, Key], context:
     """keys: the lab's images, by qualified reference."""
     build = None if image is None or image.build is None else _recipe(reference, image.build, context)
     pull = PullPolicy.MISSING if image is None else PullPolicy(image.pull)
-    resource = ImageResource(reference, pull, build=build)
+    resource = ImageResource(reference, pull, build=build, platform=image.platform if image else None)
     parents = map(qualify, build.parents if build else ())
     lab_parents = tuple(keys[parent] for parent in parents if parent in keys)
     return Desired(
@@ -123,7 +123,9 @@ def _hash_files(
     reference: str, build: Build, rules: tuple[LiveRule, ...], files: Files
 ) -> tuple[str, dict[str, str]]:
     """Return one hash of the build's files that no rule maps, and the digest of each that is mapped."""
-    ignored = _ignored(build, files)
+    # The state changes with every run, so an image whose context holds it would never be up to date.
+    state = DockerIgnore.parse("\n".join(_state_paths(build, files)))
+    ignored = DockerIgnore(_ignored(build, files).rules + state.rules)
     found = hashlib.sha256()
     mapped = {}
     for count, (path, inner) in enumerate(files.tree(build.context, ignored)):
@@ -136,6 +138,19 @@ def _hash_files(
     if build.file is not None:
         found.update(files.digest(build.file).encode())
     return found.hexdigest()[:LENGTH], mapped
+
+
+def _state_paths(build: Build, files: Files) -> list[str]:
+    """Return the lab's state directories that lie in the build context, relative to it."""
+    unwatched = files.unwatched()
+    folders = (unwatched.path(".forge"), unwatched.path(".") / ".forge")
+    paths = [posixpath.relpath(folder, unwatched.path(build.context)) for folder in folders]
+    return [path for path in paths if path.split("/")[0] not in (".", "..")]
+
+
+def sends_state(build: Build, files: Files) -> bool:
+    """Whether the build can copy the lab's state, with its keys, into the image."""
+    return not all(map(_ignored(build, files).excludes, _state_paths(build, files)[:1]))
 
 
 def _ignored(build: Build, files: Files) -> DockerIgnore:

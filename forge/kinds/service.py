@@ -8,12 +8,14 @@ from typing import Final
 
 from forge import delete
 from forge.errors import UsageError
+from forge.plan.container_flags import container_flags
 from forge.plan.data import volume_location
 from forge.plan.fingerprint import fingerprint
 from forge.plan.host_ports import port_bindings
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.registries import CacheVolume
 from forge.plan.resources import (
+    CopiedFile,
     HealthCheck,
     Mount,
     NetworkMode,
@@ -25,6 +27,7 @@ from forge.plan.resources import (
 )
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Change, Condition, Desired, Key, Need, Observed, Verb
+from forge.spec.container_settings import InlineFile
 from forge.spec.images import declared_name
 from forge.spec.model import Environment
 from forge.spec.services import HealthCheck as HealthCheckSpec
@@ -120,6 +123,13 @@ def _resource(service: Service, spec: Environment, context: PlanContext) -> Serv
     name = spec.metadata.name
     image = next((i for i in spec.spec.images if i.name == service.image), None)
     mode = NetworkMode(service.network)
+    flags = container_flags(service)
+    if image is not None and image.platform:
+        flags += (f"--platform={image.platform}",)
+    if service.compose_defaults and service.health_check and service.health_check.type != "image":
+        flags += (
+            "--no-healthcheck",
+        )  # Compose replaces the image's check, and Forge runs the new one itself
     return ServiceResource(
         name=service.name,
         container=f"{name}-{service.name}",
@@ -140,7 +150,19 @@ def _resource(service: Service, spec: Environment, context: PlanContext) -> Serv
         user=service.user,
         working_dir=service.working_dir,
         shm_bytes=service.shm_size,
+        hostname=service.hostname,
+        aliases=service.aliases or (),
+        max_restarts=service.max_restarts,
+        tmpfs=service.tmpfs or (),
+        anonymous_volumes=service.anonymous_volumes or (),
+        files=tuple(map(_copied_file, service.files or ())),
+        flags=flags,
+        compose_defaults=service.compose_defaults,
     )
+
+
+def _copied_file(file: InlineFile) -> CopiedFile:
+    return CopiedFile(file.target, Secret(file.content), int(file.mode, 8), file.uid, file.gid)
 
 
 def _mount(volume: Volume, spec: Environment, context: PlanContext) -> Mount:
@@ -148,14 +170,25 @@ def _mount(volume: Volume, spec: Environment, context: PlanContext) -> Mount:
     if isinstance(volume, CacheVolume):
         return Mount(volume.engine_name, volume.target, volume=True)
     if volume.source is None:
-        place = volume_location(str(volume.name), spec.metadata.name, context)
-        return Mount(place, volume.target, volume.read_only, volume=context.traits.has_volumes)
+        named = next(one for one in spec.spec.volumes if one.name == volume.name)
+        place = volume_location(named, spec.metadata.name, context)
+        return Mount(
+            place, volume.target, volume.read_only, volume=context.traits.has_volumes, options=volume.options
+        )
     path = PurePosixPath(volume.source)
     inside = path.parts[:1] == (".forge",)
     source = (
         PurePosixPath(context.state_dir, *path.parts[1:]) if inside else PurePosixPath(context.root) / path
     )
-    return Mount(str(source), volume.target, volume.read_only, create=inside, is_foreign=path.is_absolute())
+    return Mount(
+        str(source),
+        volume.target,
+        volume.read_only,
+        create=inside,
+        is_foreign=path.is_absolute(),
+        engine_creates=volume.create_source,
+        options=volume.options,
+    )
 
 
 def _health(check: HealthCheckSpec) -> HealthCheck:

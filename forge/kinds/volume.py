@@ -18,7 +18,7 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     return tuple(
         Desired(
             Key(KIND, volume.name),
-            volume_location(volume.name, spec.metadata.name, context),
+            volume_location(volume, spec.metadata.name, context),
             KEEP if volume.keep else DISPOSABLE,
             DiskResource(volume.size) if volume.size else None,
             in_place=True,

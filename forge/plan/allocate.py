@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network, ip_network
 
 from forge.errors import OperationFailed, UsageError
@@ -47,7 +47,7 @@ class AllocationRequest:
     environment: seeds the subnet search. network: whether the lab has a network. subnet:
     spec.network.subnet, if set. services: each gets an address. clusters: each gets a pool of `pool_size`
     addresses (0 for none). embedded: clusters that also get a loopback block. cluster_ranges: pod and Service
-    ranges, which a new automatic subnet avoids.
+    ranges, which a new automatic subnet avoids. fixed: the addresses that services ask for.
     """
 
     environment: str
@@ -59,6 +59,7 @@ class AllocationRequest:
     embedded: tuple[str, ...] = ()
     pool_size: int = 0
     cluster_ranges: tuple[IPv4Network, ...] = ()
+    fixed: Mapping[str, str] = field(default_factory=dict)
 
 
 def is_allocated(request: AllocationRequest, recorded: Allocation) -> bool:
@@ -151,7 +152,7 @@ def _configured_subnet(
 ) -> IPv4Network:
     subnet = IPv4Network(str(request.subnet))
     room = sum(1 for _ in service_range(request.runtime, str(subnet)))
-    if room < len(request.services):
+    if room < len(request.services) - len(request.fixed):
         raise UsageError(
             "FG0602",
             f"spec.network.subnet {subnet} is too small",
@@ -292,7 +293,10 @@ def _overlap(candidate: IPv4Network, taken: Mapping[str, str]) -> str | None:
 
 
 def _addresses(request: AllocationRequest, subnet: IPv4Network, kept: Mapping[str, str]) -> Mapping[str, str]:
-    addresses = {name: kept[name] for name in request.services if name in kept}
+    addresses = dict(request.fixed)
+    for name in request.services:
+        if name in kept and kept[name] not in request.fixed.values():
+            addresses.setdefault(name, kept[name])
     used = set(addresses.values())
     free = (str(a) for a in service_range(request.runtime, str(subnet)) if str(a) not in used)
     for name in request.services:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from forge.plan.interfaces.resource_kind import PlanContext
 from forge.plan.resources import DiskResource
 from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded
+from forge.spec.services import NamedVolume
 
 KEEP = "keep"
 DISPOSABLE = "disposable"
@@ -23,11 +24,12 @@ def image_volume_key(service: str, target: str) -> Key:
     return Key("volume", service + target)
 
 
-def volume_location(name: str, environment: str, context: PlanContext) -> str:
+def volume_location(volume: NamedVolume, environment: str, context: PlanContext) -> str:
     """Return a named volume's name on the engine, or its directory on the embedded runtime."""
     if context.traits.has_volumes:
-        return f"{environment}_{name}"
-    return f"{context.state_dir}/volumes/{name}"
+        suffix = f".{volume.suffix}" if volume.suffix else ""
+        return f"{environment}_{volume.name}{suffix}"
+    return f"{context.state_dir}/volumes/{volume.name}"
 
 
 def is_named_volume(key: Key) -> bool:

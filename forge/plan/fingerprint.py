@@ -81,7 +81,7 @@ def _plain(value: Any) -> Any:
         case HealthCheck() | PullPolicy():
             return None
         case Mount():
-            return [value.source, value.target, value.read_only]
+            return [value.source, value.target, value.read_only, *value.options]
         case Mapping():
             return {str(k): _plain(v) for k, v in value.items()}
         case tuple() | list():

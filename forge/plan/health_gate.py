@@ -21,6 +21,8 @@ within tens of milliseconds (50 ms for an interpreter with a bad argument).
 
 MAX_RESTARTS = 3
 """Number of restarts during `up` after which a service counts as failed."""
+MAX_COMPOSE_RESTARTS = 9
+"""Compose files often let a service crash until its database is up. Docker's backoff makes this 25 s."""
 
 
 class GateState(StrEnum):
@@ -53,7 +55,11 @@ class ServiceSample:
 
 
 def evaluate_gate(
-    condition: Condition, check: HealthCheck | None, sample: ServiceSample, failures: int = 0
+    condition: Condition,
+    check: HealthCheck | None,
+    sample: ServiceSample,
+    failures: int = 0,
+    max_restarts: int = MAX_RESTARTS,
 ) -> GateResult:
     """Evaluate a service sample against *condition*. `failures` comes from the previous result."""
     if sample.observed is None:
@@ -69,7 +75,7 @@ def evaluate_gate(
             return GateResult(GateState.FAILED, sample.observed.detail or "it never started")
         case _:
             pass
-    if sample.restarts >= MAX_RESTARTS:
+    if sample.restarts >= max_restarts:
         code = sample.observed.exit_code
         return GateResult(
             GateState.FAILED, f"keeps exiting (last with {code}), restarted {sample.restarts} times"

@@ -184,6 +184,31 @@ def _variable(value: str) -> str:
     return value
 
 
+def size_in_bytes(value: object) -> object:
+    """Read a size as Compose or Kubernetes writes it. Units are powers of 1,024, as in Docker."""
+    if not isinstance(value, str):
+        return value
+    match = re.fullmatch(r"([0-9]{1,15}(?:\.[0-9]{1,6})?) ?(?:([kmgt])i?)?b?", value.lower())
+    if match is None:
+        raise field_error("FG0104", "not a size", "write a number and a unit, such as 256m or 1g")
+    return int(float(match[1]) * 1024 ** " kmgt".index(match[2] or " "))
+
+
+def _unquoted(value: object) -> object:
+    return int(value) if isinstance(value, str) and re.fullmatch(r"[0-9]{1,9}", value) else value
+
+
+def _quoted(value: object) -> object:
+    return str(value) if type(value) is int else value
+
+
+def _container_variable(value: str) -> str:
+    """Accept what Docker's env files do, such as `discovery.type`."""
+    if not re.fullmatch(r"[^\s=#][^\s=]{0,255}", value) or not value.isprintable():
+        raise field_error("FG0113", "invalid environment variable name", "use no spaces and no =")
+    return value
+
+
 def _address(value: str) -> str:
     try:
         ipaddress.ip_address(value)
@@ -281,4 +306,10 @@ AnyZone = Annotated[Text, AfterValidator(_any_zone)]
 Upstream = Annotated[Text, AfterValidator(_upstream)]
 HttpsUrl = Annotated[Text, AfterValidator(_https), _schema(pattern="^https://")]
 Sha256 = Annotated[Text, AfterValidator(_sha256)]
-Port = Annotated[int, Strict(), Field(ge=1, le=65535)]
+QUOTED_NUMBER = BeforeValidator(_unquoted)
+Port = Annotated[Integer, Field(ge=1, le=65535), QUOTED_NUMBER]
+Size = Annotated[
+    Integer, Field(ge=1, le=2**50), BeforeValidator(size_in_bytes, json_schema_input_type=str | int)
+]
+TextOrNumber = Annotated[Text, BeforeValidator(_quoted, json_schema_input_type=str | int)]
+ContainerVariable = Annotated[Text, AfterValidator(_container_variable)]

@@ -12,6 +12,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
 
 from forge.spec.fields import (
     AbsolutePath,
+    ContainerVariable,
     EnvValue,
     ImageName,
     Label,
@@ -19,7 +20,6 @@ from forge.spec.fields import (
     RelativePath,
     SpecModel,
     Text,
-    Variable,
     field_error,
 )
 
@@ -106,7 +106,7 @@ class Build(SpecModel):
     file: RelativePath | None = Field(
         default=None, description="Build file. Defaults to the context's Containerfile or Dockerfile."
     )
-    args: Mapping[Variable, EnvValue] = Field(
+    args: Mapping[ContainerVariable, EnvValue] = Field(
         default_factory=dict, repr=False, description="Build arguments."
     )
     target: Annotated[Text, Field(pattern=r"^[A-Za-z][A-Za-z0-9_.-]*$")] | None = Field(
@@ -127,6 +127,10 @@ class Image(SpecModel):
     )
     pull: Literal["missing", "never"] = Field(
         default="missing", description="missing: pulled when it is not present. never: it must be present."
+    )
+    platform: Annotated[Text, Field(pattern=r"^\w[\w./-]*$")] | None = Field(
+        default=None,
+        description="Platform to pull, build and run, such as linux/amd64. Defaults to the engine's.",
     )
     process: tuple[Text, ...] | None = Field(
         default=None,

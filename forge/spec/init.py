@@ -1,7 +1,8 @@
-"""The starter forge.yaml that `config init` writes: two services that run on any runtime."""
+"""The forge.yaml that `config init` writes: two services for any runtime, or a Compose file's include."""
 
 from __future__ import annotations
 
+import json
 import re
 
 from forge.spec.parser.scalars import resolve
@@ -72,6 +73,29 @@ spec:
         timeout: 2s
         retries: 20
 """
+
+_WITH_COMPOSE = """\
+# A lab for praxis-forge, with the services of a Compose file.
+#
+#   praxis-forge up         start them, with containers and volumes of their own
+#   praxis-forge status     show their state
+#   praxis-forge down       remove them; named volumes stay
+apiVersion: forge.praxis.dev/v1alpha1
+kind: Environment
+
+metadata:
+  # Containers are named after it, so it differs from the Compose project's name.
+  name: {name}-lab
+
+include:
+  - {file}
+"""
+
+
+def compose_starter(name: str, file: str) -> str:
+    """Return a forge.yaml that includes the Compose file beside it."""
+    written = file if re.fullmatch(r"[\w.-]+", file) else json.dumps(file, ensure_ascii=False)
+    return _WITH_COMPOSE.format(name=name[:24].rstrip("-"), file=written)
 
 
 def starter(name: str = "lab") -> str:

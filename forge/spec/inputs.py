@@ -78,7 +78,7 @@ def _texts(root: Node) -> Iterator[tuple[Path, ScalarNode]]:
             left += [((*path, key), value) for key, value in node.entries.items()]
         elif isinstance(node, ListNode):
             left += [((*path, index), item) for index, item in enumerate(node.items)]
-        elif isinstance(node.value, str) and "${env:" in node.value:
+        elif isinstance(node.value, str) and "${env:" in node.value and not node.span.is_compose:
             yield path, node
 
 

@@ -12,6 +12,8 @@ from pathlib import Path
 
 from forge.errors import Place
 from forge.spec.checks import check
+from forge.spec.compose.project import ComposeReader
+from forge.spec.compose.sources import DEFAULT_FILES, is_compose_file
 from forge.spec.files import Files, FolderFiles, NoFiles
 from forge.spec.inputs import substitute_inputs
 from forge.spec.model import Environment
@@ -22,9 +24,9 @@ from forge.spec.parser.text import MAX_BYTES, decode, lines_of
 from forge.spec.port_ranges import expand_port_ranges
 from forge.spec.problems import ConfigErrors, Excerpt, Problem, Severity, by_place
 from forge.spec.redaction.excerpts import unparsed_excerpt
-from forge.spec.reuse import include
 from forge.spec.reuse.errors import ReuseError
 from forge.spec.reuse.expand import expand, uses_reuse
+from forge.spec.reuse.include import IncludeReader
 from forge.spec.shorthand import quote_env_values
 from forge.spec.source import Document, Source, file_name
 from forge.spec.validate import validate
@@ -46,6 +48,14 @@ class Loaded:
     inputs: Mapping[str, str] = field(default_factory=dict, repr=False)
 
     @property
+    def compose_variables(self) -> dict[str, str]:
+        """The variables that included Compose files name. An unset one is empty."""
+        variables: dict[str, str] = {}
+        for document in self.source.documents.values():
+            variables.update(document.variables)
+        return variables
+
+    @property
     def private_inputs(self) -> dict[str, str]:
         """The inputs in use, except those marked `secret: false`."""
         public = {entry.name for entry in self.environment.spec.inputs if entry.secret is False}
@@ -58,15 +68,17 @@ def load(
     environ: Mapping[str, str] | None = None,
     files: Files | None = None,
     name: str | None = None,
+    read_compose: ComposeReader | None = None,
 ) -> Loaded:
     """Load and validate the file at *path*.
 
     `environ` supplies inputs (none by default). `files` supplies referenced files (the disk by default).
-    `name` replaces metadata.name and the cluster prefix.
+    `name` replaces metadata.name and the cluster prefix. `read_compose` reads included Compose files.
     Raises ConfigErrors with every problem, including an unreadable file.
     """
     data = _read(path)
-    return load_bytes(data, str(path), environ, files or FolderFiles(path.parent.resolve()), name=name)
+    files = files or FolderFiles(path.parent.resolve())
+    return load_bytes(data, str(path), environ, files, name=name, read_compose=read_compose)
 
 
 def load_text(
@@ -86,9 +98,10 @@ def load_bytes(
     files: Files | None = None,
     *,
     name: str | None = None,
+    read_compose: ComposeReader | None = None,
 ) -> Loaded:
     """Load a configuration, called `file` in messages. Without `files`, referenced files are not checked."""
-    root, documents, faults = read_tree(data, file, files or NoFiles())
+    root, documents, faults = read_tree(data, file, files or NoFiles(), read_compose)
     inputs, unfilled = substitute_inputs(root, environ or {})
     quote_env_values(root)
     expand_port_ranges(root)
@@ -103,6 +116,9 @@ def load_bytes(
         *(_yaml_problem(fault, source) for fault in faults),
         *(found.at(source) for found in findings),
     ]
+    for document in documents.values():
+        problems += document.warnings
+        inputs |= {variable: value for variable, value in document.variables.items() if value}
     if validated.environment is not None:
         problems += check(validated.environment, source, files or NoFiles())
     if source.documents:  # a mistake in a repeated or extended entry is reported for its first copy
@@ -113,7 +129,9 @@ def load_bytes(
     return Loaded(validated.environment, file, digest.hexdigest(), by_place(problems), source, inputs)
 
 
-def read_tree(data: bytes, file: str, files: Files) -> tuple[Node, dict[str, Document], list[YamlProblem]]:
+def read_tree(
+    data: bytes, file: str, files: Files, read_compose: ComposeReader | None = None
+) -> tuple[Node, dict[str, Document], list[YamlProblem]]:
     """Parse and expand a configuration. Returns its tree, its files and the YAML faults that were not fatal.
 
     Raises ConfigErrors.
@@ -132,12 +150,16 @@ def read_tree(data: bytes, file: str, files: Files) -> tuple[Node, dict[str, Doc
         faults.extend(composed.faults)
         return Document(text, composed.root)
 
+    if is_compose_file(file, decode(data, file)):
+        raise ConfigErrors(file, [_not_a_lab(file)])
     main = parse(data, "")
     if not uses_reuse(main.root):
         return main.root, {"": main}, faults
     try:
-        documents = include.documents(main, file, files, lambda text, name: parse(text.encode(), name))
-        return expand([document.root for document in documents.values()]), documents, faults
+        reader = IncludeReader(main, file, files, lambda text, name: parse(text.encode(), name), read_compose)
+        documents = reader.documents()
+        root = expand([document.root for document in documents.values()])
+        return root, reader.inline_kind_configs(root) | documents, faults
     except ReuseError as error:
         place = Place(file_name(file, error.span.file), error.span.line, error.span.column)
         shown = Excerpt(error.shown, 1, len(error.shown)) if error.shown else None
@@ -146,6 +168,9 @@ def read_tree(data: bytes, file: str, files: Files) -> tuple[Node, dict[str, Doc
 
 
 def _rename(root: Node, name: str) -> None:
+    if isinstance(spec := at(root, ("spec",)), MapNode):
+        spec.entries.setdefault("runtime", MapNode(spec.span))
+        spec.keys.setdefault("runtime", spec.span)
     for path, key in ((("metadata",), "name"), (("spec", "runtime"), "clusterPrefix")):
         if isinstance(parent := at(root, path), MapNode):
             span = parent.entries.get(key, parent).span
@@ -159,15 +184,28 @@ def _read(path: Path) -> bytes:
             return stream.read(MAX_BYTES + 1)
     except OSError as error:
         why = error.strerror or type(error).__name__
-        other = path.with_suffix(".yml")
-        there = f"found {other.name}: rename it, or pass it with --config"
-        help_ = (
-            there
-            if other.exists()
-            else "pass the file with --config, or create one with `praxis-forge config init`"
+        problem = Problem(
+            "FG0100", Severity.ERROR, f"cannot be read: {why}", Place(str(path)), help=_how_to_find(path)
         )
-        problem = Problem("FG0100", Severity.ERROR, f"cannot be read: {why}", Place(str(path)), help=help_)
     raise ConfigErrors(str(path), (problem,))
+
+
+def _how_to_find(path: Path) -> str:
+    other = path.with_suffix(".yml")
+    if other.exists():
+        return f"found {other.name}: rename it, or pass it with --config"
+    for name in DEFAULT_FILES:
+        if path.with_name(name).exists():
+            return f"found {name}: `praxis-forge config init` writes a forge.yaml that includes it"
+    return "pass the file with --config, or create one with `praxis-forge config init`"
+
+
+def _not_a_lab(file: str) -> Problem:
+    name = Path(file).name
+    help_ = f"`praxis-forge config init -c {file}` writes a forge.yaml with `include: [{name}]`; then omit -c"
+    if name == "forge.yaml":
+        help_ = "rename it to compose.yaml, and run `praxis-forge config init`"
+    return Problem("FG0159", Severity.ERROR, "this is a Compose file, not a lab", Place(file), help=help_)
 
 
 def _yaml_problem(fault: YamlProblem, source: Source) -> Problem:

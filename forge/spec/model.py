@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import Field, model_validator
+from pydantic import Field, WithJsonSchema, model_validator
 
 from forge.spec.certificates import Certificates, GeneratedSecret, Input
 from forge.spec.fields import (
@@ -36,6 +36,9 @@ from forge.spec.services import NamedVolume, PortMapping, Service
 from forge.spec.steps import Stack
 
 API_VERSION = "forge.praxis.dev/v1alpha1"
+
+_OR_PATH = WithJsonSchema({"anyOf": [{"type": "object"}, {"type": "string"}]})
+"""The loader has replaced a path by the content of its file before validation."""
 
 
 class Metadata(SpecModel):
@@ -128,8 +131,8 @@ class Cluster(SpecModel):
         description="For driver existing: a file to use instead of your kubeconfig. A step may write it.",
     )
     node_image: ImageName | None = Field(default=None, description="Node image; for driver kind.")
-    kind_config: Mapping[Text, Any] | None = Field(
-        default=None, description="Additional KIND configuration; for driver kind."
+    kind_config: Annotated[Mapping[Text, Any], _OR_PATH] | None = Field(
+        default=None, description="Additional KIND configuration, or the path of its file; for driver kind."
     )
     ports: tuple[PortMapping, ...] = Field(
         default=(), description="Ports of the first control-plane node to publish; for driver kind."
@@ -146,7 +149,7 @@ class Cluster(SpecModel):
 class EnvironmentSpec(SpecModel):
     """The environment's resources and settings."""
 
-    runtime: Runtime = Field(description="Runtime settings; may be {}.")
+    runtime: Runtime = Field(default_factory=Runtime, description="Runtime settings.")
     network: Network | None = Field(default=None, description="The lab's own network.")
     clusters: tuple[Cluster, ...] = Field(default=(), description="Kubernetes clusters.")
     services: tuple[Service, ...] = Field(default=(), description="Services outside the clusters.")

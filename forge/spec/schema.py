@@ -10,10 +10,22 @@ from typing import Any
 from forge.spec.model import API_VERSION, Environment
 from forge.spec.reuse.syntax import INHERITED, REPEAT
 
+_ONE_OR_MORE = {"anyOf": [{"type": "string"}, {"type": "array", "items": {"type": "string"}}]}
+_COMPOSE_PROJECT = {
+    "type": "object",
+    "properties": {
+        "path": {**_ONE_OR_MORE, "description": "Compose files, as for `docker compose -f`."},
+        "profiles": {**_ONE_OR_MORE, "description": "Profiles to turn on."},
+        "envFile": {**_ONE_OR_MORE, "description": "Files of variables to read instead of .env."},
+    },
+    "required": ["path"],
+    "additionalProperties": False,
+}
 _INCLUDE = {
     "type": "array",
-    "items": {"type": "string"},
-    "description": "Files to merge, relative to this one. Later files win, and this one wins over all.",
+    "items": {"anyOf": [{"type": "string"}, _COMPOSE_PROJECT]},
+    "description": "Lab files and Compose files to merge, relative to this one. "
+    "Later files win, and this one wins over all.",
 }
 _LISTS = {
     "type": "object",
@@ -54,6 +66,10 @@ def schema(*, partial: bool = False) -> dict[str, Any]:
             part.pop("title", None)  # generated titles only repeat the key
     made = _with_reuse(made, partial=partial)
     made["properties"]["include"] = _INCLUDE
+    if not partial:  # a Compose file may supply all of spec
+        made["required"].remove("spec")
+        made["if"] = {"not": {"required": ["include"]}}
+        made["then"] = {"required": ["spec"]}
     made["$defs"]["EnvironmentSpec"]["properties"]["lists"] = _LISTS
     made["$defs"]["Stack"]["properties"]["extends"] = _ENTRY_KEYS["extends"]
     made["$defs"]["Reuse"] = _REUSE

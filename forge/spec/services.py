@@ -5,15 +5,19 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Mapping
+from operator import not_
 from typing import Annotated, Any, Literal, Self
 
 from pydantic import AfterValidator, BeforeValidator, Field, GetJsonSchemaHandler, model_validator
 from pydantic.json_schema import JsonSchemaValue
 from pydantic_core import CoreSchema
 
+from forge.spec.container_settings import ContainerSettings
 from forge.spec.fields import (
+    QUOTED_NUMBER,
     AbsolutePath,
     Address,
+    ContainerVariable,
     Duration,
     DurationOrZero,
     EnvValue,
@@ -22,13 +26,12 @@ from forge.spec.fields import (
     Integer,
     Label,
     MountSource,
-    NonBlank,
     Port,
     RelativePath,
     SecretName,
+    Size,
     SpecModel,
     Text,
-    Variable,
     field_error,
     seconds,
 )
@@ -39,6 +42,10 @@ Condition = Literal["started", "healthy", "completed"]
 
 _SHORT_VOLUME = re.compile(r"([^:]+):([^:]+)(?::(ro|rw))?")
 _SHORT_PORT = re.compile(r"(?:(?:\[?(.+?)\]?:)?([0-9]{0,9}):)?([0-9]{1,9})(?:/(\w+))?")
+_LONG_PORT = {"target": "container", "published": "host", "host_ip": "bindAddress"}
+_PORT_NOTES = ("name", "mode", "app_protocol")
+"""The keys of Compose's long form that change nothing on one machine."""
+MountOption = Literal["z", "Z", "nocopy", "shared", "slave", "private", "rshared", "rslave", "rprivate"]
 
 
 def _split_command(value: object) -> object:
@@ -53,19 +60,6 @@ _SINGLE_PATH = BeforeValidator(
     lambda v: [v] if isinstance(v, str) else v, json_schema_input_type=str | list[str]
 )
 _NUMERIC_ID = BeforeValidator(lambda v: str(v) if type(v) is int else v, json_schema_input_type=str | int)
-
-
-def _bytes(value: object) -> object:
-    """Read a size as Compose or Kubernetes writes it. Units are powers of 1,024, as in Docker."""
-    if not isinstance(value, str):
-        return value
-    match = re.fullmatch(r"([0-9]{1,15}(?:\.[0-9]{1,6})?) ?(?:([kmgt])i?)?b?", value.lower())
-    if match is None:
-        raise field_error("FG0104", "not a size", "write a number and a unit, such as 256m or 1g")
-    return int(float(match[1]) * 1024 ** " kmgt".index(match[2] or " "))
-
-
-_SIZE = Annotated[Integer, Field(ge=1, le=2**50), BeforeValidator(_bytes, json_schema_input_type=str | int)]
 
 
 def _disk_size(size: int) -> int:
@@ -114,7 +108,7 @@ class PortMapping(SpecModel):
     bind_address: Address | None = Field(
         default=None, description="Host address to listen on. Defaults to all (0.0.0.0)."
     )
-    host: Annotated[Integer, Field(ge=0, le=65535)] = Field(
+    host: Annotated[Integer, Field(ge=0, le=65535), QUOTED_NUMBER] = Field(
         default=0, description="Port on this machine, up to 65535. With 0, Forge picks a free one."
     )
     container: Port = Field(description="Port in the container, 1 to 65535.")
@@ -123,6 +117,10 @@ class PortMapping(SpecModel):
     @model_validator(mode="before")
     @classmethod
     def _from_string(cls, value: Any) -> Any:
+        if type(value) is int:
+            return {"container": value}
+        if isinstance(value, dict) and "target" in value and value.keys().isdisjoint(_LONG_PORT.values()):
+            return {_LONG_PORT.get(key, key): inner for key, inner in value.items() if key not in _PORT_NOTES}
         if not isinstance(value, str):
             return value
         if re.search("[0-9]-[0-9]", value):  # a valid range has been expanded by now
@@ -140,7 +138,12 @@ class PortMapping(SpecModel):
 
     @classmethod
     def __get_pydantic_json_schema__(cls, core: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
-        return _or_string(handler(core), handler, "[[ADDRESS:][HOST]:]CONTAINER[/udp]; ports may be ranges")
+        schema = _or_string(handler(core), handler, "[[ADDRESS:][HOST]:]CONTAINER[/udp]; ports may be ranges")
+        handler.resolve_ref_schema(schema)["anyOf"] += [
+            {"type": "integer", "description": "The port in the container."},
+            {"type": "object", "required": ["target"], "description": "Compose's long form."},
+        ]
+        return schema
 
 
 class NamedVolume(SpecModel):
@@ -148,10 +151,15 @@ class NamedVolume(SpecModel):
 
     name: Label = Field(description="Name, unique in the file. On the engine it is <environment>_<name>.")
     keep: Flag = Field(default=False, description="Whether it outlives `down`, for the next `up` to reuse.")
-    size: Annotated[_SIZE, AfterValidator(_disk_size)] | None = Field(
+    size: Annotated[Size, AfterValidator(_disk_size)] | None = Field(
         default=None,
         description="Makes it an ext4 disk of this size, such as 256m or 1g, for `fault power-loss` and "
         "`fault disk-full`. At least 16m, and fixed once it exists. Needs a rootful engine, or root.",
+    )
+    suffix: Label | None = Field(
+        default=None,
+        description="Makes its name on the engine <environment>_<name>.<suffix>, apart from a Compose "
+        "project's volume. Set it before the first `up`.",
     )
 
 
@@ -168,6 +176,12 @@ class Volume(SpecModel):
     restart_on_change: Flag = Field(
         default=False,
         description="Whether `up` replaces the service when these files changed after it started.",
+    )
+    create_source: Flag = Field(
+        default=False, exclude_if=not_, description="Whether the engine creates a missing source directory."
+    )
+    options: tuple[MountOption, ...] = Field(
+        default=(), exclude_if=not_, description="Options of `docker create --volume`, such as z or rslave."
     )
 
     @model_validator(mode="before")
@@ -205,7 +219,7 @@ class HealthCheck(SpecModel):
     )
     port: Port | None = Field(default=None, description="Port inside the service; for tcp and http.")
     path: Text = Field(default="/", pattern="^/", description="Request path, starting with /; for http.")
-    command: tuple[NonBlank, ...] = Field(default=(), description="Command and arguments; for exec.")
+    command: tuple[Text, ...] = Field(default=(), description="Command and arguments; for exec.")
     interval: Duration = Field(default="1s", description="Time between two checks.")
     timeout: Duration = Field(default="1s", description="Time one check may take.")
     retries: Annotated[Integer, Field(ge=1, le=300)] = Field(
@@ -217,7 +231,7 @@ class HealthCheck(SpecModel):
 
     @model_validator(mode="after")
     def _complete(self) -> Self:
-        if self.type == "exec" and not self.command:
+        if self.type == "exec" and not (self.command and self.command[0].strip()):
             raise field_error("FG0105", "an exec health check needs a command")
         if self.type == "image" and (self.command or self.port):
             raise field_error("FG0104", "an image's health check has its own command", "use type: exec")
@@ -238,8 +252,8 @@ class HealthCheck(SpecModel):
         return seconds(self.start_period)
 
 
-class Service(SpecModel):
-    """A container or process that runs outside the clusters."""
+class _CommonSettings(SpecModel):
+    """The fields of a service on every runtime. As the last base class, it comes first in the schema."""
 
     name: Label = Field(description="Name, unique in the file. Its container is <environment>-<name>.")
     image: ImageName = Field(description="Image reference; spec.images can build it or map it to a command.")
@@ -251,13 +265,13 @@ class Service(SpecModel):
     depends_on: tuple[Dependency, ...] = Field(default=(), description="Services to start first.")
     ports: tuple[PortMapping, ...] = Field(default=(), description="Ports published on this machine.")
     volumes: tuple[Volume, ...] = Field(default=(), description="Files, directories and volumes to mount.")
-    env: Mapping[Variable, EnvValue] = Field(
+    env: Mapping[ContainerVariable, EnvValue] = Field(
         default_factory=dict, repr=False, description="Environment variables; values may use templates."
     )
     env_file: Annotated[tuple[RelativePath, ...], _SINGLE_PATH] = Field(
         default=(), description="Files of NAME=value lines. Later files win, and `env` wins over all."
     )
-    secrets: Mapping[Variable, SecretName] = Field(
+    secrets: Mapping[ContainerVariable, SecretName] = Field(
         default_factory=dict, description="Variables that receive the value of an entry in spec.secrets."
     )
     entrypoint: Annotated[tuple[Text, ...], _COMMAND_STRING] | None = Field(
@@ -269,11 +283,11 @@ class Service(SpecModel):
     working_dir: AbsolutePath | None = Field(
         default=None, description="Directory in which it starts. Defaults to the image's."
     )
-    shm_size: _SIZE | None = Field(
+    shm_size: Size | None = Field(
         default=None,
         description="Size of /dev/shm in bytes, or as 256m or 1g. Embedded services share this machine's.",
     )
-    args: Annotated[tuple[Annotated[Text, Field(max_length=4096)], ...], Field(max_length=128)] = Field(
+    args: Annotated[tuple[Annotated[Text, Field(max_length=131_071)], ...], Field(max_length=1024)] = Field(
         default=(), repr=False, description="Arguments; may use templates."
     )
     restart: Literal["no", "on-failure", "always", "unless-stopped"] = Field(
@@ -292,6 +306,24 @@ class Service(SpecModel):
     from_cluster: Label | None = Field(
         default=None, description="The cluster that `cluster` means in this service's templates."
     )
+    compose_defaults: Flag = Field(
+        default=False,
+        exclude_if=not_,
+        description="Set for included Compose services: mounts never change the image's user or volumes, "
+        "`healthCheck` turns the image's check off, and `up` allows more restarts.",
+    )
+
+
+class Service(ContainerSettings, _CommonSettings):
+    """A container or process that runs outside the clusters."""
+
+    @model_validator(mode="after")
+    def _settings_take_effect(self) -> Self:
+        if self.max_restarts and self.restart != "on-failure":
+            raise field_error("FG0104", "maxRestarts needs restart: on-failure")
+        if (self.aliases or self.address) and self.network != "environment":
+            raise field_error("FG0104", "a service with aliases or an address needs network: environment")
+        return self
 
     @property
     def bind_sources(self) -> dict[int, str]:

@@ -19,10 +19,12 @@ from forge.spec.redaction.excerpts import ExcerptMasker
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Document:
-    """One file as it was written."""
+    """One file as it was written, or a translated Compose project with its warnings and variables."""
 
     text: str
     root: MapNode
+    warnings: tuple[Problem, ...] = ()
+    variables: Mapping[str, str] = field(default_factory=dict)
 
 
 def file_name(main: str, included: str) -> str:
@@ -86,11 +88,13 @@ class Source:
         severity: Severity = Severity.ERROR,
     ) -> Problem:
         """Build a problem that points at a source span."""
+        place = Place(file_name(self.file, span.file), span.line, span.column)
+        if span.is_compose:  # Forge does not know which parts of that line are secret
+            return Problem(code, severity, message, place, help=help)
         if span.file not in self._maskers:
             document = self.documents.get(span.file)
             text, written = (document.text, document.root) if document else (self.text, None)
             self._maskers[span.file] = ExcerptMasker(lines_of(text), self.root, self.hides, written)
-        place = Place(file_name(self.file, span.file), span.line, span.column)
         return Problem(code, severity, message, place, path, help, self._maskers[span.file].excerpt(span))
 
     def warning(self, code: str, message: str, path: Path, *, help: str = "") -> Problem:  # noqa: A002 - as above
@@ -112,6 +116,9 @@ class Source:
         """Return the source location of a model path."""
         span = self.span(self.original(path))
         return Place(file_name(self.file, span.file), span.line, span.column)
+
+    def is_from_compose(self, path: Path) -> bool:
+        return self.span(self.original(path)).is_compose
 
     def line(self, path: Path) -> str:
         """Refer to a model path in a message: `line 7`, and its file if there are several."""

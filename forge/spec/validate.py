@@ -24,7 +24,7 @@ _PLACEHOLDERS: Mapping[str, object] = {
     "apiVersion": API_VERSION,
     "kind": "Environment",
     "metadata": {"name": "environment"},
-    "spec": {"runtime": {}},
+    "spec": {},
 }
 """Substitutes for invalid required sections, so that the rest can be checked."""
 _PLACEHOLDER_PARENTS: tuple[Path, ...] = ((), ("spec",))
@@ -48,7 +48,7 @@ def validate(file: str, text: str, root: Node) -> ValidationResult:
     for round_ in range(_ROUNDS):
         left, removed = _without(data, frozenset(gone)) if round_ else (data, {})
         if round_ and isinstance(left, dict):
-            left = _with_placeholders(left)
+            left = {**_PLACEHOLDERS, **left}
         translate = Source(file, text, root, removed=removed)
         environment, errors = _attempt(left)
         if environment is not None:
@@ -78,14 +78,6 @@ def _is_follow_on(found: SchemaViolation, gone: Mapping[Path, SchemaViolation]) 
     """Whether the violation only reports an element that an earlier round removed."""
     is_absence = found.missing or "needs" in found.message.split()  # as a model words its own checks
     return is_absence and any(path[: len(found.path)] == found.path for path in gone)
-
-
-def _with_placeholders(data: dict[str, object]) -> dict[str, object]:
-    whole = {**_PLACEHOLDERS, **data}
-    spec = whole["spec"]
-    if isinstance(spec, dict):
-        whole["spec"] = {"runtime": {}, **spec}
-    return whole
 
 
 def _without(

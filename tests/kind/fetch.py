@@ -29,6 +29,7 @@ KUBERNETES = "1.34.3"
 DOCKER_SUITES = ("sid", "testing", "trixie")
 """Docker comes from the first suite whose programs run on this machine's C library: 28 in sid, 26 in trixie."""
 
+COMPOSE = "5.5.1"
 HELM_3 = "3.19"
 VALKEY = "9.1"
 PODMAN = "5.8.2"
@@ -155,6 +156,13 @@ def helm_3() -> Path:
 def podman() -> Path:
     """Return the prefix with Podman and its helpers. Raises CannotFetch."""
     return _from_conda(_caches() / "podman" / PODMAN, f"podman={PODMAN}", "aardvark-dns")
+
+
+def compose() -> Path:
+    """Return Docker Compose, which runs as a plug-in or by itself. Raises CannotFetch."""
+    return (
+        _from_conda(_caches() / "compose" / COMPOSE, f"docker-compose={COMPOSE}") / "bin" / "docker-compose"
+    )
 
 
 def actionlint() -> Path:
@@ -326,6 +334,7 @@ def main() -> int:
         sys.stdout.write(f"registry: {registry()}\n")
         sys.stdout.write(f"nats: {nats_server()}\n")
         sys.stdout.write(f"podman: {unsupported() or podman()}\n")
+        sys.stdout.write(f"compose: {unsupported() or compose()}\n")
         sys.stdout.write(f"actionlint: {unsupported() or actionlint()}\n")
         sys.stdout.write(f"llama.cpp: {unsupported() or llama_server()}\n")
         sys.stdout.write(f"MCP SDK: {unsupported() or mcp_sdk()}\n")

@@ -165,6 +165,7 @@ def _allocation_request(spec: Environment, runtime: str) -> AllocationRequest:
     own = tuple(c.name for c in spec.spec.clusters if c.driver != "existing")
     balancer = network.load_balancer if network is not None else None
     pooled = balancer is None or balancer.type != "none"
+    fixed = {service.name: service.address for service in spec.spec.services if service.address}
     return AllocationRequest(
         environment=spec.metadata.name,
         runtime=runtime,
@@ -177,4 +178,5 @@ def _allocation_request(spec: Environment, runtime: str) -> AllocationRequest:
         if pooled and own
         else 0,
         cluster_ranges=tuple(cidr for cluster in spec.spec.clusters for cidr in all_ranges(cluster)),
+        fixed={} if traits_of(runtime).uses_loopback else fixed,
     )

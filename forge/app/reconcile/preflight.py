@@ -6,13 +6,18 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from threading import Event
 
+from pydantic.alias_generators import to_camel
+
 from forge.errors import OperationFailed, UsageError
+from forge.kinds.image import sends_state
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
 from forge.plan.ownership import is_owned
-from forge.plan.resources import ClusterResource, Driver, StepResource
+from forge.plan.resources import ClusterResource, Driver, ServiceResource, StepResource
+from forge.plan.runtimes import traits_of
 from forge.plan.values import Key, Observed, Owner, Phase, Plan, Verb
+from forge.spec.container_settings import ContainerSettings
 from forge.spec.model import Environment
 from forge.spec.steps import StepType
 from forge.stack.cluster_view import ClusterView
@@ -21,6 +26,7 @@ from forge.stack.inventory import identities
 from forge.stack.lint import lint_steps
 from forge.stack.other_labs import other_lab
 from forge.state.model import State
+from forge.threads import IMPORT_LOCK
 
 
 def preflight(
@@ -35,6 +41,9 @@ def preflight(
     yield from _ignored_settings(spec, plan.runtime)
     if not verbs:
         return
+    if traits_of(plan.runtime).runs_images:
+        yield from _changed_users(plan)
+        yield from _state_in_builds(spec, verbs, adapters)
     yield from lint_steps(spec, adapters.files, verbs)
     steps = [
         d.resource for key, d in plan.desired.items() if key in verbs and isinstance(d.resource, StepResource)
@@ -56,6 +65,32 @@ def preflight(
                 yield from _foreign_objects(own, adapters.kube(cluster.name), state, adapters)
 
 
+def _changed_users(plan: Plan) -> Iterator[str]:
+    with IMPORT_LOCK:
+        from forge.host.engine.users import changed_user
+
+    services_by_user: dict[str, list[str]] = {}
+    for action in plan.actions:
+        if action.change.verb not in (Verb.CREATE, Verb.REPLACE):
+            continue
+        service = plan.desired[action.change.key].resource
+        if isinstance(service, ServiceResource) and (user := changed_user(service)):
+            services_by_user.setdefault(user, []).append(service.name)
+    for user, names in services_by_user.items():
+        yield (
+            f"{', '.join(names)} will run as your user ({user}) instead of the image's, because of a "
+            "writable or private mount; to choose, set `user`, or mount readable files with :ro"
+        )
+
+
+def _state_in_builds(spec: Environment, verbs: Mapping[Key, Verb], adapters: LabAdapters) -> Iterator[str]:
+    for image in spec.spec.images:
+        if image.build is None or Key("image", image.name) not in verbs:
+            continue
+        if sends_state(image.build, adapters.files.within(spec.spec.root)):
+            yield f"the build of {image.name} can copy the lab's keys; add .forge to its .dockerignore"
+
+
 def _ignored_settings(spec: Environment, runtime: str) -> Iterator[str]:
     if runtime != "embedded":
         return
@@ -67,8 +102,9 @@ def _ignored_settings(spec: Environment, runtime: str) -> Iterator[str]:
         if image.push is not None:
             yield f"the embedded runtime ignores push of image {image.name}"
     for service in spec.spec.services:
-        if service.user is not None:
-            yield f"the embedded runtime ignores user of service {service.name}"
+        fields = [name for name in ("user", *ContainerSettings.model_fields) if getattr(service, name)]
+        if fields:
+            yield f"the embedded runtime ignores {', '.join(map(to_camel, fields))} of service {service.name}"
     for cluster in spec.spec.clusters:
         several = cluster.nodes.control_planes + cluster.nodes.workers > 1
         settings = {"nodes": several, "kindConfig": cluster.kind_config, "ports": cluster.ports}

@@ -12,7 +12,14 @@ from ipaddress import ip_address, ip_network
 from forge.app.reconcile.executor import interrupt_error
 from forge.app.reconcile.journal import Journal
 from forge.errors import ForgeError, Unhealthy
-from forge.plan.health_gate import GateResult, GateState, ServiceSample, evaluate_gate
+from forge.plan.health_gate import (
+    MAX_COMPOSE_RESTARTS,
+    MAX_RESTARTS,
+    GateResult,
+    GateState,
+    ServiceSample,
+    evaluate_gate,
+)
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import HealthCheck, ProbeType, ServiceResource
@@ -138,7 +145,8 @@ class ServiceMonitor:
             self._probe(observed, check, now)
             if result is not None and (result.ok or counted):
                 sample = ServiceSample(observed, now - self._begun, restarts, result.ok, result.detail)
-        gate = evaluate_gate(condition, check, sample, self._failures)
+        max_restarts = MAX_COMPOSE_RESTARTS if self._resource.compose_defaults else MAX_RESTARTS
+        gate = evaluate_gate(condition, check, sample, self._failures, max_restarts)
         self._failures = gate.failures
         if gate.state is GateState.WAITING and sample.probe_ok is None and self._last_detail:
             return replace(gate, detail=self._last_detail)

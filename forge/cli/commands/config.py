@@ -75,17 +75,28 @@ def init(
         str | None, Option(metavar="NAME", help="Copy an example environment, such as two-clusters.")
     ] = None,
 ) -> None:
-    """Write a starter forge.yaml or a template."""
-    from forge.app.templates import template_files, write_new_files
-    from forge.spec.init import name_from, starter
+    """Write a forge.yaml that includes this folder's Compose file, a starter, or a template."""
+    from forge.app.templates import find_compose_file, is_compose, template_files, write_new_files
+    from forge.spec.init import compose_starter, name_from, starter
 
-    here = replace(flags, config=flags.config or Path("forge.yaml"))  # never the lab of a parent folder
-    with session(here) as (lab, console):
-        if template is None:
-            files = {lab.config: starter(name_from(lab.root.name)).encode()}
-        else:
+    config = flags.config or Path("forge.yaml")  # never the lab of a parent folder
+    compose_file = None
+    if is_compose(config):  # it is the file to include, and even --force must not overwrite it
+        compose_file = config.name
+        config = config.with_name("forge.yaml")
+        flags = replace(flags, config=config if config.parent != Path() else None)
+    with session(replace(flags, config=config)) as (lab, console):
+        compose_file = compose_file or find_compose_file(lab.root)
+        name = name_from(lab.root.name)
+        summary = f"wrote {lab.config}"
+        if template is not None:
             files = template_files(template, lab.config)
+        elif compose_file is not None:
+            files = {lab.config: compose_starter(name, compose_file).encode()}
+            summary += f", which includes {compose_file}"
+        else:
+            files = {lab.config: starter(name).encode()}
         write_new_files(files, force=force)
         console.lab = find_lab(flags)  # the new file needs no --config
-        lines = (f"wrote {lab.config}", console.hint("next: `praxis-forge plan`, then `praxis-forge up`"))
+        lines = (summary, console.hint("next: `praxis-forge plan`, then `praxis-forge up`"))
         console.result(lines, {"path": str(lab.config)})

@@ -2,24 +2,25 @@
 
 from __future__ import annotations
 
+import json
 import math
 import os
-import stat
 import time
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
-from itertools import chain
 from pathlib import Path
 
 from forge.errors import ForgeError, Interrupted, OperationFailed
 from forge.host.engine import errors, health, ports, volumes
 from forge.host.engine.client import Engine
-from forge.host.engine.create_args import HostUser, container_args, split_env
+from forge.host.engine.create_args import HostUser, container_args, restart_policy, split_env
 from forge.host.engine.errors import EngineError
-from forge.host.engine.labels import RESTART_POLICY, belongs_to, resource_labels
+from forge.host.engine.inline_files import copy_files
+from forge.host.engine.labels import FILES, RESTART_POLICY, belongs_to, resource_labels
 from forge.host.engine.models import ContainerInfo
 from forge.host.engine.observed import is_marked_stopped
+from forge.host.engine.users import needs_host_user
 from forge.host.images.pull import image_missing
 from forge.host.written_files import with_data
 from forge.plan.interfaces.progress import Cancel
@@ -29,6 +30,8 @@ from forge.plan.values import Key, Observed, Owner
 _REMOVE_S = 30.0
 _UPDATE_S = 3.0
 _POLL_S = 0.1
+_INIT_PROGRAMS = ("/sbin/docker-init", "/usr/sbin/docker-init")
+"""Where Docker mounts the program of `--init`."""
 
 
 def create(
@@ -53,11 +56,14 @@ def create(
     for mount in volumes.for_image(engine, service, owner):
         _prepare_mount(mount, service, host_user)
         declared.append(replace(mount, create=False))  # it is no state file, which would change the user
-    if service.user is None and not _needs_host_user(service):
+    if service.user is None and not needs_host_user(service):
         host_user = HostUser(None, host_user.group)
+    labels = resource_labels(key, owner, fingerprint)
+    if service.files:
+        labels[FILES] = json.dumps([file.target for file in service.files])
     args = container_args(
         replace(service, mounts=(*service.mounts, *declared)),
-        resource_labels(key, owner, fingerprint),
+        labels,
         host_user,
         podman=engine.is_podman,
         health_port=health.port_to_publish(engine, service),
@@ -71,6 +77,7 @@ def create(
     try:
         if cancel.is_set():
             raise Interrupted("FG0308", f"starting {key} was interrupted", signal_number=2)
+        copy_files(engine, container_id, service)
         _start(engine, container_id, service)
     except BaseException:
         with suppress(EngineError, ForgeError):  # report the original failure
@@ -82,7 +89,7 @@ def create(
 def start(engine: Engine, observed: Observed, service: ServiceResource) -> None:
     """Start or unpause an existing container, and restore its restart policy."""
     try:
-        _start_again(engine, observed, service.restart.value)
+        _start_again(engine, observed, restart_policy(service))
     except EngineError as error:
         raise _cannot_start(engine, service, error) from None
 
@@ -118,10 +125,11 @@ def written_files(engine: Engine, observed: Observed) -> list[str]:
     except EngineError:  # a container that is being removed, or whose layer is damaged
         return []
     changed = [line[2:] for line in lines if line.startswith(("A ", "C "))]
-    return with_data(changed, container.mounts)
+    copied = json.loads(container.labels.get(FILES, "[]"))
+    return with_data(changed, (*container.mounts, *container.tmpfs, *copied, *_INIT_PROGRAMS))
 
 
-def stop(engine: Engine, observed: Observed, grace_s: float) -> None:
+def stop(engine: Engine, observed: Observed, grace_s: float | None) -> None:
     """Stop a container and keep it stopped. Succeeds if it is gone or has already exited."""
     container = engine.container(observed.id)
     if container is None:
@@ -152,7 +160,7 @@ def stopped_policy(policy: str) -> str:
     return "unless-stopped" if policy == RestartPolicy.NO else "no"
 
 
-def remove(engine: Engine, observed: Observed, grace_s: float) -> None:
+def remove(engine: Engine, observed: Observed, grace_s: float | None) -> None:
     """Stop and remove a container in any state. Succeeds if it is gone."""
     container = engine.container(observed.id)
     if container is None:
@@ -180,7 +188,9 @@ def graceful_stop(engine: Engine, container_id: str, grace_s: float) -> None:
     engine.run("container", "stop", "-t", str(math.ceil(grace_s)), container_id, timeout_s=grace_s + 60.0)
 
 
-def _terminate(engine: Engine, container: ContainerInfo, grace_s: float) -> None:
+def _terminate(engine: Engine, container: ContainerInfo, grace_s: float | None) -> None:
+    if grace_s is None:
+        grace_s = container.stop_timeout_s
     if grace_s <= 0:
         with suppress(EngineError):  # not running
             engine.run("container", "kill", container.id)
@@ -210,30 +220,12 @@ def _retry(engine: Engine, args: Sequence[str], within_s: float) -> None:
             return
 
 
-def _needs_host_user(service: ServiceResource) -> bool:
-    """Whether the image's user could not read the mounted files, or would write some that we do not own."""
-    binds = [mount for mount in service.mounts if not mount.volume and not mount.is_foreign]
-    return service.inherit_host_group or any(
-        mount.create or not mount.read_only or not _is_public(Path(mount.source)) for mount in binds
-    )
-
-
-def _is_public(source: Path) -> bool:
-    """Whether every user can read a file or a whole directory."""
-    try:
-        for path in chain([source], source.rglob("*")):
-            wanted = stat.S_IROTH | stat.S_IXOTH if path.is_dir() else stat.S_IROTH
-            if path.stat().st_mode & wanted != wanted:
-                return False
-    except OSError:
-        return False
-    return True
-
-
 def _prepare_mount(mount: Mount, service: ServiceResource, host_user: HostUser) -> None:
     """Create a missing source directory for the user and the state group; the engine's would be root's."""
     source = Path(mount.source)
     if mount.volume or mount.is_foreign or source.exists():  # a foreign path may be in the engine's VM
+        return
+    if mount.engine_creates:
         return
     if not mount.create:
         raise OperationFailed(

@@ -18,6 +18,7 @@ from python_on_whales.client_config import Command
 from forge.errors import OperationFailed
 from forge.host.engine.labels import RESTART_POLICY, Labels
 from forge.host.engine.models import NetworkInfo
+from forge.host.engine.users import mounts_state
 from forge.plan.resources import Mount, NetworkMode, NetworkResource, ServiceResource
 
 _MAX_ENV_LINE = 60_000
@@ -80,14 +81,19 @@ def container_args(
     health_port: int | None = None,
 ) -> list[str]:
     """Return arguments that go with `split_env`'s results. health_port: published on a free loopback port."""
-    args = Command(["--name", service.container, "--pull", "never", "--restart", service.restart.value])
-    args.add_args_mapping("--label", {**labels, RESTART_POLICY: service.restart.value})
+    restart = restart_policy(service)
+    args = Command(["--name", service.container, "--pull", "never", "--restart", restart, *service.flags])
+    default_hostname = None if service.network is NetworkMode.HOST else service.name
+    args.add_simple_arg("--hostname", service.hostname or default_hostname)
+    args.add_args_mapping("--label", {**labels, RESTART_POLICY: restart})
     # Every engine can read this driver back. The limits keep a long-running lab from filling the disk.
     args.extend(["--log-driver", "json-file", "--log-opt", "max-size=20m"])
     args.extend(["--http-proxy=false"] if podman else ["--log-opt", "max-file=3"])
     args.extend(["--env-file", "/dev/stdin"])
     args.add_args_iterable("--env", split_env(service)[1])
-    args.add_args_iterable("--mount", map(_mount, service.mounts))
+    for mount in service.mounts:
+        args.extend(_mount(mount))
+    args.add_args_iterable("--tmpfs", service.tmpfs)
     args.add_simple_arg("--user", service.user or _user(service, host_user))
     args.add_simple_arg("--workdir", service.working_dir)
     args.add_simple_arg("--shm-size", service.shm_bytes and str(service.shm_bytes))
@@ -97,6 +103,12 @@ def container_args(
     program, *leading = service.entrypoint or ("",)
     args.add_flag(f"--entrypoint={program}", service.entrypoint is not None)
     return [*args, *_network(service, health_port), "--", service.image, *leading, *service.args]
+
+
+def restart_policy(service: ServiceResource) -> str:
+    return (
+        f"{service.restart.value}:{service.max_restarts}" if service.max_restarts else service.restart.value
+    )
 
 
 def split_env(service: ServiceResource) -> tuple[bytes, Mapping[str, str]]:
@@ -132,12 +144,16 @@ def _invalid_env(service: ServiceResource, name: str, problem: str) -> Operation
 
 def _user(service: ServiceResource, host_user: HostUser) -> str | None:
     """Under root the image's user is kept, unless the service mounts state files that only root can read."""
-    mounts_state = any(mount.create for mount in service.mounts) and not service.inherit_host_group
-    return host_user.user or ("0:0" if mounts_state else None)
+    return host_user.user or ("0:0" if mounts_state(service) else None)
 
 
-def _mount(mount: Mount) -> str:
-    """--mount takes a CSV record, so commas and quotes in paths need quoting."""
+def _mount(mount: Mount) -> tuple[str, str]:
+    """Only --volume relabels or creates a source, and only --mount takes a path with a colon."""
+    has_colon = ":" in mount.source + mount.target
+    if mount.options or (mount.engine_creates and not has_colon):
+        options = ",".join(("ro" if mount.read_only else "rw", *mount.options))
+        return "--volume", f"{mount.source}:{mount.target}:{options}"
+    # This is a CSV record, so commas and quotes in paths need quoting.
     fields = [
         f"type={'volume' if mount.volume else 'bind'}",
         f"source={mount.source}",
@@ -145,7 +161,7 @@ def _mount(mount: Mount) -> str:
     ]
     record = io.StringIO()
     csv.writer(record).writerow([*fields, "readonly"] if mount.read_only else fields)
-    return record.getvalue().removesuffix("\r\n")
+    return "--mount", record.getvalue().removesuffix("\r\n")
 
 
 def _network(service: ServiceResource, health_port: int | None) -> list[str]:
@@ -153,6 +169,7 @@ def _network(service: ServiceResource, health_port: int | None) -> list[str]:
         return ["--network", "host"]
     if service.network is NetworkMode.ENVIRONMENT and service.network_name is not None:
         args = Command(["--network", service.network_name, "--network-alias", service.name])
+        args.add_args_iterable("--network-alias", [name for name in service.aliases if name != service.name])
         args.add_simple_arg("--ip", service.address)
     else:
         args = Command(["--network", "bridge"])

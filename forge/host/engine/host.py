@@ -150,13 +150,13 @@ class ContainerHost:
     def written_files(self, observed: Observed) -> Collection[str]:
         return containers.written_files(self._engine, observed)
 
-    def stop_service(self, observed: Observed, grace_s: float = 10.0) -> None:
+    def stop_service(self, observed: Observed, grace_s: float | None = None) -> None:
         containers.stop(self._engine, observed, grace_s)
 
     def pause_service(self, observed: Observed) -> None:
         containers.pause(self._engine, observed)
 
-    def remove_service(self, observed: Observed, grace_s: float = 10.0) -> None:
+    def remove_service(self, observed: Observed, grace_s: float | None = None) -> None:
         containers.remove(self._engine, observed, grace_s)
 
     def inspect_service(self, key: Key, container: str) -> Observed | None:

@@ -17,6 +17,7 @@ PART_OF = PREFIX + "part-of"
 SIZE = PREFIX + "size"
 DEVICE = PREFIX + "device"
 RESTART_POLICY = PREFIX + "restart"
+FILES = PREFIX + "files"
 CACHED_IMAGES = PREFIX + "cached-images"
 
 Labels = Mapping[str, str]
@@ -48,3 +49,8 @@ def key_of(labels: Labels | None) -> Key | None:
 
 def belongs_to(labels: Labels | None, key: Key, owner: Owner) -> bool:
     return (labels or {}).get(ENVIRONMENT_ID) == owner.environment_id and key_of(labels) == key
+
+
+def compose_project(labels: Labels | None) -> str | None:
+    """Return the Compose project that made a resource. Ours may inherit that label from an image."""
+    return labels.get("com.docker.compose.project") if labels and owner_of(labels) is None else None

@@ -16,6 +16,7 @@ _PODMAN_STATUS = {
     "initialized": "created",
 }
 _ALL_ADDRESSES = "0.0.0.0"  # noqa: S104 - the meaning of an empty HostIp
+_STOP_TIMEOUT_S = 10.0
 
 DISK_IMAGES = "/dev/praxis-forge"
 """Where a service mounts the image files of its volumes with a size. It keeps no data there itself."""
@@ -55,12 +56,15 @@ class ContainerInfo:
     manifest: tuple[str, str] | None = None
     mounts: tuple[str, ...] = ()
     health_check: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    tmpfs: tuple[str, ...] = ()
+    stop_timeout_s: float = _STOP_TIMEOUT_S
 
     @classmethod
     def parse(cls, raw: Mapping[str, Any]) -> ContainerInfo:
         state, settings = raw["State"], raw.get("NetworkSettings") or {}
         status = _PODMAN_STATUS.get(state["Status"], state["Status"])
         published = settings.get("Ports") if status in ("running", "paused") else None
+        stop_timeout = raw["Config"].get("StopTimeout")
         return cls(
             id=raw["Id"],
             name=raw["Name"].removeprefix("/"),
@@ -68,7 +72,7 @@ class ContainerInfo:
             state=ContainerState(**state),
             labels=raw["Config"].get("Labels") or {},
             image_id=normalize_image_id(raw.get("Image") or ""),
-            restart_policy=raw["HostConfig"].get("RestartPolicy", {}).get("Name") or "no",
+            restart_policy=_restart_policy(raw["HostConfig"].get("RestartPolicy") or {}),
             restarts=raw.get("RestartCount") or 0,
             stopped_by_user=bool(state.get("StoppedByUser")),
             network_mode=raw["HostConfig"].get("NetworkMode") or "",
@@ -88,6 +92,8 @@ class ContainerInfo:
             volumes={m["Destination"]: m["Name"] for m in raw.get("Mounts") or () if _is_data_volume(m)},
             mounts=tuple(m["Destination"] for m in raw.get("Mounts") or ()),
             health_check=raw["Config"].get("Healthcheck") or {},
+            tmpfs=tuple(raw["HostConfig"].get("Tmpfs") or ()),
+            stop_timeout_s=_STOP_TIMEOUT_S if stop_timeout is None else stop_timeout,
             image=raw["Config"].get("Image") or "",
             manifest=_manifest(raw.get("ImageManifestDescriptor") or {}),
         )
@@ -140,6 +146,12 @@ class NetworkInfo:
 def normalize_image_id(image_id: str) -> str:
     """Add the `sha256:` prefix that Podman omits."""
     return image_id if not image_id or ":" in image_id else f"sha256:{image_id}"
+
+
+def _restart_policy(policy: Mapping[str, Any]) -> str:
+    name: str = policy.get("Name") or "no"
+    limit = policy.get("MaximumRetryCount")
+    return f"{name}:{limit}" if limit and name == "on-failure" else name
 
 
 def _manifest(descriptor: Mapping[str, Any]) -> tuple[str, str] | None:

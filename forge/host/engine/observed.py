@@ -56,7 +56,7 @@ def infer_podman_status(container: ContainerInfo, now: float) -> ContainerInfo:
     """Podman has no `restarting` status, and may report `created` for a container that has run."""
     if container.status not in ("exited", "created") or container.started_at is None:
         return container
-    policy = container.restart_policy
+    policy = container.restart_policy.partition(":")[0]
     will_restart = policy != "no" and (policy != "on-failure" or bool(container.state.exit_code))
     is_recent = now - (container.finished_at or 0.0) < _PODMAN_RESTART_S
     restarting = will_restart and is_recent and not container.stopped_by_user

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from ipaddress import ip_address
 
 from forge.host.engine.client import Engine
-from forge.host.engine.labels import key_of, owner_of
+from forge.host.engine.labels import compose_project, key_of, owner_of
 from forge.host.engine.models import ContainerInfo
 from forge.host.system import host_network
 from forge.plan.interfaces.host import PortHolder
@@ -53,5 +53,8 @@ def _holder(engine: Engine, running: Collection[ContainerInfo], bind: str, port:
     for container in running:
         if any(p.host == port and binds_overlap(bind, p.bind) for p in container.ports):
             labels = container.labels
-            return PortHolder(bind, port, f"container {container.name}", owner_of(labels), key_of(labels))
+            holder = f"container {container.name}"
+            if project := compose_project(labels):
+                holder += f" of your Compose project {project} (`docker compose -p {project} stop` frees it)"
+            return PortHolder(bind, port, holder, owner_of(labels), key_of(labels))
     return None if engine.remote_host else host_network.port_holder(bind, port)

@@ -105,8 +105,10 @@ def _part_name(whole: str, path: str) -> str:
 
 
 def for_image(engine: Engine, service: ServiceResource, owner: Owner) -> Iterator[Mount]:
-    """Provide a mount for each path that the image declares and the service does not mount itself."""
-    declared = set(map(_normal, engine.image_volumes(service.image)))
+    """Provide a mount for each anonymous volume, and each of the image that the service does not mount."""
+    anonymous = set(map(_normal, service.anonymous_volumes))
+    in_memory = {_normal(entry.partition(":")[0]) for entry in service.tmpfs}
+    declared = anonymous | set(map(_normal, engine.image_volumes(service.image))) - in_memory
     mounts = {_normal(mount.target): mount for mount in service.mounts}
     for target in sorted(declared - mounts.keys()):
         key = image_volume_key(service.name, target)
@@ -123,6 +125,8 @@ def for_image(engine: Engine, service: ServiceResource, owner: Owner) -> Iterato
             yield Mount(ensure(engine, key, own_name, owner), target, volume=True)
         elif outer.volume:
             yield Mount(_ensure_part(engine, outer.source, path, owner), target, volume=True)
+        elif target in anonymous or service.compose_defaults:  # hiding is the purpose, as with node_modules
+            yield Mount(ensure(engine, key, own_name, owner), target, volume=True)
         else:
             yield Mount(posixpath.join(outer.source, path), target, create=True)
 

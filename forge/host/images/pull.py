@@ -36,7 +36,7 @@ def ensure_image(engine: Engine, image: ImageResource, progress: Progress, cance
             engine, reference, "it is not on this machine, and its pull policy forbids pulling"
         )
     progress("pulling")
-    failure = _pull(engine, reference, progress, cancel)
+    failure = _pull(engine, reference, image.platform, progress, cancel)
     if cancel.is_set():
         raise Interrupted("FG0308", f"the pull of {reference!r} was interrupted", signal_number=2)
     if failure:
@@ -88,15 +88,16 @@ class PullProgress:
                 self._progress(line)
 
 
-def _pull(engine: Engine, reference: str, progress: Progress, cancel: Cancel) -> str:
+def _pull(engine: Engine, reference: str, platform: str | None, progress: Progress, cancel: Cancel) -> str:
     """Return the engine's error message, or an empty string."""
-    if not engine.is_podman and engine.endpoint.startswith("unix://"):
+    if platform is None and not engine.is_podman and engine.endpoint.startswith("unix://"):
         failure = asyncio.run(_pull_until_cancelled(engine.endpoint, reference, progress, cancel))
         if not any(text in failure.lower() for text in _NEEDS_LOGIN):
             return failure
         progress("pulling with the docker command's login")
+    flags = [f"--platform={platform}"] if platform else []
     # Podman would ask which registry a short name means.
-    with command.start(engine.argv("pull", "--quiet", "--", qualify(reference))) as running:
+    with command.start(engine.argv("pull", "--quiet", *flags, "--", qualify(reference))) as running:
         output = running.output(cancel)
     return (EngineError(output.err).reason or f"exit code {output.code}") if output.code else ""
 

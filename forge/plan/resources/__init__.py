@@ -31,6 +31,7 @@ from forge.plan.resources.networks import (
     ServiceTarget,
 )
 from forge.plan.resources.services import (
+    CopiedFile,
     DiskResource,
     HealthCheck,
     Mount,
@@ -48,6 +49,7 @@ __all__ = [
     "BalancerResource",
     "BuildRecipe",
     "ClusterResource",
+    "CopiedFile",
     "DiskResource",
     "Driver",
     "FlatMember",

@@ -78,6 +78,7 @@ class ImageResource:
     pull: PullPolicy = PullPolicy.MISSING
     process: tuple[str, ...] | None = None
     build: BuildRecipe | None = None
+    platform: str | None = field(default=None, metadata=HASHED_IF_SET)
 
 
 @dataclass(frozen=True, slots=True)

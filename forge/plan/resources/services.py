@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from forge.plan.resources.fields import HASHED_IF_SET, Secret
+from forge.plan.resources.fields import HASHED_IF_SET, NOT_HASHED, Secret
 from forge.plan.resources.images import (
     PullPolicy,
 )
@@ -53,6 +53,7 @@ class Mount:
 
     create: a missing source is created as a directory. volume: the source is an engine volume.
     is_foreign: the source is outside the lab, such as a socket, so the image's user is kept.
+    engine_creates: the engine creates a missing source, for root. options: of `--volume`.
     """
 
     source: str
@@ -61,6 +62,19 @@ class Mount:
     create: bool = False
     volume: bool = False
     is_foreign: bool = False
+    engine_creates: bool = False
+    options: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class CopiedFile:
+    """A file that is copied into a container before it starts."""
+
+    target: str
+    content: Secret
+    mode: int
+    uid: int
+    gid: int
 
 
 class ProbeType(StrEnum):
@@ -94,7 +108,8 @@ class ServiceResource:
 
     container: its name on the engine. process: see `ImageResource`. network_name: set only for ENVIRONMENT.
     address: its lab network address, if attached; always set on embedded. inherit_host_group: add the state
-    directory's group to the process.
+    directory's group to the process. hostname: None for its name, which is not hashed, so that containers
+    of earlier releases stay. flags: further ones for `docker create`. peers: the lab's names and addresses.
     """
 
     name: str
@@ -116,6 +131,15 @@ class ServiceResource:
     user: str | None = field(default=None, metadata=HASHED_IF_SET)
     working_dir: str | None = field(default=None, metadata=HASHED_IF_SET)
     shm_bytes: int | None = field(default=None, metadata=HASHED_IF_SET)
+    hostname: str | None = field(default=None, metadata=HASHED_IF_SET)
+    aliases: tuple[str, ...] = field(default=(), metadata=HASHED_IF_SET)
+    max_restarts: int | None = field(default=None, metadata=HASHED_IF_SET)
+    tmpfs: tuple[str, ...] = field(default=(), metadata=HASHED_IF_SET)
+    anonymous_volumes: tuple[str, ...] = field(default=(), metadata=HASHED_IF_SET)
+    files: tuple[CopiedFile, ...] = field(default=(), metadata=HASHED_IF_SET)
+    flags: tuple[str, ...] = field(default=(), repr=False, metadata=HASHED_IF_SET)
+    compose_defaults: bool = field(default=False, metadata=HASHED_IF_SET)
+    peers: tuple[str, ...] = field(default=(), repr=False, compare=False, metadata=NOT_HASHED)
 
     @property
     def tcp_ports(self) -> tuple[PortBinding, ...]:

@@ -15,13 +15,17 @@ Path = tuple[str | int, ...]
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """A node's source range. The end position is exclusive. file: the included file, if it is in one."""
+    """A node's source range. The end position is exclusive. file: the included file, if it is in one.
+
+    is_compose: the value comes from Compose. It is plain text, and a path in it starts at forge.yaml.
+    """
 
     line: int
     column: int
     end_line: int
     end_column: int
     file: str = ""
+    is_compose: bool = False
 
 
 @dataclass(slots=True, eq=False)

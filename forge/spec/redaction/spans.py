@@ -11,7 +11,9 @@ from dataclasses import dataclass, field
 
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, Span, display_key
 
-SECRET_KEYS = frozenset({"values", "properties", "secrets", "inputs", "kindConfig", "lists"})
+SECRET_KEYS = frozenset(
+    {"values", "properties", "secrets", "inputs", "kindConfig", "lists", "files", "labels"}
+)
 """Keys whose nested values are masked. Nested keys stay visible."""
 
 SECRET_LISTS = frozenset({"env", "args", "command", "unless", "undo", "stdin", "data", "process", "password"})

@@ -8,6 +8,7 @@ from functools import reduce
 
 from forge.spec.parser.nodes import MapNode, Node, at, child
 from forge.spec.reuse.errors import Budget
+from forge.spec.reuse.kind_files import kind_config_paths
 from forge.spec.reuse.merge import Merger, entries_of, finish
 from forge.spec.reuse.paths import rebase
 from forge.spec.reuse.repeat import Repeater
@@ -17,7 +18,7 @@ _LISTS = ("spec", "lists")
 
 def uses_reuse(root: MapNode) -> bool:
     """Whether there is anything to expand."""
-    if "include" in root.entries or at(root, _LISTS):
+    if "include" in root.entries or at(root, _LISTS) or any(kind_config_paths(root)):
         return True
     return any(child(entry, "extends") or child(entry, "remove") for entry in entries_of(root))
 
@@ -32,7 +33,10 @@ def expand(roots: Sequence[MapNode]) -> Node:
     lists = [found for root in roots if (found := at(root, _LISTS))]
     merged = reduce(lambda base, over: merger.override(base, over, _LISTS), lists) if lists else None
     repeater = Repeater(merged and finish(merged, Budget()))
-    trees = [repeater.expand(_content(root, is_main=root is roots[-1]), {}) for root in roots]
+    trees: list[Node] = []
+    for root in roots:
+        content = _content(root, is_main=root is roots[-1])
+        trees.append(content if root.span.is_compose else repeater.expand(content, {}))
     whole = reduce(lambda base, over: merger.override(base, over, ()), trees)
     result = finish(merger.extend(whole), Budget())
     if any("/" in root.span.file for root in roots):

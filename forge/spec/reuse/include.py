@@ -1,6 +1,7 @@
-"""Find and parse the files of `include`.
+"""Find and parse the files of `include`, and those that `kindConfig` names.
 
-Each is named by its path from the directory of forge.yaml, whose own name is the empty string.
+Each is named by its path from the directory of forge.yaml, whose own name is the empty string. A Compose
+project counts as one file, with the name of its first.
 """
 
 from __future__ import annotations
@@ -8,12 +9,18 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
+from forge.spec.compose.project import ComposeFailed, ComposeReader, ComposeRequest
+from forge.spec.compose.sources import DEFAULT_FILES, OVERRIDE_FILES, is_compose_file
 from forge.spec.files import MAX_TEMPLATE_BYTES, Files, Found, escapes_root
-from forge.spec.parser.nodes import ListNode, MapNode, Node, ScalarNode, at
+from forge.spec.parser.nodes import ListNode, MapNode, Node, ScalarNode, Span, at, child, display_key
 from forge.spec.reuse.errors import Budget, ReuseError
+from forge.spec.reuse.kind_files import kind_config_paths
+from forge.spec.reuse.merge import finish
+from forge.spec.reuse.paths import rebase
 from forge.spec.source import Document
+from forge.spec.suggestions import did_you_mean
 
 MAX_FILES = 64
 """Included files in all, which also limits their nesting."""
@@ -21,42 +28,137 @@ MAX_FILES = 64
 Parse = Callable[[str, str], Document]
 """Parses a text, given the name of its file."""
 
-
-def documents(main: Document, file: str, files: Files, parse: Parse) -> dict[str, Document]:
-    """Return every file once, after those that it includes. Raises ReuseError.
-
-    Only the spec.root of *main* counts, so an included file cannot widen it.
-    """
-    node = at(main.root, ("spec", "root"))
-    root = node.text if isinstance(node, ScalarNode) and re.fullmatch(r"(\.\./)*\.\./?", node.text) else "."
-    reader = _Reader(file, root, files, parse)
-    reader.visit(main, ("",))
-    return reader.found
+_PROJECT_KEYS = ("path", "profiles", "envFile")
+_HELP = "write a list of relative paths, such as include: [services.yaml]"
 
 
 @dataclass(slots=True)
-class _Reader:
+class IncludeReader:
+    """Reads the files of one lab. file: the name of *main* in messages. Raises ReuseError or ConfigErrors."""
+
+    main: Document
     file: str
-    root: str
     files: Files
     parse: Parse
+    read_compose: ComposeReader | None = None
     found: dict[str, Document] = field(default_factory=dict)
     budget: Budget = field(default_factory=Budget)
 
-    def visit(self, document: Document, chain: tuple[str, ...]) -> None:
+    @property
+    def root(self) -> str:
+        """Only the spec.root of the main file counts, so an included file cannot widen it."""
+        node = at(self.main.root, ("spec", "root"))
+        return (
+            node.text if isinstance(node, ScalarNode) and re.fullmatch(r"(\.\./)*\.\./?", node.text) else "."
+        )
+
+    def documents(self) -> dict[str, Document]:
+        """Return every file once, after those that it includes."""
+        self._visit(self.main, ("",))
+        return self.found
+
+    def inline_kind_configs(self, expanded: Node) -> dict[str, Document]:
+        """Replace each path under `kindConfig` by the content of its file. Returns those files."""
+        documents = {}
+        for cluster, path in kind_config_paths(expanded):
+            if re.search(r"^/|\n|\$\{env:", path.text):
+                help_ = "write the configuration as a mapping, or name a file such as kind.yaml"
+                raise ReuseError("FG0150", "expected a relative path without inputs", path.span, help_)
+            name = self._name(path)
+            documents[name] = self.parse(self._read(name, path), name)
+            cluster.entries["kindConfig"] = finish(documents[name].root, self.budget)
+            rebase(cluster.entries["kindConfig"], (), ("kindConfig",))
+        return documents
+
+    def _visit(self, document: Document, chain: tuple[str, ...]) -> None:
         """Visit the last file of *chain*, in which each file includes the next."""
         self.budget.spend(document.root.span, document.root.weight)
-        for entry in _entries(document.root.entries.get("include")):
+        entries = _entries(document.root.entries.get("include"))
+        for entry in entries:
+            if len(self.found) + len(chain) > MAX_FILES:
+                raise ReuseError("FG0155", f"more than {MAX_FILES} files are included", entry.span)
+            if isinstance(entry, MapNode):
+                self._add_project(self._long_request(entry), entry.span)
+                continue
             name = self._name(entry)
             if name in chain:
                 cycle = (one or posixpath.basename(self.file) for one in (*chain[chain.index(name) :], name))
                 message = f"these files include each other: {' -> '.join(cycle)}"
                 raise ReuseError("FG0151", message, entry.span, "move what they share to a file of its own")
-            if name not in self.found:
-                if len(self.found) + len(chain) > MAX_FILES:
-                    raise ReuseError("FG0155", f"more than {MAX_FILES} files are included", entry.span)
-                self.visit(self.parse(self._read(name, entry), name), (*chain, name))
+            if name in self.found:
+                continue
+            text = self._read(name, entry)
+            if not is_compose_file(name, text):
+                self._visit(self.parse(text, name), (*chain, name))
+                continue
+            siblings = self._compose_files(entries, posixpath.dirname(name))
+            if name == siblings[0]:
+                self._add_project(ComposeRequest(self._with_override(siblings)), entry.span)
         self.found[chain[-1]] = document
+
+    def _compose_files(self, entries: list[ScalarNode | MapNode], folder: str) -> tuple[str, ...]:
+        """Return the Compose files of one folder, which are one project, as with `-f a -f b`."""
+        names = []
+        for entry in entries:
+            if not isinstance(entry, ScalarNode):
+                continue
+            name = self._name(entry)
+            if name and posixpath.dirname(name) == folder and is_compose_file(name, self._read(name, entry)):
+                names.append(name)
+        return tuple(dict.fromkeys(names))
+
+    def _with_override(self, names: tuple[str, ...]) -> tuple[str, ...]:
+        """Add the override file that a plain `docker compose up` would read."""
+        folder, first = posixpath.split(names[0])
+        if len(names) == 1 and first in DEFAULT_FILES:
+            for override in OVERRIDE_FILES:
+                name = posixpath.join(folder, override)
+                self.files.read(name, self.root)  # so that `--watch` notices a new one
+                if self.files.find(name, self.root) is not Found.MISSING:
+                    return (*names, name)
+        return names
+
+    def _long_request(self, entry: MapNode) -> ComposeRequest:
+        for key, span in entry.keys.items():
+            if key not in _PROJECT_KEYS:
+                message = f'unknown key "{display_key(key)}" in include'
+                raise ReuseError("FG0150", message, span, did_you_mean(key, _PROJECT_KEYS))
+        request = ComposeRequest(
+            files=self._existing(child(entry, "path")),
+            profiles=tuple(map(_profile, _one_or_more(child(entry, "profiles")))),
+            env_files=self._existing(child(entry, "envFile")),
+        )
+        if not request.files:
+            raise ReuseError("FG0150", "expected a relative path", entry.span, _HELP)
+        if isinstance(child(entry, "path"), ListNode):
+            return request
+        return replace(request, files=self._with_override(request.files))
+
+    def _existing(self, paths: Node | None) -> tuple[str, ...]:
+        names = []
+        for path in map(_path, _one_or_more(paths)):
+            names.append(self._name(path))
+            self._read(names[-1], path)
+        return tuple(names)
+
+    def _add_project(self, request: ComposeRequest, span: Span) -> None:
+        from forge.spec.compose.document import compose_document
+
+        if self.read_compose is None:
+            raise ReuseError("FG0156", "a Compose file cannot be read here", span, "use forge.api.open_lab")
+        try:
+            project = self.read_compose(request)
+        except ComposeFailed as error:
+            raise ReuseError("FG0156", error.message, span, error.help) from None
+        texts = {name: self.files.read(name, self.root) or "" for name in request.files}
+        document = compose_document(project, texts, self.file, self.files)
+        for name, earlier in self.found.items():
+            shared = _entry_names(earlier) & _entry_names(document)
+            if shared and earlier.root.span.is_compose:
+                message = f"the Compose projects {name} and {request.files[0]} both have {min(shared)}"
+                help_ = "rename one, or merge the files: include: [{path: [FIRST, SECOND]}]"
+                raise ReuseError("FG0115", message, span, help_)
+        self.found[request.files[0]] = document
 
     def _name(self, entry: ScalarNode) -> str:
         folder, own = posixpath.split(self.file)
@@ -87,17 +189,39 @@ class _Reader:
         raise ReuseError("FG0150", f'the included file "{entry.text}" {why}', entry.span, help_)
 
 
-def _entries(include: Node | None) -> list[ScalarNode]:
+def _entries(include: Node | None) -> list[ScalarNode | MapNode]:
     if include is None:
         return []
-    help_ = "write a list of relative paths, such as include: [services.yaml]"
     if not isinstance(include, ListNode):
-        raise ReuseError("FG0150", "include must be a list", include.span, help_)
-    paths = []
-    for entry in include.items:
-        if isinstance(entry, (ListNode, MapNode)) or not entry.value or entry.text.startswith("/"):
-            raise ReuseError("FG0150", "expected a relative path", entry.span, help_)
-        if re.search(r"\$\{env:|\{\{|://", entry.text):
-            raise ReuseError("FG0150", "include takes no inputs, templates or URLs", entry.span, help_)
-        paths.append(entry)
-    return paths
+        raise ReuseError("FG0150", "include must be a list", include.span, _HELP)
+    return [entry if isinstance(entry, MapNode) else _path(entry) for entry in include.items]
+
+
+def _path(entry: Node) -> ScalarNode:
+    if isinstance(entry, (ListNode, MapNode)) or not entry.value or entry.text.startswith("/"):
+        raise ReuseError("FG0150", "expected a relative path", entry.span, _HELP)
+    if re.search(r"\$\{env:|\{\{|://", entry.text):
+        raise ReuseError("FG0150", "include takes no inputs, templates or URLs", entry.span, _HELP)
+    return entry
+
+
+def _profile(entry: Node) -> str:
+    if not isinstance(entry, ScalarNode) or not re.fullmatch(r"\*|\w[\w.-]*", entry.text):
+        help_ = "write profiles: [debug], or set COMPOSE_PROFILES"
+        raise ReuseError("FG0150", "expected the name of a profile", entry.span, help_)
+    return entry.text
+
+
+def _one_or_more(node: Node | None) -> list[Node]:
+    if node is None:
+        return []
+    return node.items if isinstance(node, ListNode) else [node]
+
+
+def _entry_names(document: Document) -> set[str]:
+    names = set()
+    for section in ("services", "volumes"):
+        for entry in _one_or_more(at(document.root, ("spec", section))):
+            if isinstance(name := child(entry, "name"), ScalarNode):
+                names.add(f"{section}.{name.text}")
+    return names

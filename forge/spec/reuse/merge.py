@@ -141,7 +141,7 @@ def finish(node: Node, budget: Budget) -> Node:
         return MapNode(node.span, kept, dict(node.keys), node.lost)
     if isinstance(node, ListNode):
         return ListNode(node.span, [finish(item, budget) for item in node.items if not is_inherited(item)])
-    return ScalarNode(node.span, node.value, node.plain, text=node.text)
+    return ScalarNode(node.span, node.value, node.plain, written=node.written, text=node.text)
 
 
 def _name(entry: Node) -> str:

@@ -40,7 +40,11 @@ def rebase(node: Node, types: tuple[Any, ...] = (Environment,), path: Path = ())
         inner = tuple(get_args(one)[0] for one in options if get_origin(one) is tuple)
         for index, item in enumerate(node.items):
             rebase(item, inner, (*path, index))
-    elif (folder := posixpath.dirname(node.span.file)) and isinstance(node.value, str):
+    elif (
+        (folder := posixpath.dirname(node.span.file))
+        and isinstance(node.value, str)
+        and not node.span.is_compose
+    ):
         file, colon, rest = node.value.partition(":") if Volume in options else (node.value, "", "")
         if _is_path(file, options, path) and not _is_fixed(file):
             moved = posixpath.normpath(posixpath.join(folder, file))

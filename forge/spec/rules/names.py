@@ -41,7 +41,10 @@ def _unique(source: Source, what: str, path: Path, names: Sequence[str]) -> Iter
         if name in first:
             line = source.line((*path, first[name], "name"))
             message = f'duplicate {what} name "{name}"; the first is in {line}'
-            yield source.problem("FG0115", message, (*path, index, "name"), help="give it another name")
+            help_ = "give it another name"
+            if source.is_from_compose((*path, index, "name")):
+                help_ += "; in a lab, names are in lower case, with a hyphen for each _ and dot"
+            yield source.problem("FG0115", message, (*path, index, "name"), help=help_)
         first.setdefault(name, index)
 
 

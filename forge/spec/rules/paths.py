@@ -24,12 +24,16 @@ _TEMPLATE = re.compile(r"\{\{.*?\}\}")
 
 @dataclass(frozen=True, slots=True)
 class PathReference:
-    """A path in forge.yaml. made: the lab writes it. text: it must be a file, not a directory."""
+    """A path in forge.yaml. made: the lab writes it. text: it must be a file, not a directory.
+
+    is_created: the engine makes it a directory if it is missing.
+    """
 
     at: Path
     path: str
     made: bool = False
     text: bool = False
+    is_created: bool = False
 
     @property
     def is_plain(self) -> bool:
@@ -48,6 +52,8 @@ def paths_stay_inside(environment: Environment, source: Source, files: Files) ->
     for used in used_paths(environment):
         if escapes_root(_TEMPLATE.sub("x", used.path), root):
             help_ = "move it inside, or set spec.root to a parent directory"
+            if source.is_from_compose(used.at):
+                help_ = f"allow a parent directory in {main}, as in spec: {{root: ..}}"
             yield source.problem("FG0112", f"the path is outside {where}", used.at, help=help_)
         elif used.is_plain and files.find(used.path, root) is Found.OUTSIDE:
             message = f"a symbolic link on this path points outside {where}"
@@ -66,7 +72,9 @@ def files_exist(environment: Environment, source: Source, files: Files) -> Itera
         if found is Found.MISSING:
             message = f'"{used.path}" does not exist'
             help_ = "create it before `up`, or correct the path"
-            if source.place(used.at).file != source.file:
+            if used.is_created:
+                message += ", so the engine will create it as a directory"
+            if source.place(used.at).file != source.file and not source.is_from_compose(used.at):
                 help_ += "; it starts at the included file"
             yield source.warning("FG0140", message, used.at, help=help_)
         elif used.text and found is Found.DIRECTORY:
@@ -105,7 +113,8 @@ def used_paths(environment: Environment) -> Iterator[PathReference]:
 def _service_paths(service: Service, path: Path) -> Iterator[PathReference]:
     for index, file in service.bind_sources.items():
         if not file.startswith("/"):
-            yield PathReference((*path, "volumes", index, "source"), file)
+            is_created = service.volumes[index].create_source
+            yield PathReference((*path, "volumes", index, "source"), file, is_created=is_created)
     for index, file in enumerate(service.env_file):
         yield PathReference((*path, "envFile", index), file, text=True)
 

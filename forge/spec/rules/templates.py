@@ -54,7 +54,7 @@ def templates_are_in_rendered_fields(environment: Environment, source: Source) -
     help_ = "templates are rendered in steps, in args and env of services, and in sans of leaves"
     names = dict(certificate_names(environment))
     for path, text in _unrendered(environment):
-        if "{{" in text and "}}" in text and path not in names:
+        if "{{" in text and "}}" in text and path not in names and not source.is_from_compose(path):
             yield source.problem("FG0130", "this field does not support templates", path, help=help_)
 
 
@@ -63,7 +63,12 @@ def _unrendered(environment: Environment) -> Iterator[tuple[Path, str]]:
         yield from texts(getattr(environment.spec, name), ("spec", name))
     for index, service in enumerate(environment.spec.services):
         for path, text in texts(service, ("spec", "services", index)):
-            if path[3] not in ("env", "args"):
+            if path[3] not in (
+                "env",
+                "args",
+                "files",
+                "labels",
+            ):  # the last two often hold other tools' templates
                 yield path, text
     for path, step in all_steps(environment):
         rendered = {to_camel(name) for name in (*type(step).TEMPLATED, "when", "steps")}

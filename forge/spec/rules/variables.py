@@ -65,5 +65,5 @@ def _scalars(node: Node | None, path: Path) -> Iterator[tuple[Path, ScalarNode]]
     elif isinstance(node, ListNode):
         for index, item in enumerate(node.items):
             yield from _scalars(item, (*path, index))
-    elif node is not None:
+    elif node is not None and not node.span.is_compose:
         yield path, node

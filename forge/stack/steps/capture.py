@@ -39,8 +39,8 @@ class CaptureStep(WaitingStep):
     namespace: Label | None = Field(default=None, description="Namespace.")
     jsonpath: NonBlank = Field(description="JSONPath of the value, such as {.status.x}.")
     key: NonBlank = Field(description="Name of the value, without dots; for-each items may be part of it.")
-    timeout: Duration = Field(description="How long to wait for a value that is not empty.")
-    interval: Duration = Field(description="Polling interval.")
+    timeout: Duration = Field(default="5m", description="How long to wait for a value that is not empty.")
+    interval: Duration = Field(default="1s", description="Polling interval.")
     secret: Flag = Field(
         default=False,
         exclude_if=not_,

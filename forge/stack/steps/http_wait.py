@@ -28,7 +28,7 @@ class HttpWaitStep(WaitingStep):
     )
     contains: Text | None = Field(default=None, description="Text that the body must contain.")
     ca: RelativePath | None = Field(default=None, description="CA certificate to trust.")
-    timeout: Duration = Field(description="How long to wait.")
+    timeout: Duration = Field(default="5m", description="How long to wait.")
     interval: Duration = Field(default="1s", description="Polling interval.")
 
     def inputs(self) -> Iterable[StepInput]:

@@ -38,7 +38,7 @@ class WaitStep(WaitingStep):
     condition: NonBlank = Field(
         description="A condition such as available, or exists, deleted, or jsonpath={...}=value."
     )
-    timeout: Duration = Field(description="How long to wait.")
+    timeout: Duration = Field(default="5m", description="How long to wait.")
     namespace: Label | None = Field(default=None, description="Namespace.")
 
     @model_validator(mode="after")

@@ -1,0 +1,196 @@
+"""Read a Compose project with `docker compose config`, which needs no engine.
+
+python-on-whales supplies the flags. Its own `config` takes no environment, stdin or timeout, and drops
+Compose's warnings, so the command runs here.
+"""
+
+from __future__ import annotations
+
+import io
+import json
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import lru_cache
+from pathlib import Path
+from typing import Any
+
+from dotenv.parser import parse_stream
+from python_on_whales import DockerClient
+
+from forge.spec.compose import sources
+from forge.spec.compose.project import ComposeFailed, ComposeRequest, Project
+from forge.spec.files import MAX_TEMPLATE_BYTES
+from forge.spec.redaction.origins import KnownValues
+
+_TIMEOUT_S = 60.0
+_VARIABLES = "x-forge-variables"
+"""An extension that Forge adds to the project, so that Compose also reports the variables' values."""
+_UNSET = re.compile(r'The \\?"(\w+)\\?" variable is not set')
+_LOG_LINE = re.compile(r'time="[^"]*" level=(warning|info)|WARN\[')
+_QUOTED_LINE = re.compile(
+    r"(in variable name|unterminated quoted value|[Ii]nvalid template:|with another \$\.).*"
+)
+"""After these words, Compose quotes a line that may hold a secret."""
+
+
+def read_project(
+    request: ComposeRequest, folder: Path, environ: Mapping[str, str], on_read: Callable[[Path], None]
+) -> Project:
+    """Run Compose for the lab in *folder*. on_read: called with each file first. Raises ComposeFailed."""
+    files = [Path(os.path.normpath(folder / name)) for name in request.files]
+    env_files = [folder / name for name in request.env_files]
+    inputs = _Inputs(on_read)
+    for file in files:
+        inputs.add_compose_file(file, files[0].parent)
+    for file in env_files:
+        inputs.add_env_file(file)
+
+    client = DockerClient(
+        client_call=[_any_client()],
+        compose_files=[*files, "-"],
+        compose_profiles=list(request.profiles),
+        compose_env_files=[*env_files],
+    )
+    flags = tuple(map(str, client.docker_compose_cmd[2:]))
+    extension = json.dumps({_VARIABLES: {name: f"${{{name}-}}" for name in sorted(inputs.variables)}})
+    # $PWD must not depend on the directory from which Forge was started.
+    variables = tuple({**environ, "PWD": str(files[0].parent)}.items())
+    run = _config if inputs.is_complete else _config.__wrapped__
+    try:
+        output, log = run(flags, extension, variables, tuple(inputs.texts.items()))
+        model = _unescaped(json.loads(output))
+    except subprocess.CalledProcessError as error:
+        message = f"Compose cannot read {', '.join(request.files)}: {_reason(error.stderr, inputs, environ)}"
+        raise ComposeFailed(message, "correct it until `docker compose config` passes") from None
+    except subprocess.TimeoutExpired:
+        message = f"Compose did not answer within {_TIMEOUT_S:g} s"
+        raise ComposeFailed(message, "try `docker compose config`") from None
+    except (OSError, ValueError) as error:
+        raise ComposeFailed(
+            f"Compose gave no usable answer: {error}", "try `docker compose config`"
+        ) from None
+
+    project = Project(model, str(files[0].parent), str(folder), model.get(_VARIABLES) or {})
+    for name in sorted(set(_UNSET.findall(log))):
+        message = f"the variable {name} is not set, so Compose reads it as empty"
+        project.warn((), message, "export it, set it in .env, or pass it with --set")
+    return project
+
+
+@dataclass(slots=True, repr=False)
+class _Inputs:
+    """The files and variables that Compose will read. is_complete: no path depends on a variable."""
+
+    on_read: Callable[[Path], None]
+    texts: dict[Path, str | None] = field(default_factory=dict)
+    variables: set[str] = field(default_factory=lambda: {"COMPOSE_PROFILES"})
+    assignments: list[tuple[str, str]] = field(default_factory=list)
+    is_complete: bool = True
+
+    def add_compose_file(self, file: Path, folder: Path) -> None:
+        if file in self.texts:
+            return
+        self.add_env_file(folder / ".env")
+        root = sources.outline(self._read(file))
+        if root is None:
+            self.is_complete = False
+            return
+        self.variables.update(sources.secret_variables(root))
+        for name in sources.env_files(root):
+            self.add_env_file(folder / name)
+        for name in sources.compose_files(root):
+            other = Path(os.path.normpath(folder / name))
+            self.add_compose_file(other, other.parent)
+
+    def add_env_file(self, file: Path) -> None:
+        if file in self.texts:
+            return
+        for binding in parse_stream(io.StringIO(self._read(file))):
+            if binding.key and binding.value:
+                self.assignments.append((binding.key, binding.value))
+
+    def _read(self, file: Path) -> str:
+        if re.search("[$~]", str(file)):
+            self.is_complete = False
+        self.on_read(file)
+        text = None
+        with suppress(OSError, ValueError):  # Compose reports a file that it needs
+            if file.is_file():
+                with file.open(encoding="utf-8-sig", errors="replace") as stream:
+                    text = stream.read(MAX_TEMPLATE_BYTES)
+        self.texts[file] = text
+        self.variables |= sources.variable_names(text or "")
+        return text or ""
+
+
+@lru_cache(maxsize=8)
+def _config(
+    flags: tuple[str, ...], stdin: str, variables: tuple[tuple[str, str], ...], _texts: object
+) -> tuple[str, str]:
+    """Return Compose's output and log. A command or a test loads its lab often, so equal inputs run once."""
+    environ = dict(variables)
+
+    def run(argv: Sequence[str]) -> subprocess.CompletedProcess[str]:
+        return subprocess.run(
+            argv,
+            input=stdin,
+            env=environ,
+            cwd=environ["PWD"],
+            capture_output=True,
+            encoding="utf-8",
+            errors="replace",
+            timeout=_TIMEOUT_S,
+            check=False,
+        )
+
+    for program in (("docker", "compose"), ("docker-compose",)):
+        if shutil.which(program[0]) is None:
+            continue
+        done = run([*program, *flags, "config", "--format", "json"])
+        if done.returncode == 0:
+            return done.stdout, done.stderr
+        version = run([*program, "version", "--short"])
+        if version.returncode == 0 and not version.stdout.startswith("1."):
+            done.check_returncode()
+    raise _not_installed()
+
+
+def _any_client() -> str:
+    """python-on-whales builds flags only for a program that exists."""
+    program = shutil.which("docker") or shutil.which("docker-compose")
+    if program is None:
+        raise _not_installed()
+    return program
+
+
+def _not_installed() -> ComposeFailed:
+    message = "Forge reads Compose files with Docker Compose 2 or later, which is not installed"
+    return ComposeFailed(message, "install the `docker compose` plugin, or put docker-compose on PATH")
+
+
+def _unescaped(value: Any) -> Any:
+    """Compose doubles each `$`, so that its output is a Compose file again."""
+    if isinstance(value, dict):
+        return {_unescaped(key): _unescaped(inner) for key, inner in value.items()}
+    if isinstance(value, list):
+        return [_unescaped(item) for item in value]
+    return value.replace("$$", "$") if isinstance(value, str) else value
+
+
+def _reason(log: str, inputs: _Inputs, environ: Mapping[str, str]) -> str:
+    """Return Compose's error on one line, without the values of variables."""
+    known = KnownValues()
+    for name, value in (*environ.items(), *inputs.assignments):
+        if value and name in inputs.variables and name not in ("PWD", "HOME"):
+            known.add(name, value)
+    lines = known.redactor().text(log, patterns=False).splitlines()
+    reason = " ".join(line.strip() for line in lines if line.strip() and not _LOG_LINE.match(line))
+    reason = _QUOTED_LINE.sub(r"\1 ***", reason)
+    if unset := sorted(set(_UNSET.findall(log))):
+        reason += f" (not set: {', '.join(unset)})"
+    return reason

@@ -1,0 +1,45 @@
+"""Decide whether a container runs as Forge's user instead of its image's."""
+
+from __future__ import annotations
+
+import os
+import stat
+from itertools import chain
+from pathlib import Path
+
+from forge.plan.resources import ServiceResource
+
+
+def changed_user(service: ServiceResource) -> str | None:
+    """Return this user's `uid:gid` if Forge makes it the service's, although forge.yaml names no user."""
+    if service.user is not None:
+        return None
+    is_changed = needs_host_user(service) if os.geteuid() else mounts_state(service)
+    return f"{os.geteuid()}:{os.getegid()}" if is_changed else None
+
+
+def mounts_state(service: ServiceResource) -> bool:
+    """Whether the service mounts state files that only their owner can read."""
+    return any(mount.create for mount in service.mounts) and not service.inherit_host_group
+
+
+def needs_host_user(service: ServiceResource) -> bool:
+    """Whether the image's user could not read the mounted files, or would write some that we do not own."""
+    if service.compose_defaults:
+        return mounts_state(service)
+    binds = [mount for mount in service.mounts if not mount.volume and not mount.is_foreign]
+    return service.inherit_host_group or any(
+        mount.create or not mount.read_only or not _is_public(Path(mount.source)) for mount in binds
+    )
+
+
+def _is_public(source: Path) -> bool:
+    """Whether every user can read a file or a whole directory."""
+    try:
+        for path in chain([source], source.rglob("*")):
+            wanted = stat.S_IROTH | stat.S_IXOTH if path.is_dir() else stat.S_IROTH
+            if path.stat().st_mode & wanted != wanted:
+                return False
+    except OSError:
+        return False
+    return True

@@ -1,0 +1,126 @@
+"""Present a Compose project as an included file, whose nodes point at the lines of the Compose files."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from forge.errors import Place
+from forge.spec.compose.images import images
+from forge.spec.compose.keys import RENAMED, refuse_unknown_keys
+from forge.spec.compose.mounts import named_volume
+from forge.spec.compose.networks import lab_subnet
+from forge.spec.compose.project import Fields, Project
+from forge.spec.compose.services import service_entries
+from forge.spec.compose.sources import outline
+from forge.spec.files import Files
+from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, Span
+from forge.spec.problems import ConfigErrors, Problem
+from forge.spec.redaction.values import is_secret_name
+from forge.spec.source import Document, file_name
+
+_COMPOSE_KEYS = {
+    **{field: key for key, field in RENAMED.items() if "." not in key},
+    "address": "networks",
+    "args": "command",
+    "dependsOn": "depends_on",
+    "env": "environment",
+    "extraHosts": "extra_hosts",
+    "healthCheck": "healthcheck",
+}
+_PUBLIC_VARIABLES = ("PWD", "HOME", "COMPOSE_PROJECT_NAME")
+"""Their values are part of the paths and names that Forge prints."""
+_SHORT = 6
+"""A shorter value would match unrelated text, so it is masked only if its name suggests a secret."""
+
+
+def compose_document(project: Project, texts: Mapping[str, str], main: str, files: Files) -> Document:
+    """Translate a project. texts: its files, by name. main: forge.yaml. Raises ConfigErrors."""
+    variables = {name: value for name, value in project.variables.items() if name not in _PUBLIC_VARIABLES}
+    builder = _NodeBuilder(texts, variables)
+    refuse_unknown_keys(project)
+    if not project.section("services"):
+        help_ = "if all have profiles, include it as {path: FILE, profiles: [NAME]}"
+        project.warn(("services",), "the Compose file has no active service", help_)
+
+    services: list[Node] = []
+    for name in project.section("services"):
+        for entry in service_entries(name, project, files):
+            services.append(builder.entry(entry, ("services", name)))
+    volumes: list[Node] = []
+    for name in project.section("volumes"):
+        volumes.append(builder.entry(named_volume(name, project), ("volumes", name)))
+    built: list[Node] = [builder.entry(image, ("services", name)) for name, image in images(project).items()]
+
+    top = builder.span(())
+    spec = MapNode(top)
+    for section, entries in (("services", services), ("volumes", volumes), ("images", built)):
+        if entries:
+            spec.keys[section] = top
+            spec.entries[section] = ListNode(top, entries)
+    if subnet := lab_subnet(project):
+        spec.entries["network"] = builder.entry({"subnet": subnet}, ("networks",))
+
+    problems = []
+    for found in project.findings:
+        span = builder.span(found.path)
+        place = Place(file_name(main, span.file), span.line, span.column)
+        problems.append(Problem(found.code, found.severity, found.message, place, help=found.help))
+    if any(problem.is_error for problem in problems):
+        raise ConfigErrors(main, problems)
+    return Document(
+        "".join(texts.values()), MapNode(top, {"spec": spec}, {"spec": top}), tuple(problems), variables
+    )
+
+
+def _is_hidden(name: str, value: str) -> bool:
+    """Whether `config show` prints the variable instead of its value."""
+    return len(value) >= (1 if is_secret_name(name) else _SHORT)
+
+
+class _NodeBuilder:
+    """Makes the nodes of translated values."""
+
+    def __init__(self, texts: Mapping[str, str], variables: Mapping[str, str]) -> None:
+        self._outlines = {name: outline(text, name) for name, text in texts.items()}
+        self._hidden = {value: name for name, value in variables.items() if _is_hidden(name, value)}
+        self._hidden_pattern = "|".join(map(re.escape, sorted(self._hidden, key=len, reverse=True)))
+
+    def span(self, path: Path) -> Span:
+        """Find a path of Compose's model, or its nearest ancestor, in the last file that has it."""
+        best = Span(1, 1, 1, 1, next(iter(self._outlines)))
+        best_depth = 0
+        for root in self._outlines.values():
+            node = root
+            for depth, key in enumerate(map(str, path)):
+                if not isinstance(node, MapNode) or key not in node.entries:
+                    break
+                if depth >= best_depth:
+                    best = node.keys.get(key, node.span)
+                    best_depth = depth
+                node = node.entries[key]
+        return replace(best, is_compose=True)
+
+    def entry(self, fields: Fields, path: Path) -> MapNode:
+        node = MapNode(self.span(path))
+        for field, value in fields.items():
+            span = self.span((*path, _COMPOSE_KEYS.get(field, field)))
+            node.keys[field] = span
+            node.entries[field] = self._node(value, span, is_name=field == "name")
+        return node
+
+    def _node(self, value: Any, span: Span, *, is_name: bool = False) -> Node:
+        if isinstance(value, dict):
+            entries = {key: self._node(inner, span) for key, inner in value.items()}
+            return MapNode(span, entries, dict.fromkeys(value, span))
+        if isinstance(value, list):
+            return ListNode(span, [self._node(item, span) for item in value])
+        if not isinstance(value, str):
+            return ScalarNode(span, value, text=json.dumps(value))
+        written = None
+        if self._hidden and not is_name:
+            written = re.sub(self._hidden_pattern, lambda found: f"${{{self._hidden[found[0]]}}}", value)
+        return ScalarNode(span, value, plain=False, written=written, text=value)

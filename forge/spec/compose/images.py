@@ -1,0 +1,62 @@
+"""The images of a Compose project: their builds, platforms and pull policies."""
+
+from __future__ import annotations
+
+import posixpath
+
+from forge.spec.compose.project import Fields, Project, lab_name
+
+_PULLS_IF_MISSING = ("missing", "if_not_present", "build")
+
+
+def image_name(name: str, project: Project) -> str:
+    """Return a service's image. An unnamed build gets a tag that Compose's own build does not have."""
+    declared: str | None = project.section("services")[name].get("image")
+    return declared or f"{lab_name(project.model['name'])}-{lab_name(name)}:forge"
+
+
+def images(project: Project) -> dict[str, Fields]:
+    """Return the entries of spec.images, each under the first service that needs it."""
+    entries: dict[str, Fields] = {}
+    first_users: dict[str, str] = {}
+    for name in project.section("services"):
+        reference = image_name(name, project)
+        for key, value in _settings(name, project).items():
+            first_user = first_users.setdefault(reference, name)
+            entry = entries.setdefault(first_user, {"name": reference})
+            if entry.setdefault(key, value) != value:
+                project.refuse(("services", name, key), f"{first_user} has the same image with another {key}")
+    return entries
+
+
+def _settings(name: str, project: Project) -> Fields:
+    service = project.section("services")[name]
+    settings: Fields = {}
+    if "build" in service:
+        settings["build"] = _build(name, project)
+    if "platform" in service:
+        settings["platform"] = service["platform"]
+    policy = service.get("pull_policy", "missing")
+    if policy == "never":
+        settings["pull"] = "never"
+    elif policy not in _PULLS_IF_MISSING:
+        message = f"pull_policy of {name} is {policy}, but Forge pulls only an image that is missing"
+        project.warn(("services", name, "pull_policy"), message, "update the image with `docker pull`")
+    return settings
+
+
+def _build(name: str, project: Project) -> Fields:
+    build = project.section("services")[name]["build"]
+    context = build["context"]
+    if not posixpath.isabs(context):
+        project.refuse(("services", name, "build", "context"), "it is not a local directory")
+        return {}
+    fields: Fields = {
+        "context": project.relative(context),
+        "file": project.relative(posixpath.join(context, build.get("dockerfile", "Dockerfile"))),
+    }
+    if "args" in build:
+        fields["args"] = {key: value for key, value in build["args"].items() if value is not None}
+    if "target" in build:
+        fields["target"] = build["target"]
+    return fields

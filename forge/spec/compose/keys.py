@@ -1,0 +1,140 @@
+"""What Forge does with each key of Compose's model. A key that is not listed here is refused.
+
+In a path, `*` stands for a name. The entries of a list have the path of the list.
+"""
+
+from __future__ import annotations
+
+from forge.spec.compose.project import Project
+from forge.spec.parser.nodes import Path
+
+RENAMED = {
+    "cap_add": "capAdd",
+    "cap_drop": "capDrop",
+    "cgroup": "cgroup",
+    "cpu_shares": "cpuShares",
+    "cpus": "cpus",
+    "cpuset": "cpuset",
+    "dns": "dns",
+    "dns_opt": "dnsOptions",
+    "dns_search": "dnsSearch",
+    "domainname": "domainName",
+    "entrypoint": "entrypoint",
+    "expose": "expose",
+    "group_add": "groupAdd",
+    "hostname": "hostname",
+    "init": "init",
+    "ipc": "ipc",
+    "labels": "labels",
+    "mem_limit": "memory",
+    "mem_reservation": "memoryReservation",
+    "memswap_limit": "memorySwap",
+    "oom_score_adj": "oomScoreAdj",
+    "pid": "pid",
+    "pids_limit": "pidsLimit",
+    "privileged": "privileged",
+    "read_only": "readOnly",
+    "runtime": "ociRuntime",
+    "shm_size": "shmSize",
+    "stdin_open": "stdinOpen",
+    "stop_signal": "stopSignal",
+    "sysctls": "sysctls",
+    "tty": "tty",
+    "working_dir": "workingDir",
+    "deploy.resources.limits.cpus": "cpus",
+    "deploy.resources.limits.memory": "memory",
+    "deploy.resources.limits.pids": "pidsLimit",
+    "deploy.resources.reservations.memory": "memoryReservation",
+}
+"""Keys of a service whose value is that of a field in forge.yaml."""
+
+SUPPORTED = {
+    "": "name",
+    "services.*": (
+        "command container_name devices env_file environment extends extra_hosts image label_file links "
+        "network_mode platform profiles pull_policy restart scale security_opt stop_grace_period tmpfs "
+        f"ulimits user {' '.join(RENAMED)}"
+    ),
+    "services.*.build": "args context dockerfile target",
+    "services.*.configs": "gid mode source target uid",
+    "services.*.depends_on.*": "condition required",
+    "services.*.deploy": "replicas restart_policy.condition restart_policy.max_attempts",
+    "services.*.healthcheck": "disable interval retries start_period test timeout",
+    "services.*.networks.*": "aliases ipv4_address",
+    "services.*.ports": "host_ip protocol published target",
+    "services.*.secrets": "gid mode source target uid",
+    "services.*.volumes": (
+        "bind.create_host_path bind.propagation bind.selinux read_only source target tmpfs.mode tmpfs.size "
+        "type volume.nocopy"
+    ),
+    "configs.*": "content environment file",
+    "networks.*": "driver internal ipam.config.gateway ipam.config.subnet ipam.driver name",
+    "secrets.*": "environment file",
+    "volumes.*": "driver",
+}
+IGNORED = {
+    "": "version",
+    "services.*": "annotations attach develop logging pull_refresh_after",
+    "services.*.build": "cache_from cache_to labels no_cache no_cache_filter provenance pull sbom tags",
+    "services.*.depends_on.*": "restart",
+    "services.*.deploy": (
+        "endpoint_mode labels mode placement resources.reservations.cpus restart_policy.delay "
+        "restart_policy.window rollback_config update_config"
+    ),
+    "services.*.healthcheck": "start_interval",
+    "services.*.networks.*": "gw_priority priority",
+    "services.*.ports": "app_protocol mode name",
+    "services.*.volumes": "consistency volume.labels",
+    "configs.*": "labels name",
+    "networks.*": "attachable ipam.config.ip_range labels",
+    "secrets.*": "labels name",
+    "volumes.*": "labels name",
+}
+"""Keys that change nothing in a lab."""
+
+_REASONS = {
+    "external": "a lab uses only what it creates",
+    "external_links": "a lab uses only what it creates",
+    "volumes_from": "mount a named volume in both services",
+    "post_start": "run the command in a service that depends on this one",
+    "pre_start": "run the command in a service that this one depends on",
+}
+
+
+def key_paths(table: dict[str, str]) -> set[tuple[str, ...]]:
+    paths = set()
+    for parent, keys in table.items():
+        for key in keys.split():
+            paths.add(tuple(f"{parent}.{key}".lstrip(".").split(".")))
+    return paths
+
+
+def refuse_unknown_keys(project: Project) -> None:
+    accepted = key_paths(SUPPORTED) | key_paths(IGNORED)
+    parents: set[tuple[str, ...]] = set()
+    for known in accepted:
+        parents.update(known[:length] for length in range(len(known)))
+
+    def visit(value: object, pattern: tuple[str, ...], path: Path) -> None:
+        if pattern in accepted or _is_default(pattern, value):
+            return
+        if pattern not in parents:
+            project.refuse(path, _REASONS.get(pattern[-1], ""))
+        elif isinstance(value, list):
+            for item in value:
+                visit(item, pattern, path)
+        elif isinstance(value, dict):
+            for key, inner in value.items():
+                if (*pattern, "*") in parents:
+                    visit(inner, (*pattern, "*"), (*path, key))
+                elif not key.startswith("x-"):
+                    visit(inner, (*pattern, key), (*path, key))
+
+    visit(project.model, (), ())
+
+
+def _is_default(pattern: tuple[str, ...], value: object) -> bool:
+    """Whether the value asks for nothing, as `external: false` does."""
+    if pattern[-1:] == ("enable_ipv4",):
+        return value is True
+    return value is False or value in (None, {}, [])

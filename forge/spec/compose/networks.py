@@ -1,0 +1,114 @@
+"""The networks of a Compose project, which become the lab's one network, and its names and ports."""
+
+from __future__ import annotations
+
+from ipaddress import IPv4Network
+
+from forge.spec.compose.project import Fields, Project, nested
+
+_MODES = {None: "environment", "host": "host", "bridge": "none", "default": "none"}
+
+
+def lab_subnet(project: Project) -> str | None:
+    """Check the networks. Return the subnet of the only one, or of the one that has fixed addresses."""
+    networks = project.section("networks")
+    if len(networks) > 1:
+        message = f"the networks {', '.join(networks)} become one, so every service can reach every other"
+        project.warn(("networks",), message, "`fault partition` separates services")
+    for name, network in networks.items():
+        if network.get("driver", "bridge") not in ("bridge", "default"):
+            project.refuse(("networks", name, "driver"), "the lab's network is a bridge")
+        if nested(network, "ipam.driver") not in (None, "default"):
+            project.refuse(("networks", name, "ipam", "driver"))
+        if network.get("internal"):
+            message = f"the network {name} is internal, but in the lab its services can reach other machines"
+            project.warn(("networks", name, "internal"), message)
+    candidates = _with_fixed_addresses(project) or list(networks)
+    return _subnet(candidates[0], project) if len(candidates) == 1 else None
+
+
+def _with_fixed_addresses(project: Project) -> list[str]:
+    found: list[str] = []
+    for name, service in project.section("services").items():
+        for network, attachment in service.get("networks", {}).items():
+            if not nested(attachment, "ipv4_address") or network in found:
+                continue
+            if found:
+                reason = f"the lab has one subnet, and {found[0]} has fixed addresses too"
+                project.refuse(("services", name, "networks", network, "ipv4_address"), reason)
+            found.append(network)
+    return found
+
+
+def _subnet(name: str, project: Project) -> str | None:
+    pools = nested(project.section("networks")[name], "ipam.config")
+    if not pools:
+        return None
+    path = ("networks", name, "ipam", "config")
+    try:
+        (pool,) = pools
+        subnet = IPv4Network(pool.get("subnet"), strict=False)
+    except ValueError:
+        project.refuse(path, "the lab's network has exactly one IPv4 subnet")
+        return None
+    if pool.get("gateway") not in (None, str(subnet.network_address + 1)):
+        project.refuse((*path, "gateway"), "the gateway is the subnet's first address")
+    return str(subnet)
+
+
+def network_fields(name: str, replica: int, project: Project) -> Fields:
+    """Return the fields that say how a replica, counted from 0, is reached."""
+    service = project.section("services")[name]
+    mode = service.get("network_mode")
+    if mode not in _MODES:
+        project.refuse(("services", name, "network_mode"), "only host and bridge are supported")
+    fields: Fields = {
+        "network": _MODES.get(mode),
+        "ports": [_port(port, replica) for port in service.get("ports", ())],
+        "extraHosts": sorted(host.replace("=", ":", 1) for host in service.get("extra_hosts", ())),
+    }
+    if mode is None:
+        fields["aliases"] = _aliases(name, replica, project)
+    elif service.get("links"):
+        project.refuse(("services", name, "links"), "names resolve only without a network_mode")
+    for attachment in service.get("networks", {}).values():
+        if address := nested(attachment, "ipv4_address"):
+            fields["address"] = address
+    return fields
+
+
+def _aliases(name: str, replica: int, project: Project) -> list[str]:
+    """Return the names by which Compose's containers find this one."""
+    service = project.section("services")[name]
+    project_name = project.model["name"]
+    names = {name, service.get("container_name") or f"{project_name}-{name}-{replica + 1}"}
+    if "hostname" in service:
+        names.add(service["hostname"])
+    for other in project.section("services").values():
+        for link in other.get("links", ()):
+            target, _, alias = link.partition(":")
+            if target == name and alias:
+                names.add(alias)
+    domains = []
+    for network, attachment in service.get("networks", {}).items():
+        names.update(nested(attachment, "aliases") or ())
+        engine_name = project.section("networks")[network]["name"]
+        if engine_name != f"{project_name}_{network}":
+            domains.append(engine_name)
+    # Docker also resolves NAME.NETWORK, and files name a network to use it as a domain.
+    aliases = sorted(names)
+    for domain in domains:
+        aliases += [f"{short}.{domain}" for short in sorted(names)]
+    return aliases
+
+
+def _port(port: Fields, replica: int) -> Fields:
+    """Replicas take the ports of a published range in turn."""
+    host: int | str = str(port.get("published") or 0)
+    first, _, last = str(host).partition("-")
+    if first.isdecimal() and (last or first).isdecimal():
+        host = min(int(first) + replica, int(last or first))
+    fields = {"host": host, "container": port.get("target"), "protocol": port.get("protocol", "tcp")}
+    if "host_ip" in port:
+        fields["bindAddress"] = port["host_ip"]
+    return fields

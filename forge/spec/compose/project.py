@@ -1,0 +1,94 @@
+"""A Compose project: the request for `docker compose config`, and its answer."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from forge.spec.parser.nodes import Path
+from forge.spec.problems import Severity
+
+Fields = dict[str, Any]
+"""A mapping of Compose's model or of forge.yaml."""
+
+
+@dataclass(frozen=True, slots=True)
+class ComposeRequest:
+    """The flags of `docker compose`. Paths are relative to forge.yaml."""
+
+    files: tuple[str, ...]
+    profiles: tuple[str, ...] = ()
+    env_files: tuple[str, ...] = ()
+
+
+class ComposeFailed(Exception):
+    """Compose is missing, or refused the files. The message has no variable's value."""
+
+    def __init__(self, message: str, help_: str) -> None:
+        super().__init__(message)
+        self.message = message
+        self.help = help_
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """An error or warning about a path of Compose's model."""
+
+    code: str
+    severity: Severity
+    message: str
+    path: Path
+    help: str = ""
+
+
+@dataclass(slots=True, repr=False)
+class Project:
+    """Compose's canonical model, and what its translation has found so far.
+
+    folder: the directory of its first file. lab_folder: the directory of forge.yaml.
+    variables: those that the files name; empty if unset.
+    """
+
+    model: Fields
+    folder: str
+    lab_folder: str
+    variables: Mapping[str, str] = field(default_factory=dict)
+    findings: list[Finding] = field(default_factory=list)
+
+    def section(self, name: str) -> dict[str, Fields]:
+        """Return a top-level mapping, such as `services`."""
+        return self.model.get(name) or {}
+
+    def refuse(self, path: Path, reason: str = "") -> None:
+        message = f"Forge does not support {'.'.join(map(str, path))}"
+        if reason:
+            message += f": {reason}"
+        help_ = "change it, or `!reset` it in a second Compose file that only forge.yaml includes"
+        self.findings.append(Finding("FG0157", Severity.ERROR, message, path, help_))
+
+    def warn(self, path: Path, message: str, help_: str = "") -> None:
+        self.findings.append(Finding("FG0158", Severity.WARNING, message, path, help_))
+
+    def relative(self, path: str) -> str:
+        """Spell an absolute path as forge.yaml would."""
+        return posixpath.relpath(path, self.lab_folder)
+
+
+ComposeReader = Callable[[ComposeRequest], Project]
+"""Runs Compose. Raises ComposeFailed."""
+
+
+def lab_name(name: str) -> str:
+    """Return the lab's name for a service or volume, which is a DNS label: `My_DB` becomes `my-db`."""
+    return re.sub(r"[^a-z0-9-]", "-", name.lower()).strip("-")
+
+
+def nested(fields: Fields, path: str) -> Any:
+    """Return the value at a dotted path, or None."""
+    value: Any = fields
+    for key in path.split("."):
+        value = (value or {}).get(key)
+    return value

@@ -1,0 +1,129 @@
+"""Translate a Compose service into entries of spec.services, one for each replica."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+
+from forge.spec.compose.health import duration, health_check, milliseconds
+from forge.spec.compose.images import image_name
+from forge.spec.compose.keys import RENAMED
+from forge.spec.compose.mounts import mount_fields
+from forge.spec.compose.networks import network_fields
+from forge.spec.compose.project import Fields, Project, lab_name, nested
+from forge.spec.files import Files
+
+_MAX_REPLICAS = 250
+"""A lab's default subnet has no more addresses for services."""
+_CONDITIONS = {
+    "service_started": "started",
+    "service_healthy": "healthy",
+    "service_completed_successfully": "completed",
+}
+_SWARM_RESTART = {"none": "no", "any": "always"}
+
+
+def service_entries(name: str, project: Project, files: Files) -> list[Fields]:
+    shared = _shared_fields(name, project) | mount_fields(name, project, files)
+    names = _replica_names(name, project)
+    if not names:
+        names = [lab_name(name)]
+        shared["autoStart"] = False
+    entries = []
+    for replica, replica_name in enumerate(names):
+        fields = {"name": replica_name, **shared, **network_fields(name, replica, project)}
+        entries.append({key: value for key, value in fields.items() if _is_set(key, value)})
+    return entries
+
+
+def _is_set(key: str, value: object) -> bool:
+    if key == "entrypoint":  # an empty one clears the image's
+        return value is not None
+    return value not in (None, "", [], {})
+
+
+def _replica_names(name: str, project: Project) -> list[str]:
+    service = project.section("services")[name]
+    count = service.get("scale", nested(service, "deploy.replicas"))
+    if count is None or count == 1:
+        return [lab_name(name)]
+    if count > _MAX_REPLICAS:
+        project.refuse(("services", name, "deploy", "replicas"), f"the limit is {_MAX_REPLICAS}")
+        return []
+    return [f"{lab_name(name)}-{number}" for number in range(1, count + 1)]
+
+
+def _shared_fields(name: str, project: Project) -> Fields:
+    service = project.section("services")[name]
+    environment = service.get("environment", {})
+    fields: Fields = {
+        "image": image_name(name, project),
+        "composeDefaults": True,
+        "args": [_literal(word) for word in service.get("command") or ()],
+        "env": {key: _literal(value) for key, value in environment.items() if value is not None},
+        "user": service.get("user", "").rstrip(":"),  # "${UID}:${GID}" is ":" unless both are exported
+        "dependsOn": _dependencies(service, project),
+        "healthCheck": health_check(name, project),
+        "ulimits": {key: _ulimit(limit) for key, limit in service.get("ulimits", {}).items()},
+        "devices": [_device(device) for device in service.get("devices", ())],
+        "securityOptions": [_security_option(option, project) for option in service.get("security_opt", ())],
+        **_restart(service),
+    }
+    if "stop_grace_period" in service:
+        fields["stopGracePeriod"] = duration(milliseconds(service["stop_grace_period"]))
+    for key, field in RENAMED.items():
+        value = nested(service, key)
+        if value is not None:
+            fields[field] = value
+    for key in ("ipc", "pid"):
+        if ":" in service.get(key, ""):
+            project.refuse(("services", name, key), "services cannot share a namespace")
+    return fields
+
+
+def _literal(text: str) -> str:
+    """Escape text for a field in which Forge renders templates."""
+    return text.replace("{{", '{{ "{{" }}')
+
+
+def _dependencies(service: Fields, project: Project) -> list[Fields]:
+    dependencies = []
+    for name, dependency in service.get("depends_on", {}).items():
+        if name not in project.section("services"):  # it is optional, and its profile is off
+            continue
+        for replica in _replica_names(name, project):
+            dependencies.append({"name": replica, "condition": _CONDITIONS[dependency["condition"]]})
+    return dependencies
+
+
+def _restart(service: Fields) -> Fields:
+    policy, _, limit = service.get("restart", "").partition(":")
+    if swarm_policy := nested(service, "deploy.restart_policy"):
+        policy = swarm_policy.get("condition", "")
+        limit = str(swarm_policy.get("max_attempts", ""))
+    fields: Fields = {"restart": _SWARM_RESTART.get(policy, policy)}
+    if policy == "on-failure" and limit.isdecimal():
+        fields["maxRestarts"] = int(limit) or None
+    return fields
+
+
+def _ulimit(limit: int | Fields) -> int | Fields:
+    """Compose leaves out a limit of 0."""
+    return limit if isinstance(limit, int) else {"soft": limit.get("soft", 0), "hard": limit.get("hard", 0)}
+
+
+def _device(device: str | Fields) -> str:
+    if isinstance(device, str):
+        return device
+    source: str = device["source"]
+    if not source.startswith("/"):  # a CDI name
+        return source
+    return f"{source}:{device.get('target') or source}:{device.get('permissions') or 'rwm'}"
+
+
+def _security_option(option: str, project: Project) -> str:
+    """The engine's client would look for a seccomp profile in the working directory."""
+    profile = re.fullmatch(r"seccomp[:=](.+)", option)
+    if profile is None or profile[1] in ("unconfined", "builtin"):
+        return option
+    return f"seccomp={posixpath.join(project.folder, profile[1])}"

@@ -1,0 +1,90 @@
+"""Recognise Compose files, and find the files and variables that they refer to.
+
+Nothing here decides what a file means. The references only say what to watch and what to mask.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator
+
+from forge.spec.parser.compose import compose as parse_yaml
+from forge.spec.parser.nodes import ListNode, MapNode, Node, ScalarNode, at, child
+
+DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+"""In the order in which Compose looks for them, as are the overrides."""
+OVERRIDE_FILES = (
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+)
+
+_FORGE_KEYS = ("apiVersion", "kind", "metadata", "spec")
+_FORGE_KEY = re.compile(rf"^({'|'.join(_FORGE_KEYS)}):", re.MULTILINE)
+_COMPOSE_NAME = re.compile(r"(docker-)?compose([._-].*)?\.(ya?ml|json)")
+_VARIABLE = re.compile(r"\$\{?([A-Za-z_][A-Za-z0-9_]*)")
+
+
+def outline(text: str, file: str = "") -> Node | None:
+    """Return the YAML nodes of a file, or None if only Compose can read it."""
+    without_tags = re.sub(r"!(reset|override)\b", lambda tag: " " * len(tag[0]), text)
+    return parse_yaml(without_tags.removeprefix("\ufeff"), file).root
+
+
+def is_compose_file(name: str, text: str) -> bool:
+    if _FORGE_KEY.search(text):
+        return False
+    has_compose_name = _COMPOSE_NAME.fullmatch(posixpath.basename(name)) is not None
+    root = outline(text)
+    if not isinstance(root, MapNode):
+        return has_compose_name or re.search("^services:", text, re.MULTILINE) is not None
+    if any(key in root.entries for key in _FORGE_KEYS):
+        return False
+    sections = [root.entries.get(key) for key in ("services", "networks", "volumes")]
+    return has_compose_name or any(isinstance(section, MapNode) for section in sections)
+
+
+def variable_names(text: str) -> set[str]:
+    """Return the names that a Compose file or an env file interpolates."""
+    return set(_VARIABLE.findall(text.replace("$$", "")))
+
+
+def secret_variables(root: Node) -> Iterator[str]:
+    """Yield the variables that hold a secret or a config."""
+    for section in ("secrets", "configs"):
+        for entry in _members(child(root, section)):
+            for name in _paths(child(entry, "environment")):
+                yield from variable_names(f"${name}")
+
+
+def compose_files(root: Node) -> Iterator[str]:
+    """Yield the paths under `include` and `extends`."""
+    yield from _paths(child(root, "include"))
+    for service in _members(child(root, "services")):
+        yield from _paths(at(service, ("extends", "file")))
+
+
+def env_files(root: Node) -> Iterator[str]:
+    """Yield the paths of the files of variables and labels."""
+    for owner in (*_members(child(root, "services")), *_members(child(root, "include"))):
+        yield from _paths(child(owner, "env_file"))
+        yield from _paths(child(owner, "label_file"))
+
+
+def _members(node: Node | None) -> list[Node]:
+    if isinstance(node, MapNode):
+        return list(node.entries.values())
+    return node.items if isinstance(node, ListNode) else []
+
+
+def _paths(node: Node | None) -> Iterator[str]:
+    """Read a string, a mapping with `path`, or a list of either."""
+    if isinstance(node, ScalarNode) and node.value:
+        yield node.text
+    elif isinstance(node, MapNode):
+        yield from _paths(child(node, "path"))
+    elif isinstance(node, ListNode):
+        for item in node.items:
+            yield from _paths(item)

@@ -1,0 +1,4 @@
+services:
+  web:
+    environment: {OVERRIDDEN: "yes"}
+    expose: !override [9001]

@@ -1,0 +1,191 @@
+"""The same files run under Compose and under Forge, on one engine and with one name. Compose is the reference."""
+
+import json
+import shutil
+import subprocess
+from pathlib import Path
+
+import httpx
+import pytest
+
+from tests.kit.compose import BOX, HEAD, box_image, compose_environ, write_files
+from tests.kit.docker_engine import new_name
+from tests.kit.ports import free_port
+from tests.kit.praxis_forge import Forge
+
+pytestmark = pytest.mark.docker
+
+PASSWORD = "canary-7$x-91"
+SHOP = {"my_db": "my-db", "migrate": "migrate", "web": "web", "worker": "worker-1"}
+OWN_SETTINGS = {
+    "Config": {"AttachStdin", "StdinOnce", "Healthcheck", "Hostname", "Image", "Volumes"},
+    "HostConfig": {"Binds", "LogConfig", "Mounts", "NetworkMode", "PortBindings", "Tmpfs"},
+}
+"""They hold the tools' own names, or one setting in two spellings. VIEW and `Mounts` compare their effects."""
+VIEW = r"""
+id; pwd; ulimit -a; cat /proc/sys/net/core/somaxconn
+env | grep -v -e ^HOSTNAME= -e ^POD_IP= | sort
+grep -e ^Cap -e ^NoNewPrivs /proc/self/status
+awk '{print $2, $3, $3 == "tmpfs" ? $4 : substr($4, 1, 2)}' /proc/mounts | sort
+grep -v '^#' /etc/resolv.conf; grep -e far.test -e primary /etc/hosts
+for file in /run/secrets/* /inline /app/modules/* /data/log; do stat -c '%n %a %u %g' $file && cat $file; done
+for name in my_db primary store $0.database; do nslookup -type=a $name. | grep '^Address: '; done
+nslookup -type=a worker. | grep -c '^Address: '
+"""
+
+
+class Lab(Forge):
+    def docker(self, *arguments):
+        done = subprocess.run(
+            ["docker", *arguments],
+            cwd=self.folder,
+            env=self.environ,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout.strip()
+
+    def shell(self, service, script):
+        return self.docker("exec", f"{self.folder.name}-{service}", "sh", "-c", script)
+
+    def is_settled(self):
+        return self.data("plan")["changes"] == []
+
+
+@pytest.fixture
+def lab(docker, tmp_path):
+    box_image(docker)
+    env = {"FORGE_RUNTIME": "docker", "XDG_STATE_HOME": str(tmp_path / "xdg"), "DB_PASSWORD": PASSWORD}
+    lab = Lab(tmp_path / new_name(), env | docker.environ() | compose_environ(tmp_path / "client"), 240)
+    write_files(lab.folder, {"forge.yaml": HEAD % lab.folder.name + "include: [compose.yaml]\n"})
+    yield lab
+    lab("down")
+    lab.docker("compose", "-p", lab.folder.name, "down", "--volumes", "--timeout=0")
+
+
+def observe(lab, container):
+    """Return everything that the engine and a program inside say of a container."""
+    (raw,) = json.loads(lab.docker("inspect", container))
+    seen = {}
+    for section, own in OWN_SETTINGS.items():
+        seen |= {key: value for key, value in raw[section].items() if value and key not in own}
+    seen["Env"] = sorted(line for line in seen["Env"] if "=" in line and not line.startswith("POD_IP="))
+    seen["Labels"] = {
+        k: v for k, v in seen["Labels"].items() if not k.startswith(("com.docker.", "dev.praxis."))
+    }
+    seen["Ulimits"] = sorted(map(str, seen.get("Ulimits", ())))
+    for key in ("CapAdd", "CapDrop"):
+        seen[key] = [name.removeprefix("CAP_") for name in seen.get(key, ())]
+    seen["Mounts"] = {
+        mount["Destination"]: (mount["RW"], mount["Source"] if mount["Type"] == "bind" else "volume")
+        for mount in raw["Mounts"]
+        if mount["Type"] != "tmpfs"
+    }
+    seen["Ports"] = {
+        port: bound and bound[0]["HostIp"] for port, bound in raw["NetworkSettings"]["Ports"].items()
+    }
+    seen["State"] = raw["State"]["Status"], raw["State"]["ExitCode"]
+    if raw["State"]["Running"]:
+        seen["view"] = lab.docker("exec", container, "sh", "-c", VIEW, lab.folder.name).splitlines()
+    return seen
+
+
+def test_containers_and_programs_see_what_they_see_under_compose(lab):
+    shutil.copytree(Path(__file__).with_name("shop"), lab.folder, dirs_exist_ok=True)
+    name = lab.folder.name
+    lab.docker("compose", "up", "--detach")
+    expected = {
+        service: observe(lab, lab.docker("compose", "ps", "-aq", service).split()[0]) for service in SHOP
+    }
+    assert expected["web"]["view"][-5:] == ["Address: 10.247.0.2"] * 4 + ["2"]
+    lab.docker("compose", "down")  # its volume stays, and the lab must not write a second line into it
+    shutil.rmtree(lab.folder / "made")
+
+    started = lab("up")
+
+    for service, in_lab in SHOP.items():
+        assert observe(lab, f"{name}-{in_lab}") == expected[service], service
+    assert "10.247.0.2" in lab.shell("web", "nslookup -type=a linked.")
+    assert httpx.get(f"http://{lab('service', 'port', 'web').stdout.strip()}/hostname").text == "web\n"
+    assert "add .forge to its .dockerignore" in started.stderr
+    assert lab.is_settled()
+    lab.env = {**lab.env, "DB_PASSWORD": f"{PASSWORD}-new"}
+    planned = lab("plan").stdout
+    assert "service/my-db" in planned
+    assert "deletes" not in planned  # copied files and mount points are no data
+    stored = [
+        file.read_text(errors="replace") for file in (lab.folder / ".forge").rglob("*") if file.is_file()
+    ]
+    assert PASSWORD not in "".join([started.stdout, started.stderr, planned, *stored])
+
+
+PAIR = f"""
+services:
+  db:
+    image: {BOX}
+    restart: on-failure:2
+    environment: [PASSWORD=$DB_PASSWORD]
+    volumes: [data:/data]
+    ports: ["127.0.0.1:${{PORT:-0}}:80"]
+  app:
+    image: {BOX}
+volumes:
+  data:
+"""
+
+
+def test_the_users_own_project_is_left_alone_and_the_lab_outlives_its_file(lab):
+    write_files(lab.folder, {"compose.yaml": PAIR, ".env": f"PORT={free_port()}"})
+    lab.docker("compose", "up", "--detach", "db")
+    lab.shell("db-1", "echo theirs >/data/owner")
+    assert f"Compose project {lab.folder.name}" in lab("plan").stderr
+
+    lab("up", "--set", "PORT=0")
+    assert lab.shell("db", "ls /data; echo ours >/data/owner") == ""
+    lab("fault", "kill", "service/db")
+    (lab.folder / "compose.yaml").unlink()
+    lab("fault", "restore", "--all")
+    assert "running" in lab("status", check=None).stdout
+    assert lab.shell("db", "echo $PASSWORD") == PASSWORD
+    lab("down")
+
+    assert lab.shell("db-1", "cat /data/owner") == "theirs"
+    kept = f"{lab.folder.name}_data.forge:/data"
+    assert lab.docker("run", "--rm", "--network=none", "-v", kept, BOX, "cat", "/data/owner") == "ours"
+
+
+@pytest.mark.long
+def test_faults_end_without_the_variables_and_data_outlives_down(lab):
+    write_files(lab.folder, {"compose.yaml": PAIR})
+    without = Lab(lab.folder, {name: value for name, value in lab.env.items() if name != "DB_PASSWORD"})
+    ask = "timeout 3 wget -qO- db/word || echo nothing"
+    lab("up")
+    lab.shell("db", "echo hello >/data/word; httpd -h /data")
+    for fault in (
+        ("pause", "service/db"),
+        ("partition", "service/db", "service/app"),
+        ("kill", "service/db"),
+    ):
+        assert lab.shell("app", ask) == "hello"
+        lab("fault", *fault)
+        assert lab.shell("app", ask) == "nothing"
+        without("fault", "restore", "--all")
+        assert lab.shell("db", "echo $PASSWORD") == PASSWORD
+    assert lab.is_settled()
+    without("down")
+    lab("up")
+    assert lab.shell("db", "cat /data/word") == "hello"
+
+
+@pytest.mark.long
+def test_a_service_may_crash_until_it_starts_and_take_its_time_to_stop(lab):
+    script = "echo >>/out/tries; [ $$(wc -l </out/tries) -gt 5 ] || exit 1; touch /out/up; "
+    script += "trap 'sleep 12; touch /out/clean; exit' TERM; sleep 900 & wait"
+    service = {"image": BOX, "command": ["sh", "-c", script], "volumes": ["./out:/out"], "restart": "always"}
+    service |= {"stop_grace_period": "1m", "healthcheck": {"test": "test -e /out/up"}}
+    write_files(lab.folder, {"compose.yaml": json.dumps({"services": {"app": service}})})
+    lab("up")
+    lab("down")
+    assert (lab.folder / "out/clean").exists()
