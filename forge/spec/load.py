@@ -20,6 +20,7 @@ from forge.spec.model import Environment
 from forge.spec.parser.compose import compose
 from forge.spec.parser.events import YamlProblem
 from forge.spec.parser.nodes import MapNode, Node, ScalarNode, at
+from forge.spec.parser.pasted import paste_problem
 from forge.spec.parser.text import MAX_BYTES, decode, lines_of
 from forge.spec.port_ranges import expand_port_ranges
 from forge.spec.problems import ConfigErrors, Excerpt, Problem, Severity, by_place
@@ -124,7 +125,7 @@ def load_bytes(
     if source.documents:  # a mistake in a repeated or extended entry is reported for its first copy
         problems = list({(p.place, p.code, p.message): p for p in reversed(problems)}.values())
     if validated.environment is None or any(p.is_error for p in problems):
-        raise ConfigErrors(file, problems)
+        raise ConfigErrors(file, _paste_problems(file, documents, problems) or problems)
     digest = hashlib.sha256(data + "".join(d.text for d in documents.values() if d is not main).encode())
     return Loaded(validated.environment, file, digest.hexdigest(), by_place(problems), source, inputs)
 
@@ -142,6 +143,8 @@ def read_tree(
         shown = file_name(file, included)
         text = decode(content, shown)
         composed = compose(text, included)
+        if not isinstance(composed.root, MapNode) and (pasted := paste_problem(text, shown)):
+            raise ConfigErrors(shown, [pasted])
         if composed.root is None:
             unparsed = [_unparsed_problem(fault, shown, text) for fault in composed.faults]
             raise ConfigErrors(shown, unparsed or [_empty(shown, is_included=bool(included))])
@@ -202,10 +205,22 @@ def _how_to_find(path: Path) -> str:
 
 def _not_a_lab(file: str) -> Problem:
     name = Path(file).name
-    help_ = f"`praxis-forge config init -c {file}` writes a forge.yaml with `include: [{name}]`; then omit -c"
+    help_ = f"`praxis-forge config init` writes a forge.yaml with `include: [{name}]`; then omit --config"
     if name == "forge.yaml":
         help_ = "rename it to compose.yaml, and run `praxis-forge config init`"
     return Problem("FG0159", Severity.ERROR, "this is a Compose file, not a lab", Place(file), help=help_)
+
+
+def _paste_problems(file: str, documents: Mapping[str, Document], problems: list[Problem]) -> list[Problem]:
+    found = []
+    for name, document in documents.items():
+        shown = file_name(file, name)
+        lines = {
+            problem.place.line for problem in problems if problem.is_error and problem.place.file == shown
+        }
+        if lines and (pasted := paste_problem(document.text, shown, lines)):
+            found.append(pasted)
+    return found
 
 
 def _yaml_problem(fault: YamlProblem, source: Source) -> Problem:

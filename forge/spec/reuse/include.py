@@ -15,6 +15,7 @@ from forge.spec.compose.project import ComposeFailed, ComposeReader, ComposeRequ
 from forge.spec.compose.sources import DEFAULT_FILES, OVERRIDE_FILES, is_compose_file
 from forge.spec.files import MAX_TEMPLATE_BYTES, Files, Found, escapes_root
 from forge.spec.parser.nodes import ListNode, MapNode, Node, ScalarNode, Span, at, child, display_key
+from forge.spec.parser.pasted import paste_problem
 from forge.spec.reuse.errors import Budget, ReuseError
 from forge.spec.reuse.kind_files import kind_config_paths
 from forge.spec.reuse.merge import finish
@@ -146,11 +147,15 @@ class IncludeReader:
 
         if self.read_compose is None:
             raise ReuseError("FG0156", "a Compose file cannot be read here", span, "use forge.api.open_lab")
+        texts = {name: self.files.read(name, self.root) or "" for name in request.files}
         try:
             project = self.read_compose(request)
         except ComposeFailed as error:
-            raise ReuseError("FG0156", error.message, span, error.help) from None
-        texts = {name: self.files.read(name, self.root) or "" for name in request.files}
+            help_ = error.help
+            for name, text in texts.items():
+                if pasted := paste_problem(text, name):
+                    help_ = f"{pasted.place}: {pasted.message}"
+            raise ReuseError("FG0156", error.message, span, help_) from None
         document = compose_document(project, texts, self.file, self.files)
         for name, earlier in self.found.items():
             shared = _entry_names(earlier) & _entry_names(document)

@@ -1,0 +1,32 @@
+"""Name what a web page or a chat leaves in pasted YAML, because the errors that follow do not."""
+
+from __future__ import annotations
+
+import re
+
+from forge.errors import Place
+from forge.spec.parser.text import lines_of
+from forge.spec.problems import Problem, Severity
+
+_FENCE = re.compile(r"```|~~~")
+_HARD_SPACE = re.compile(r" *(?:- +)*(?:-|[\w.-]+:)? *([\u00a0\u2007\u202f])")
+"""Only where YAML needs a space: in the indentation, or after a dash or a key."""
+
+
+def paste_problem(text: str, file: str, error_lines: set[int] | None = None) -> Problem | None:
+    """Explain a file's errors. error_lines: where they are, if the file parsed.
+
+    A block of text may rightly hold such a space, so in a parsed file an error must be next to it.
+    """
+    for number, line in enumerate(lines_of(text), 1):
+        if _FENCE.match(line):
+            message = "this line is a Markdown code fence, not YAML"
+            help_ = "keep only the lines between the fences"
+            return Problem("FG0101", Severity.ERROR, message, Place(file, number, 1), help=help_)
+        space = _HARD_SPACE.match(line)
+        is_near = error_lines is None or not error_lines.isdisjoint((number - 1, number, number + 1))
+        if space and is_near:
+            message = f"a non-breaking space (U+{ord(space[1]):04X}) stands where YAML needs a space"
+            help_ = "replace each one in the file with an ordinary space"
+            return Problem("FG0101", Severity.ERROR, message, Place(file, number, space.end()), help=help_)
+    return None
