@@ -252,7 +252,14 @@ def _detect_runtime(spec: EnvironmentSpec | None, note: Callable[[str], None], p
     if not engine.is_reachable():
         note("runtime: embedded (no container engine is reachable)")
         return "embedded"
-    if engine.remote_host:
+    if engine.remote_host and engine.own_container:
+        if spec is None or _has_processes(spec):
+            note(
+                "runtime: embedded (Forge is in a container, apart from the engine; --runtime docker uses it)"
+            )
+            return "embedded"
+        note(f"Forge runs in a container, so published ports are at {engine.remote_host}, not 127.0.0.1")
+    elif engine.remote_host:
         note(f"runtime: embedded (the engine at {engine.endpoint} is remote; --runtime docker uses it)")
         return "embedded"
     made = [c for c in spec.clusters if c.driver != "existing"] if spec is not None else []
@@ -271,6 +278,12 @@ def _detect_runtime(spec: EnvironmentSpec | None, note: Callable[[str], None], p
             return "embedded"
     note("runtime: docker (a container engine is reachable)")
     return "docker"
+
+
+def _has_processes(spec: EnvironmentSpec) -> bool:
+    """Whether every service has a command for the embedded runtime."""
+    mapped = {image.name for image in spec.images if image.process is not None}
+    return all(service.image in mapped for service in spec.services)
 
 
 def open_host(runtime: str, state_dir: Path) -> Host:

@@ -13,6 +13,7 @@ from forge.plan.data import volume_location
 from forge.plan.fingerprint import fingerprint
 from forge.plan.host_ports import port_bindings
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
+from forge.plan.no_proxy import lab_hosts
 from forge.plan.registries import CacheVolume
 from forge.plan.resources import (
     CopiedFile,
@@ -45,13 +46,21 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     if not context.traits.runs_images:
         _refuse_unmapped(spec)
         _refuse_image_checks(spec)
-    return desired
+    peers = lab_hosts(spec, context.allocation)
+    return tuple(_with_peers(one, peers) for one in desired)
 
 
 def resolve(spec: Environment, context: PlanContext, planned: Desired) -> Desired:
     """Render the service once its template values exist. Raises TemplateFailed if one is missing."""
     service = next(s for s in spec.spec.services if s.name == planned.key.name)
-    return _desired(_render(service, spec, context), spec, context)
+    desired = _desired(_render(service, spec, context), spec, context)
+    return _with_peers(desired, lab_hosts(spec, context.allocation))
+
+
+def _with_peers(desired: Desired, peers: tuple[str, ...]) -> Desired:
+    if not isinstance(desired.resource, ServiceResource):
+        return desired
+    return replace(desired, resource=replace(desired.resource, peers=peers))
 
 
 def _render(service: Service, spec: Environment, context: PlanContext) -> Service:

@@ -14,6 +14,7 @@ from forge.embedded.process.spec import (
     ProcessStatus,
 )
 from forge.errors import OperationFailed
+from forge.plan.no_proxy import exemptions
 from forge.plan.resources import NetworkMode, PortBinding, ServiceResource
 from forge.plan.values import Key, Observed, Owner, Phase
 
@@ -42,6 +43,7 @@ def process_spec(
     if service.process is None:
         raise no_process_mapping(service.image)
     env = {name: value.reveal() for name, value in service.env.items()}
+    env |= exemptions(env, service.peers)
     service_address = address(service)
     return ProcessSpec(
         name=key.name,

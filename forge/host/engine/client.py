@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -17,6 +18,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property
 from ipaddress import ip_address
+from pathlib import Path
 from typing import IO, Any, Literal
 from urllib.parse import urlsplit
 
@@ -36,6 +38,7 @@ _RESTART_S = 10.0
 _POLL_S = 0.2
 _TIMEOUT_S = 120.0
 _PING_S = 10.0
+_OWN_ID = re.compile(r"containers/([0-9a-f]{64})/(?:userdata/)?hostname /etc/hostname ")
 _INTERRUPTED = (-signal.SIGINT, -signal.SIGTERM, 128 + signal.SIGINT, 128 + signal.SIGTERM)
 
 
@@ -80,12 +83,24 @@ class Engine:
         return output.out
 
     @cached_property
+    def own_container(self) -> ContainerInfo | None:
+        """The container of this engine in which Forge runs, as in a devcontainer with the host's socket."""
+        with suppress(OSError, ToolMissing):
+            if found := _OWN_ID.search(Path("/proc/self/mountinfo").read_text(errors="replace")):
+                return self.container(found[1])
+        return None
+
+    @cached_property
     def remote_host(self) -> str | None:
         """The engine's host name, or None if it shares this machine's loopback interface."""
         try:
             url = urlsplit(self.endpoint)
         except ValueError as error:
             raise errors.unreachable(self.runtime, self.endpoint, str(error)) from None
+        own = self.own_container if url.scheme == "unix" else None
+        if own is not None and own.network_mode != "host":
+            gateways = (network.gateway for network in own.networks.values() if network.gateway)
+            return next(gateways, "host.docker.internal")
         if url.scheme not in ("tcp", "ssh") or url.hostname in (None, "localhost"):
             return None
         with suppress(ValueError):

@@ -20,6 +20,7 @@ from forge.host.engine.inline_files import copy_files
 from forge.host.engine.labels import FILES, RESTART_POLICY, belongs_to, resource_labels
 from forge.host.engine.models import ContainerInfo
 from forge.host.engine.observed import is_marked_stopped
+from forge.host.engine.proxies import with_exemptions
 from forge.host.engine.users import needs_host_user
 from forge.host.images.pull import image_missing
 from forge.host.written_files import with_data
@@ -44,6 +45,7 @@ def create(
     cancel: Cancel,
 ) -> str:
     """Create and start a container, replacing a leftover of this environment; return its id."""
+    service = with_exemptions(engine, service)
     env_file, inherited = split_env(service)
     if leftover := engine.container(service.container):
         if not belongs_to(leftover.labels, key, owner):

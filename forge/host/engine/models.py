@@ -37,6 +37,7 @@ class ContainerInfo:
     stopped_by_user: reported by Podman only. volumes: mount path -> volume name. image: the reference that it
     was created from. manifest: (platform, digest) of the manifest that it runs, in the containerd store only.
     mounts: the path of each volume and bind mount. health_check: its image's, as the engine reports it.
+    mount_sources: mount path -> path on the engine's machine.
     """
 
     id: str
@@ -56,6 +57,7 @@ class ContainerInfo:
     manifest: tuple[str, str] | None = None
     mounts: tuple[str, ...] = ()
     health_check: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    mount_sources: Mapping[str, str] = field(default_factory=dict)
     tmpfs: tuple[str, ...] = ()
     stop_timeout_s: float = _STOP_TIMEOUT_S
 
@@ -92,6 +94,7 @@ class ContainerInfo:
             volumes={m["Destination"]: m["Name"] for m in raw.get("Mounts") or () if _is_data_volume(m)},
             mounts=tuple(m["Destination"] for m in raw.get("Mounts") or ()),
             health_check=raw["Config"].get("Healthcheck") or {},
+            mount_sources={m["Destination"]: m.get("Source") or "" for m in raw.get("Mounts") or ()},
             tmpfs=tuple(raw["HostConfig"].get("Tmpfs") or ()),
             stop_timeout_s=_STOP_TIMEOUT_S if stop_timeout is None else stop_timeout,
             image=raw["Config"].get("Image") or "",

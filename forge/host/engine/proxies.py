@@ -1,0 +1,47 @@
+"""Exempt the lab from the proxy that Docker's client, or a service's own variables, give a container."""
+
+from __future__ import annotations
+
+import json
+import os
+from dataclasses import replace
+from pathlib import Path
+
+from forge.host.engine.client import Engine
+from forge.plan.no_proxy import exemptions
+from forge.plan.resources import ServiceResource
+
+_VARIABLES = {
+    "httpproxy": "http_proxy",
+    "httpsproxy": "https_proxy",
+    "allproxy": "all_proxy",
+    "noproxy": "no_proxy",
+}
+
+
+def with_exemptions(engine: Engine, service: ServiceResource) -> ServiceResource:
+    """Add `no_proxy`. It is not in the fingerprint, so a new proxy or peer replaces no service."""
+    own = {name: value.reveal() for name, value in service.env.items()}
+    # The client's variables win over the service's env file, and only --env wins over both.
+    client = _client_variables(engine)
+    added = exemptions(own | client, service.peers)
+    flags = [f"--env={name}={value}" for name, value in added.items()]
+    return replace(service, flags=(*service.flags, *flags))
+
+
+def _client_variables(engine: Engine) -> dict[str, str]:
+    """Return what the client adds from `proxies` in its config.json. Forge tells Podman to add nothing."""
+    if engine.is_podman:
+        return {}
+    variables = {}
+    try:
+        folder = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker")
+        proxies = json.loads((folder / "config.json").read_bytes()).get("proxies", {})
+        for key, value in proxies.get(engine.endpoint, proxies.get("default", {})).items():
+            name = _VARIABLES.get(key.lower())
+            if name and value and isinstance(value, str):
+                variables[name] = value
+                variables[name.upper()] = value
+    except (OSError, RuntimeError, ValueError, AttributeError):  # the client ignores such a file too
+        return {}
+    return variables
