@@ -63,6 +63,8 @@ def check(example):
         case [*items]:
             for item in items:
                 check(item)
+        case {"include": files} if "compose" in str(files):
+            pass  # tests/forge/compose/test_include.py loads these with Compose
         case {"kind": "Environment"}:
             load_text(yaml.safe_dump(example))
         case {"kind": kind}:

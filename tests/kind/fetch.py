@@ -32,6 +32,7 @@ DOCKER_SUITES = ("sid", "testing", "trixie")
 COMPOSE = "5.5.1"
 HELM_3 = "3.19"
 VALKEY = "9.1"
+PATRONI = "4.1.0"
 PODMAN = "5.8.2"
 LLAMA_CPP = "9222"
 MCP_SDK = ("client@2.6.0", "server@2.6.0", "sdk@1.32.3")
@@ -163,6 +164,18 @@ def compose() -> Path:
     return (
         _from_conda(_caches() / "compose" / COMPOSE, f"docker-compose={COMPOSE}") / "bin" / "docker-compose"
     )
+
+
+def patroni() -> Path:
+    """Return a folder of Python packages with Patroni and its drivers. Raises CannotFetch."""
+    folder = _caches() / "patroni" / f"{PATRONI}-{sys.implementation.cache_tag}"
+    if not folder.exists():
+        folder.parent.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=folder.parent) as place:
+            requirement = f"patroni[etcd3,psycopg2-binary]=={PATRONI}"
+            run([sys.executable, "-m", "pip", "install", "--quiet", "--target", f"{place}/site", requirement])
+            Path(place, "site").rename(folder)
+    return folder
 
 
 def actionlint() -> Path:
@@ -335,6 +348,7 @@ def main() -> int:
         sys.stdout.write(f"nats: {nats_server()}\n")
         sys.stdout.write(f"podman: {unsupported() or podman()}\n")
         sys.stdout.write(f"compose: {unsupported() or compose()}\n")
+        sys.stdout.write(f"patroni: {unsupported() or patroni()}\n")
         sys.stdout.write(f"actionlint: {unsupported() or actionlint()}\n")
         sys.stdout.write(f"llama.cpp: {unsupported() or llama_server()}\n")
         sys.stdout.write(f"MCP SDK: {unsupported() or mcp_sdk()}\n")

@@ -7,11 +7,33 @@ from pathlib import Path
 import pytest
 
 from tests.kind import fetch
+from tests.kit.forked_forge import ForkedForge
 from tests.kit.images import import_tree, library_files, tar
 
 BOX = "praxis.test/box:1"
 """busybox. It runs `serve`, which waits for a signal."""
+PASSWORD = "canary-7$x-91"
 HEAD = "apiVersion: forge.praxis.dev/v1alpha1\nkind: Environment\nmetadata: {name: %s}\n"
+
+
+class DockerLab(ForkedForge):
+    def docker(self, *arguments):
+        done = subprocess.run(
+            ["docker", *arguments],
+            cwd=self.folder,
+            env=self.environ,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout.strip()
+
+    def shell(self, service, script):
+        return self.docker("exec", f"{self.folder.name}-{service}", "sh", "-c", script)
+
+    def is_settled(self):
+        return self.data("plan")["changes"] == []
 
 
 def compose_environ(folder: Path) -> dict[str, str]:

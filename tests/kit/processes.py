@@ -29,9 +29,9 @@ async def soon(look: Callable[[], T], passes: Callable[[T], bool] = bool) -> T:
     return seen
 
 
-def eventually(look: Callable[[], T], passes: Callable[[T], bool] = bool) -> T:
+def eventually(look: Callable[[], T], passes: Callable[[T], bool] = bool, within_s: float = DEADLINE_S) -> T:
     """The synchronous version of `soon`."""
-    until = time.monotonic() + DEADLINE_S
+    until = time.monotonic() + within_s
     while not passes(seen := look()):
         assert time.monotonic() < until, f"never came true; the last look was {seen!r}"
         time.sleep(0.01)

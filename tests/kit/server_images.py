@@ -38,20 +38,29 @@ def nginx_image(engine: Engine, tag: str) -> None:
 
 def postgres_image(engine: Engine, tag: str) -> None:
     """It keeps its data in a volume that the image declares, and trusts local connections."""
+    home, files = postgres_files()
+    files["/start"] = _START_POSTGRES.encode()
+    changes = (f"ENV PATH={home}/bin:/bin PGDATA={_DATA} TZ=GMT", f"VOLUME {_DATA}", "STOPSIGNAL SIGINT")
+    import_tree(engine, tag, _tree(files), *changes, 'ENTRYPOINT ["/start"]')
+
+
+def postgres_files() -> tuple[Path, dict[str, Path | bytes]]:
+    """Return PostgreSQL's prefix, and the files that it needs."""
     home = max(Path("/usr/lib/postgresql").glob("*/bin/postgres"), default=None)
     if home is None:
         pytest.skip("PostgreSQL is not installed; `make test-real` installs it")
     home = home.parents[1]
-    own = [home / "bin" / name for name in ("postgres", "initdb", "psql", "pg_isready", "pg_basebackup")]
+    own = [
+        home / "bin" / name
+        for name in ("postgres", "initdb", "psql", "pg_isready", "pg_basebackup", "pg_ctl", "pg_controldata")
+    ]
     own += [home / "lib" / name for name in ("plpgsql.so", "dict_snowball.so", "libpqwalreceiver.so")]
     shared = [path for path in Path("/usr/share/postgresql", home.name).rglob("*") if path.is_file()]
     files = {str(path): path for path in (*own, *shared)} | library_files(own)
     files |= _programs("sh", "id", "chown", "setpriv", "locale", "rm", "sleep") | {
         "/var/run/postgresql/.keep": b""
     }
-    files["/start"] = _START_POSTGRES.encode()
-    changes = (f"ENV PATH={home}/bin:/bin PGDATA={_DATA} TZ=GMT", f"VOLUME {_DATA}", "STOPSIGNAL SIGINT")
-    import_tree(engine, tag, _tree(files), *changes, 'ENTRYPOINT ["/start"]')
+    return home, files
 
 
 def program_image(engine: Engine, tag: str, *programs: str) -> None:

@@ -2,26 +2,31 @@
 
 import json
 import shutil
-import subprocess
 from pathlib import Path
 
 import httpx
 import pytest
 
-from tests.kit.compose import BOX, HEAD, box_image, compose_environ, write_files
-from tests.kit.docker_engine import new_name
+from tests.kit.compose import BOX, PASSWORD, DockerLab, write_files
 from tests.kit.ports import free_port
-from tests.kit.praxis_forge import Forge
 
 pytestmark = pytest.mark.docker
 
-PASSWORD = "canary-7$x-91"
 SHOP = {"my_db": "my-db", "migrate": "migrate", "web": "web", "worker": "worker-1"}
 OWN_SETTINGS = {
-    "Config": {"AttachStdin", "StdinOnce", "Healthcheck", "Hostname", "Image", "Volumes"},
+    "Config": {
+        "AttachStdin",
+        "Cmd",
+        "Entrypoint",
+        "StdinOnce",
+        "Healthcheck",
+        "Hostname",
+        "Image",
+        "Volumes",
+    },
     "HostConfig": {"Binds", "LogConfig", "Mounts", "NetworkMode", "PortBindings", "Tmpfs"},
 }
-"""They hold the tools' own names, or one setting in two spellings. VIEW and `Mounts` compare their effects."""
+"""They hold the tools' own names, or one setting in two spellings. `observe` compares their effects."""
 VIEW = r"""
 id; pwd; ulimit -a; cat /proc/sys/net/core/somaxconn
 env | grep -v -e ^HOSTNAME= -e ^POD_IP= | sort
@@ -34,41 +39,10 @@ nslookup -type=a worker. | grep -c '^Address: '
 """
 
 
-class Lab(Forge):
-    def docker(self, *arguments):
-        done = subprocess.run(
-            ["docker", *arguments],
-            cwd=self.folder,
-            env=self.environ,
-            capture_output=True,
-            text=True,
-            check=False,
-        )
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout.strip()
-
-    def shell(self, service, script):
-        return self.docker("exec", f"{self.folder.name}-{service}", "sh", "-c", script)
-
-    def is_settled(self):
-        return self.data("plan")["changes"] == []
-
-
-@pytest.fixture
-def lab(docker, tmp_path):
-    box_image(docker)
-    env = {"FORGE_RUNTIME": "docker", "XDG_STATE_HOME": str(tmp_path / "xdg"), "DB_PASSWORD": PASSWORD}
-    lab = Lab(tmp_path / new_name(), env | docker.environ() | compose_environ(tmp_path / "client"), 240)
-    write_files(lab.folder, {"forge.yaml": HEAD % lab.folder.name + "include: [compose.yaml]\n"})
-    yield lab
-    lab("down")
-    lab.docker("compose", "-p", lab.folder.name, "down", "--volumes", "--timeout=0")
-
-
 def observe(lab, container):
     """Return everything that the engine and a program inside say of a container."""
     (raw,) = json.loads(lab.docker("inspect", container))
-    seen = {}
+    seen = {"argv": [raw["Path"], *raw["Args"]]}
     for section, own in OWN_SETTINGS.items():
         seen |= {key: value for key, value in raw[section].items() if value and key not in own}
     seen["Env"] = sorted(line for line in seen["Env"] if "=" in line and not line.startswith("POD_IP="))
@@ -114,7 +88,7 @@ def test_containers_and_programs_see_what_they_see_under_compose(lab):
     lab.env = {**lab.env, "DB_PASSWORD": f"{PASSWORD}-new"}
     planned = lab("plan").stdout
     assert "service/my-db" in planned
-    assert "deletes" not in planned  # copied files and mount points are no data
+    assert "deletes what it wrote" not in planned  # copied files and mount points are no data
     stored = [
         file.read_text(errors="replace") for file in (lab.folder / ".forge").rglob("*") if file.is_file()
     ]
@@ -159,7 +133,7 @@ def test_the_users_own_project_is_left_alone_and_the_lab_outlives_its_file(lab):
 @pytest.mark.long
 def test_faults_end_without_the_variables_and_data_outlives_down(lab):
     write_files(lab.folder, {"compose.yaml": PAIR})
-    without = Lab(lab.folder, {name: value for name, value in lab.env.items() if name != "DB_PASSWORD"})
+    without = DockerLab(lab.folder, {name: value for name, value in lab.env.items() if name != "DB_PASSWORD"})
     ask = "timeout 3 wget -qO- db/word || echo nothing"
     lab("up")
     lab.shell("db", "echo hello >/data/word; httpd -h /data")

@@ -61,7 +61,7 @@ def test_accepted_values(kind: str, value: object) -> None:
         ("Sha256", "ab"), ("Sha256", "g" * 64), ("Sha256", "x{{ a }}"), ("Sha256", "{{ a }}{{ b }}"),
         ("ObjectName", ""), ("ObjectName", "A"), ("ObjectName", "a..b"), ("ObjectName", "a." * 127 + "b"), ("DataKey", ""), ("DataKey", "a/b"),
         ("DataKey", ".."), ("DataKey", "x" * 254), ("SecretName", "A"),
-        ("Port", 0), ("Port", 65536), ("Port", "80"), ("Port", True), ("Port", 80.0),
+        ("Port", 0), ("Port", 65536), ("Port", "80a"), ("Port", "0"), ("Port", True), ("Port", 80.0),
         ("Text", 1), ("Text", None), ("Flag", "true"), ("Flag", 1), ("Integer", 1.0), ("Integer", True),
     ],
 )  # fmt: skip

@@ -27,7 +27,8 @@ def test_a_whole_plain_value_may_become_a_number() -> None:
     loaded = load_text(HEAD + plain, environ={"PORT": "8080"})
     assert loaded.environment.spec.services[0].ports[0].host == 8080
     quoted = plain.replace("${env:PORT}", '"${env:PORT}"')
-    assert told(quoted, environ={"PORT": "8080"}) == ["FG0104 11:17 expected an integer, got a string"]
+    assert told(quoted, environ={"PORT": "8080"}) == []
+    assert told(quoted, environ={"PORT": "0x50"}) == ["FG0104 11:17 expected an integer, got a string"]
 
 
 def test_a_double_dollar_escapes_substitution() -> None:

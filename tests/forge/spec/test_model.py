@@ -24,7 +24,7 @@ spec:
     links: [{between: [east, web], delay: 40ms, jitter: 1ms}, {from: [east], to: [web], loss: 2%, rate: 10Mbit}]
     loadBalancer: {type: metallb, manifest: {url: "https://x/y", sha256: "@SHA@"}, poolSize: 10}
   inputs: [{name: TAG, default: dev, secret: false, description: what to run}]
-  volumes: [{name: rows, keep: true, size: 1g}]
+  volumes: [{name: rows, keep: true, size: 1g, suffix: forge}]
   forwards: [{name: ui, cluster: east, namespace: n, service: web, port: http, localPort: 3000, bindAddress: "::1"}]
   secrets: [{name: key, bytes: 16, encoding: base64}]
   certificates:
@@ -44,7 +44,7 @@ spec:
         secrets: [{cluster: east, name: web-tls, namespace: web, labels: {a: b}, annotations: {c: d}}]
   images:
     - {name: web, build: {context: src, file: src/Containerfile, args: {V: "1"}, target: run, liveUpdate: [{source: a, target: /a, restart: [service/web], exclude: ["**/*.scss"]}]}, pull: never, process: [web, -v], load: [east]}
-    - {name: api, load: all, push: x.test/api}
+    - {name: api, load: all, platform: linux/amd64, push: x.test/api}
   registry:
     image: registry:3
     local: true
@@ -85,6 +85,14 @@ spec:
       fromCluster: east
     - {name: api, image: api, healthCheck: {type: exec, command: [check], interval: 1s, timeout: 1s, retries: 1}}
     - {name: init, image: api}
+    - {name: tuned, image: web, network: environment, composeDefaults: true, restart: on-failure, maxRestarts: 2,
+       hostname: h, domainName: d, aliases: [a_b], address: 172.30.64.9, extraHosts: ["a:10.0.0.1"], expose: [80],
+       dns: [10.0.0.2], dnsSearch: [a], dnsOptions: [rotate], labels: {a: 1}, init: true, tty: true, stdinOpen: true,
+       stopSignal: SIGINT, stopGracePeriod: 1m, readOnly: true, tmpfs: [/t], anonymousVolumes: [/a], devices: [/dev/fuse],
+       files: [{target: /f, content: x, mode: "0400", uid: 1, gid: 1}], groupAdd: [4], capAdd: [A], capDrop: [B],
+       privileged: true, securityOptions: [a], ipc: host, pid: host, cgroup: host, ociRuntime: runsc, sysctls: {a.b: 1},
+       ulimits: {core: 0}, memory: 1g, memoryReservation: 1m, memorySwap: -1, cpus: 1, cpuShares: 2, cpuset: 0,
+       pidsLimit: 9, oomScoreAdj: 1, volumes: [{source: s, target: /s, createSource: true, options: [z]}]}
   stacks:
     all:
       description: every step there is
@@ -159,7 +167,7 @@ def test_values_match_the_config(environment: Environment) -> None:
 
 
 def test_service_dependencies(environment: Environment) -> None:
-    web, api, init = environment.spec.services
+    web, api, init, _ = environment.spec.services
     assert [web.condition_for(d, t) for d, t in zip(web.depends_on, (api, init), strict=True)] == [
         "healthy",
         "completed",
@@ -199,8 +207,8 @@ def test_secret_values_are_not_in_a_repr(environment: Environment) -> None:
         pytest.param("  services: [{name: a, image: x, auto_start: true}]\n", "FG0103", id="snake case is not read"),
         pytest.param("  services: [{name: a, image: x, network: bridge}]\n", "FG0104", id="an unknown network"),
         pytest.param("  services: [{name: a, image: x, restart: false}]\n", "FG0104", id="a truth for a choice"),
-        pytest.param("  services: [{name: a, image: x, args: [" + "x, " * 129 + "]}]\n", "FG0104", id="too many arguments"),
-        pytest.param("  services: [{name: a, image: x, args: [" + "x" * 4097 + "]}]\n", "FG0104", id="too long an argument"),
+        pytest.param("  services: [{name: a, image: x, args: [" + "x, " * 1025 + "]}]\n", "FG0104", id="too many arguments"),
+        pytest.param("  services: [{name: a, image: x, args: [" + "x" * 131_072 + "]}]\n", "FG0104", id="too long an argument"),
         pytest.param("  services: [{name: a, image: x, ports: [{host: 1, container: 1, protocol: sctp}]}]\n", "FG0104", id="sctp"),
         pytest.param("  services: [{name: a, image: x, healthCheck: {type: tcp}}]\n", "FG0105", id="a tcp check without a port"),
         pytest.param("  services: [{name: a, image: x, healthCheck: {type: exec}}]\n", "FG0105", id="an exec check without a command"),

@@ -65,6 +65,7 @@ def _misfits(value: object, shape: dict[str, Any], made: dict[str, Any], path: s
         "string": str,
         "boolean": bool,
         "integer": int,
+        "number": (int, float),
         "null": type(None),
     }
     if "type" in shape and not isinstance(value, types[shape["type"]]):

@@ -27,7 +27,7 @@ from tests.forge.spec.reading import problems
         ("  services: [{name: a, image: x, autoStart: 'yes'}]\n", "expected a boolean, got a string", "write it without quotes"),
         ("  services: [{name: a, image: x, autoStart: yes}]\n", "expected a boolean, got a string", "write true or false"),
         ("  services: [{name: a, image: x, ports: {host: 1}}]\n", "expected a list, got a mapping", "write one or more items, each after a dash, or in [ ]"),
-        ("  services: [{name: a, image: x, ports: [80]}]\n", "expected a mapping, got a number", "write a mapping with these keys: bindAddress, container, host, protocol"),
+        ("  services: [{name: a, image: x, ports: [true]}]\n", "expected a mapping, got a boolean", "write a mapping with these keys: bindAddress, container, host, protocol"),
         ("  services: [{name: a, image: x, ports: 80}]\n", "expected a list, got a number", "write one or more items, each after a dash, or in [ ]"),
         ("  services:\n", "expected a list, got nothing", "write a value, or remove the key"),
         ("  services: [{name: a, image: x, dependsOn: [1]}]\n", "expected a mapping, got a number", "write a mapping with these keys: condition, name"),

@@ -15,18 +15,18 @@ NEEDS = {
     "helm": ["release", "chart"],
     "deployment": ["name", "image"],
     "service": ["name", "port"],
-    "wait": ["resource", "condition", "timeout"],
+    "wait": ["resource", "condition"],
     "exec": ["command"],
     "for-each": ["property", "steps"],
     "metallb-auto-pool": ["name"],
     "core-dns-forward": ["zone", "upstreams"],
-    "capture": ["resource", "jsonpath", "key", "timeout", "interval"],
+    "capture": ["resource", "jsonpath", "key"],
     "template-manifest": ["path"],
     "template-file": ["source", "target"],
     "configmap": ["name"],
     "secret": ["name"],
     "kubeconfig": ["serviceAccount", "namespace", "target"],
-    "http-wait": ["url", "timeout"],
+    "http-wait": ["url"],
 }
 
 

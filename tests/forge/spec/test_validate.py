@@ -46,7 +46,6 @@ def test_locations_stay_correct_after_dropped_elements() -> None:
         pytest.param(HEAD.replace("kind: Environment\n", ""), id="no kind"),
         pytest.param(HEAD.replace("metadata: {name: lab}\n", ""), id="no metadata"),
         pytest.param(HEAD.replace("name: lab", "name: LAB"), id="a bad name"),
-        pytest.param(HEAD.replace("  runtime: {}\n", ""), id="no runtime"),
         pytest.param(HEAD.replace("runtime: {}", "runtime: docker"), id="a runtime that is none"),
     ],
 )
@@ -64,7 +63,7 @@ def test_a_completely_invalid_file_reports_problems(text: str) -> None:
 
 
 def test_an_invalid_key_name_is_reported() -> None:
-    assert told("  services: [{name: a, image: x, env: {1A: x, B: y}}]\n") == [
+    assert told("  services: [{name: a, image: x, env: {A=1: x, B: y}}]\n") == [
         "FG0113 6:40 invalid environment variable name"
     ]
 

@@ -44,7 +44,7 @@ def command_line(user: HostUser = USER, **fields) -> str:
 
 def test_all_arguments_of_a_service() -> None:
     assert command_line() == (
-        "--name lab-web --pull never --restart unless-stopped"
+        "--name lab-web --pull never --restart unless-stopped --hostname web"
         " --label a=b --label dev.praxis.forge/restart=unless-stopped"
         " --log-driver json-file --log-opt max-size=20m --log-opt max-file=3 --env-file /dev/stdin"
         " --mount type=bind,source=/srv/lab/site,target=/site,readonly --user 1000:1000 --group-add 44"
