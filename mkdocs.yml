@@ -29,6 +29,7 @@ nav:
   - Forge:
       - Guides:
           - guides/forge/first-test.md
+          - guides/forge/compose.md
           - guides/forge/configuration.md
           - guides/forge/cli.md
           - guides/forge/images.md
@@ -45,6 +46,7 @@ nav:
           - guides/forge/ui.md
       - Reference:
           - reference/forge-yaml.md
+          - reference/compose.md
           - reference/stacks.md
           - reference/python.md
           - reference/platforms.md
