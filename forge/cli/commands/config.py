@@ -75,7 +75,7 @@ def init(
         str | None, Option(metavar="NAME", help="Copy an example environment, such as two-clusters.")
     ] = None,
 ) -> None:
-    """Write a forge.yaml that includes this folder's Compose file, a starter, or a template."""
+    """Write a forge.yaml: for a Compose file, a starter or a template."""
     from forge.app.templates import find_compose_file, is_compose, template_files, write_new_files
     from forge.spec.init import compose_starter, name_from, starter
 
