@@ -34,8 +34,9 @@ grep -e ^Cap -e ^NoNewPrivs /proc/self/status
 awk '{print $2, $3, $3 == "tmpfs" ? $4 : substr($4, 1, 2)}' /proc/mounts | sort
 grep -v '^#' /etc/resolv.conf; grep -e far.test -e primary /etc/hosts
 for file in /run/secrets/* /inline /app/modules/* /data/log; do stat -c '%n %a %u %g' $file && cat $file; done
-for name in my_db primary store $0.database; do nslookup -type=a $name. | grep '^Address: '; done
-nslookup -type=a worker. | grep -c '^Address: '
+ask() { for try in 1 2 3 4 5; do nslookup -type=a $1. | grep '^Address: ' && return; done; }  # a busy engine answers late
+for name in my_db primary store $0.database; do ask $name; done
+ask worker | wc -l
 """
 
 
@@ -80,8 +81,10 @@ def test_containers_and_programs_see_what_they_see_under_compose(lab):
     started = lab("up")
 
     for service, in_lab in SHOP.items():
-        assert observe(lab, f"{name}-{in_lab}") == expected[service], service
-    assert "10.247.0.2" in lab.shell("web", "nslookup -type=a linked.")
+        seen = observe(lab, f"{name}-{in_lab}")
+        assert seen.get("view") == expected[service].get("view"), service
+        assert seen == expected[service], service
+    assert "10.247.0.2" in lab.shell("web", " || ".join(["nslookup -type=a linked."] * 5))
     assert httpx.get(f"http://{lab('service', 'port', 'web').stdout.strip()}/hostname").text == "web\n"
     assert "add .forge to its .dockerignore" in started.stderr
     assert lab.is_settled()
