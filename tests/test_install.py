@@ -22,8 +22,9 @@ def test_a_template_is_complete_and_overwrites_nothing(name, tmp_path, monkeypat
     assert "--config" not in capsys.readouterr().out
     for mentioned in re.findall(r"\S*README.md", (tmp_path / "forge.yaml").read_text()):
         assert (tmp_path / mentioned).is_file()
-    loaded = load(tmp_path / "forge.yaml")
-    assert (loaded.warnings, loaded.environment.spec.root) == ((), ".")
+    if not (tmp_path / "compose.yaml").exists():  # that needs Compose; tests/forge/sweep runs it
+        loaded = load(tmp_path / "forge.yaml")
+        assert (loaded.warnings, loaded.environment.spec.root) == ((), ".")
     (tmp_path / "forge.yaml").unlink()
     assert run(["config", "init", "--template", name]) == 2
     assert not (tmp_path / "forge.yaml").exists()

@@ -52,7 +52,8 @@ def _of_service(row: ResourceStatus, label: str) -> Iterator[Experiment]:
     target = str(row.key)
     loss = ""
     if row.desired is not None and isinstance(row.desired.resource, ServiceResource):
-        for path in ():  # TMPFS
+        for mount in row.desired.resource.tmpfs:
+            path = mount.partition(":")[0]
             if not _is_scratch(path):
                 loss = f"it would delete the data in the tmpfs at {path}"
     yield Experiment("pause", target, label)
