@@ -1,14 +1,3 @@
-x-app: &app
-  build: app
-  environment:
-    DATABASE_URL: postgresql://postgres@db/postgres
-    REDIS_URL: redis://cache
-  depends_on:
-    db:
-      condition: service_healthy
-    cache:
-      condition: service_started
-
 services:
   balancer:
     image: nginx:1.28
@@ -16,10 +5,20 @@ services:
       - 127.0.0.1:8080:80
     volumes:
       - ./nginx.conf:/etc/nginx/nginx.conf:ro
-    depends_on: [app1, app2]
+    depends_on: [app]
 
-  app1: *app
-  app2: *app
+  app:
+    build: app
+    deploy:
+      replicas: 2
+    environment:
+      DATABASE_URL: postgresql://postgres@db/postgres
+      REDIS_URL: redis://cache
+    depends_on:
+      db:
+        condition: service_healthy
+      cache:
+        condition: service_started
 
   cache:
     image: redis:7

@@ -100,6 +100,8 @@ def _require_complete(ended: tuple[Plan, RunOutcome] | None) -> None:
         return
     if outcome.failed:
         first, *others = outcome.failed.values()
+        if first.changed is False and (outcome.done or others):
+            first.changed = None  # true of the action, but it would read as true of the run
         for other in others:
             first.add_note(f"also {other}")
         raise first

@@ -47,6 +47,7 @@ def base(engine: Engine, tag: str, installed: dict[str, Path] | None = None) -> 
         for path in pip.rglob("*")
         if path.is_file() and "__pycache__" not in path.parts
     }
+    files.pop(str(library / "EXTERNALLY-MANAGED"), None)  # the official image lets pip install
     extensions = wheels_libraries()
     for name, path in (installed or {}).items():
         files[str(library / packages / name)] = path

@@ -5,9 +5,9 @@ import re
 from importlib import metadata
 
 import pytest
-from tests.kit.compose import compose_environ
 
 from tests.kit import praxis_image, wheelhouse
+from tests.kit.compose import compose_environ
 from tests.kit.guides import blocks
 from tests.kit.praxis_forge import Forge
 from tests.kit.server_images import nginx_image, postgres_image, program_image
