@@ -253,6 +253,7 @@ class Change:
     UPDATE reconciles in place and may find nothing to do. WAIT only awaits the health gate; KEEP does
     nothing. data_loss: the stored data that it deletes, as a phrase. lost: the names of the things that hold
     that data. is_loss_conditional: they go only if a value that the run computes turns out to differ.
+    only_restarts: the step is unchanged, and is not applied again just because workloads restart.
     """
 
     verb: Verb
@@ -261,6 +262,7 @@ class Change:
     data_loss: str = ""
     lost: tuple[str, ...] = field(default=(), compare=False)
     is_loss_conditional: bool = field(default=False, compare=False)
+    only_restarts: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

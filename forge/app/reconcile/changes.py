@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from difflib import get_close_matches
 from functools import cache
@@ -10,6 +10,7 @@ from threading import Event
 
 from forge.app.reconcile.losses import LossFinder
 from forge.app.reconcile.observed import ObservedState
+from forge.app.reconcile.restart_steps import restart_steps, runs_a_command
 from forge.errors import UsageError
 from forge.plan.diff import diff
 from forge.plan.resources import ClusterResource, Driver
@@ -28,11 +29,14 @@ def plan_changes(
     observed: Mapping[Key, Observed],
     triggers: Sequence[RestartTrigger],
     replacements: Collection[str],
+    hooked_steps: Callable[[Iterable[Change]], set[Key]] = lambda _: set(),
 ) -> tuple[tuple[Change, ...], frozenset[Key]]:
     """Return the changes, and the steps among them that must run even if their fingerprint is unchanged.
 
     A step that runs may overwrite what another step has applied, so that one must run too. The diff is
     repeated until it brings no further step.
+
+    hooked_steps: returns the steps with a Helm hook that runs an image which the changes replace.
     """
     replaced = _requested_replacements(replacements, desired, observed)
     causes = dict.fromkeys(replaced, _REQUESTED)
@@ -40,8 +44,15 @@ def plan_changes(
     examined: set[Key] = set()
     forced: set[Key] = set()
     while True:
-        changes = diff(live.owner, desired.values(), _as_broken(observed, causes), live.recorded, triggers)
+        found = _as_broken(observed, causes)
+        changes = diff(live.owner, desired.values(), found, live.recorded, triggers)
+        restarting = restart_steps(changes, live, desired, found) - forced
+        hooked = restarting & hooked_steps(changes)
         running = _steps_that_run(changes)
+        # A command may rewrite the files or values of any later step, which then runs after all.
+        if not any(runs_a_command(desired[key]) for key in running.keys() & desired.keys()):
+            for key in restarting - hooked:
+                del running[key]
         unexamined = [key for key in running if key not in examined]
         if not unexamined:
             break
@@ -56,8 +67,10 @@ def plan_changes(
     for change in changes:
         if change.key in replaced:
             final.append(Change(Verb.REPLACE, change.key, _REQUESTED))
+        elif change.key in hooked:
+            final.append(replace(change, cause=f"{change.cause}; upgrades, because a hook runs the image"))
         else:
-            final.append(change)
+            final.append(replace(change, only_restarts=change.key in restarting))
     with_losses = LossFinder(live, desired, observed, clusters.view_of).mark(final, forced)
     return with_losses, frozenset(forced)
 

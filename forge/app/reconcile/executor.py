@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -76,18 +76,22 @@ class Executor:
         self._observed = observed
         self._cancel = cancel
         self._timeout_s = timeout_s
+        self._only_restarting: set[Key] = set()
         self._cache: dict[str, Any] = {}
         self._last_in_sequence: dict[str | None, Key] = {}
         self._with_leftovers: dict[str | None, dict[Key, ApplyResult]] = {}
 
-    def begin(self, actions: Iterable[Action]) -> None:
+    def begin(self, actions: Collection[Action]) -> None:
         """Prepare a run that applies these actions, which are in dependency order."""
+        self._only_restarting = {action.change.key for action in actions if action.change.only_restarts}
         applied = (action.change.key for action in actions if action.change.verb is not Verb.REMOVE)
         keys = [key for key in applied if key.traits.in_sequence]
         self._last_in_sequence = {key.cluster: key for key in keys}
         self._journal.mark_pending([key for key in keys if self._must_run(self.desired[key])])
 
     def _must_run(self, desired: Desired) -> bool:
+        if desired.key in self._only_restarting:
+            return False
         return desired.key in self._tools.forced or desired.always_runs
 
     def act(self, action: Action, progress: Progress) -> None:

@@ -49,7 +49,7 @@ class LossFinder:
         }
         found = self._of_services(changes)
         for change in changes:
-            if change.key.traits.in_sequence and change.verb is not Verb.KEEP:
+            if change.key.traits.in_sequence and change.verb is not Verb.KEEP and not change.only_restarts:
                 found[change.key] = list(self._of_step(change, is_forced=change.key in forced))
             elif change.key.traits.place == "disk" and change.verb is Verb.UPDATE:
                 found[change.key] = list(self._of_key(change.key))

@@ -91,7 +91,9 @@ def prepare(  # noqa: PLR0913 - independent options
     desired = without_reruns(known.owner, desired_state.resources, observed, recorded)
     desired_state = replace(desired_state, resources=desired)
     restarts = RestartTracker(lab.state_dir, live_state, desired_state, observed)
-    changes, forced = plan_changes(live_state, desired, observed, restarts.triggers(), replacements)
+    changes, forced = plan_changes(
+        live_state, desired, observed, restarts.triggers(), replacements, restarts.hooked_steps
+    )
     changes = _explained(changes, desired, known.faults, restarts.live_updates)
     for warning in restarts.live_updates.skipped_runs():
         note(f"warning: {warning}")

@@ -12,6 +12,7 @@ from threading import Event
 from forge.app.reconcile.desired import DesiredState
 from forge.app.reconcile.live_updates import LiveUpdates
 from forge.app.reconcile.observed import ObservedState
+from forge.app.reconcile.restart_steps import waits_for_workloads
 from forge.app.reconcile.rollouts import await_check, await_rollout
 from forge.app.reconcile.uptime_checks import ServiceUptime, WorkloadUptime, is_crashing
 from forge.app.reconcile.workload_restarts import WorkloadRestarts
@@ -25,7 +26,6 @@ from forge.plan.uptime import MIN_UPTIME_S
 from forge.plan.values import Action, Change, Desired, Key, Observed, Phase, Recorded, RecordPhase, Verb
 from forge.retry import Deadline
 from forge.spec.steps import ForEachStep
-from forge.stack.expand import leaf_steps
 
 _FILE_WRITERS = ("authority", "certificate", "secret", "step")
 _PROXY_SYNC_S = 1.0
@@ -78,6 +78,19 @@ class RestartTracker:
             return found + [
                 trigger for part in pool.map(self._of_cluster, self._clusters) for trigger in part
             ]
+
+    def hooked_steps(self, changes: Iterable[Change]) -> set[Key]:
+        """Return the steps with a Helm hook that has yet to run the newest version of an image."""
+        changing = []
+        for change in changes:
+            if change.key.kind == "load" and change.verb is not Verb.KEEP and change.key in self._desired:
+                changing.append(self._desired[change.key].name)
+        steps = set()
+        for key, record in self._live_state.recorded.items():
+            cluster = self._clusters.get(str(key.cluster))
+            if record.releases and cluster is not None and cluster.has_outdated_hook(record, changing):
+                steps.add(key)
+        return steps
 
     def is_outdated(self, desired: Desired) -> bool:
         """Whether a service's inputs differ, at this point of the run, from those it started with."""
@@ -136,7 +149,9 @@ class RestartTracker:
     def await_rollouts(self, key: Key, progress: Progress) -> None:
         """Raises Unhealthy FG0767 or Interrupted."""
         cluster, kube = self._clusters[str(key.cluster)], self._live_state.lab.kube(str(key.cluster))
-        deadline = Deadline(self._cancel, max(self._timeout_s, self._desired[key].timeout_s))
+        own_limit_s = self._desired[key].timeout_s
+        limit_s = own_limit_s if own_limit_s and self._waits(key) else max(self._timeout_s, own_limit_s)
+        deadline = Deadline(self._cancel, limit_s)
         for ref in tuple(cluster.rolling.get(key, ())):
             await_rollout(kube, key, ref, deadline, progress)
             cluster.mark_rolled_out(key, ref)
@@ -200,10 +215,7 @@ class RestartTracker:
         self.await_rollouts(key, lambda reason: progress(f"waiting: {reason}"))
 
     def _waits(self, key: Key) -> bool:
-        step = self._desired[key].resource if key in self._desired else None
-        return isinstance(step, StepResource) and any(
-            one.waits_for_workloads() for one in leaf_steps(step.step)
-        )
+        return key in self._desired and waits_for_workloads(self._desired[key])
 
     def _of_cluster(self, name: str) -> list[RestartTrigger]:
         cluster = self._observed.get(Key("cluster", name))

@@ -46,11 +46,24 @@ class UnrestartedObjects:
             name = f"a Helm hook of {record.key}" if is_hook else str(ref)
             remedy = f"to run it again: praxis-forge up --replace {record.key}"
             for image, digest in self._started.get(ref.uid, {}).items():
-                image_id = self._image_id(image)
-                if image_id is not None and self._store.digest(image_id) != digest:
+                if self._is_earlier(image, digest):
                     yield f"{name} started with an earlier version of image {image}; {remedy}"
                 elif image in changing and not is_hook:  # a hook runs if the change upgrades its release
                     yield f"{ref} is not run again if image {image} changes; {remedy}"
+
+    def has_outdated_hook(self, record: Recorded, changing: Collection[str]) -> bool:
+        """Whether a Helm hook of the step ran an image that has changed since, or is *changing*."""
+        for _, ref in _objects([record]):
+            if ref.kind != "Secret":
+                continue
+            for image, digest in self._started.get(ref.uid, {}).items():
+                if image in changing or self._is_earlier(image, digest):
+                    return True
+        return False
+
+    def _is_earlier(self, image: str, digest: str) -> bool:
+        image_id = self._image_id(image)
+        return image_id is not None and self._store.digest(image_id) != digest
 
     def _digests(self, kube: Kube, ref: ObjectRef) -> dict[str, str]:
         live = unless_refused(partial(kube.get, *ref.address))

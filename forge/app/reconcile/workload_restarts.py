@@ -158,6 +158,11 @@ class WorkloadRestarts:
         for workload in self._with_old_pods.values():
             yield f"{workload} keeps pods with an earlier image or input, as {why_pods_stay(workload.live)}"
 
+    def has_outdated_hook(self, record: Recorded, changing: Collection[str]) -> bool:
+        names = set(map(short_reference, changing))
+        pushed = {name for name, in_engine in self._pushed.items() if in_engine in names}
+        return self._unrestarted.has_outdated_hook(record, names | pushed)
+
     def readers_of(self, record: Recorded, *, writes_anything: bool) -> list[Key]:
         """Return the steps whose workloads read an input that the resource may have written."""
         with self._lock:

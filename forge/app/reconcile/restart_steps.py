@@ -1,0 +1,56 @@
+"""Find the steps that are in a plan only because workloads restart.
+
+Applying such a step again has side effects: `helm upgrade` reruns hooks and regenerates random values.
+Waits and commands do run again, because they may check or use the new code.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+
+from forge.app.reconcile.observed import ObservedState
+from forge.plan.diff import diff
+from forge.plan.resources import StepResource
+from forge.plan.values import Change, Desired, Key, Observed, Phase, Verb
+from forge.stack.expand import leaf_steps
+
+
+def restart_steps(
+    changes: Iterable[Change],
+    live: ObservedState,
+    desired: Mapping[Key, Desired],
+    observed: Mapping[Key, Observed],
+) -> set[Key]:
+    """Return the updated steps that a plan without restarts and unfinished waits would keep."""
+    updated = set()
+    for change in changes:
+        if change.verb is Verb.UPDATE and change.key.kind == "step":
+            step = desired[change.key]
+            if not only_waits(step) and not runs_a_command(step):
+                updated.add(change.key)
+    if not updated:
+        return set()
+    settled = dict(observed)
+    for key in desired.keys() & observed.keys():
+        if only_waits(desired[key]):
+            settled[key] = replace(observed[key], phase=Phase.PRESENT)
+    baseline = diff(live.owner, desired.values(), settled, live.recorded)
+    return updated & {change.key for change in baseline if change.verb is Verb.KEEP}
+
+
+def only_waits(desired: Desired) -> bool:
+    step = desired.resource
+    return isinstance(step, StepResource) and all(leaf.ONLY_WAITS for leaf in leaf_steps(step.step))
+
+
+def runs_a_command(desired: Desired) -> bool:
+    step = desired.resource
+    return isinstance(step, StepResource) and any(leaf.RUNS_COMMAND for leaf in leaf_steps(step.step))
+
+
+def waits_for_workloads(desired: Desired) -> bool:
+    step = desired.resource
+    return isinstance(step, StepResource) and any(
+        leaf.waits_for_workloads() for leaf in leaf_steps(step.step)
+    )
