@@ -23,6 +23,8 @@ _GENERATED_FILES = (
     "cache/image-histories.*",
     "cache/image-layers.*",
     "cache/image-parents.*",
+    "cache/mount-listings.*",
+    "cache/copied-files.*",
     "evidence/*.tmp",
     "evidence/*.json",
     "logs/*.failed.log",

@@ -43,7 +43,10 @@ class RunListener:
 
 @dataclass(frozen=True, slots=True)
 class RunOptions:
-    """Settings of a run. `only` limits it to these resources and their dependencies, ignoring autoStart."""
+    """Settings of a run. `only` limits it to these resources and their dependencies, ignoring autoStart.
+
+    trust_builds: start the image that ran before, even if its parent or its tag has changed.
+    """
 
     parallel: int = DEFAULT_PARALLEL
     timeout_s: float = 600.0
@@ -52,6 +55,7 @@ class RunOptions:
     open_adapters: AdaptersFactory = Adapters
     replace: tuple[str, ...] = ()
     rebuild: bool = False
+    trust_builds: bool = False
 
     def factories(self, lab: Lab, owner: Owner) -> RuntimeFactories:
         """Return factories that open each runtime's host and adapters once."""
@@ -151,8 +155,7 @@ def up(
     with lab.locked(name, f"praxis-forge {command}", listener.note, cancel.is_set, if_suspended=is_whole):
         _resume(lab, listener.note, cancel, request)
         state = lab.store.read_or_new(name)
-        is_restore = command == "fault restore"  # it must start what ran, not a new build
-        prepared = _prepare(lab, state, listener.note, request, pull=cancel, trust_builds=is_restore)
+        prepared = _prepare(lab, state, listener.note, request, pull=cancel)
         listener.plan(prepared.plan)
         gate = DeletionGate(command).admit(prepared.plan)
         if missing := _unsupported(prepared) or _missing_tool(prepared):
@@ -200,8 +203,6 @@ def _prepare(
     note: Callable[[str], None],
     request: RunOptions,
     pull: Cancel | None = None,
-    *,
-    trust_builds: bool = False,
 ) -> PreparedPlan:
     factories = request.factories(lab, state.owner if state is not None else Owner("", ""))
     return prepare(
@@ -213,5 +214,5 @@ def _prepare(
         replacements=request.replace,
         pull=pull,
         rebuild=request.rebuild,
-        trust_builds=trust_builds,
+        trust_builds=request.trust_builds,
     )

@@ -115,7 +115,7 @@ def _restore(
 
     try:
         checked = RunListener(listener.note, check, report)
-        return up(lab, checked, cancel, replace(request, only=keys), _COMMAND)
+        return up(lab, checked, cancel, replace(request, only=keys, trust_builds=True), _COMMAND)
     except (LockHeld, Interrupted):
         raise
     except ForgeError as error:

@@ -18,7 +18,7 @@ from forge.app.reconcile.uptime_checks import ServiceUptime, WorkloadUptime, is_
 from forge.app.reconcile.workload_restarts import WorkloadRestarts
 from forge.errors import ForgeError
 from forge.host.clusters.input_digests import InputDigests
-from forge.host.file_times import changed_since
+from forge.host.file_times import MountedFiles
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ImageResource, LoadResource, ServiceResource, StepResource
 from forge.plan.restarts import RestartTrigger
@@ -48,6 +48,7 @@ class RestartTracker:
         self._live_state = live_state
         self._desired = desired_state.resources
         self._observed = observed
+        self._mounts = MountedFiles(state_dir)
         self._pending: set[Key] = set()
         self._cancel: Cancel = Event()
         self._timeout_s = 0.0
@@ -103,6 +104,13 @@ class RestartTracker:
             cluster.save_baseline()
         for key in self._built.keys() & self._observed.keys():
             self._live_state.lab.images.note_parents(self._built[key])
+        for found in self._observed.values():
+            self._record_mounts(found)
+
+    def _record_mounts(self, service: Observed | None) -> None:
+        if service is not None and service.started_at is not None and service.key in self._desired:
+            for path in self._desired[service.key].watched:
+                self._mounts.record(service.key.name, Path(path), service.started_at)
 
     def before(self, change: Change, progress: Progress) -> None:
         """Restart broken workloads before a step that waits for them, or it would only time out."""
@@ -125,6 +133,8 @@ class RestartTracker:
             self.live_updates.refresh(record.name)
         if record is not None and key.kind == "image":
             self._image_ids[key] = record.id
+        if record is not None and key in self._desired and self._desired[key].watched:
+            self._record_mounts(self._live_state.host.inspect_service(key, record.name))
         if record is None or key.cluster is None:
             return
         cluster = self._clusters[key.cluster]
@@ -240,7 +250,9 @@ class RestartTracker:
             yield RestartTrigger(desired.key, f"image {image.name}", running != needed, producers)
         writers = tuple(need.key for need in desired.needs if need.key.kind in _FILE_WRITERS)
         for path in desired.watched:
-            changed = found.started_at is not None and changed_since(Path(path), found.started_at)
+            changed = found.started_at is not None and self._mounts.changed_since(
+                desired.key.name, Path(path), found.started_at
+            )
             yield RestartTrigger(desired.key, f"volume {path}", changed, writers)
 
 

@@ -7,13 +7,11 @@ old code running. Only an image's parents are taken to be unchanged, as earlier 
 from __future__ import annotations
 
 import json
-import threading
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
-from forge import atomic
-from forge.errors import OperationFailed
+from forge.host import cache_files
 from forge.host.images.archive import Descriptor
 from forge.plan.live_update import ImageHistory, ImageVersion
 
@@ -28,7 +26,6 @@ class ImageRecords:
 
     def __init__(self, cache: Path) -> None:
         self._cache = cache
-        self._lock = threading.Lock()
 
     def node_id(self, image_id: str) -> str:
         """Return the id under which nodes list an image of the engine."""
@@ -91,20 +88,7 @@ class ImageRecords:
         self._update(_PARENTS, {reference: ids})
 
     def _read(self, name: str) -> dict[str, Any]:
-        try:
-            return dict(json.loads((self._cache / name).read_bytes()))
-        except (OSError, ValueError, TypeError):
-            return {}
+        return cache_files.read(self._cache / name)
 
     def _update(self, name: str, entries: Mapping[str, object]) -> None:
-        with self._lock:
-            try:
-                self._cache.mkdir(mode=0o700, parents=True, exist_ok=True)
-                atomic.write(self._cache / name, json.dumps({**self._read(name), **entries}).encode())
-            except OSError as error:
-                raise OperationFailed(
-                    "FG0756",
-                    f"cannot write {self._cache / name}",
-                    why=error.strerror or str(error),
-                    hint="check free space and permissions, then run `praxis-forge up` again",
-                ) from error
+        cache_files.update(self._cache / name, entries)

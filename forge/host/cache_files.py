@@ -1,0 +1,37 @@
+"""Read and update the JSON objects in a lab's cache folder."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from forge import atomic
+from forge.errors import OperationFailed
+
+_updating = threading.Lock()
+
+
+def read(file: Path) -> dict[str, Any]:
+    """A missing or damaged file counts as empty."""
+    try:
+        return dict(json.loads(file.read_bytes()))
+    except (OSError, ValueError, TypeError):
+        return {}
+
+
+def update(file: Path, entries: Mapping[str, object]) -> None:
+    """Add or replace entries. Raises OperationFailed FG0756."""
+    with _updating:
+        try:
+            file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            atomic.write(file, json.dumps({**read(file), **entries}).encode())
+        except OSError as error:
+            raise OperationFailed(
+                "FG0756",
+                f"cannot write {file}",
+                why=error.strerror or str(error),
+                hint="check free space and permissions, then run `praxis-forge up` again",
+            ) from error
