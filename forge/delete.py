@@ -16,6 +16,7 @@ from forge.plan.interfaces.files import ANY_ROOT
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext
+from forge.plan.live_update import STOP_GRACE_S
 from forge.plan.objects import FOUND_FILE, Object, ObjectRef, StepOutput
 from forge.plan.resources import AuthorityResource, SecretResource
 from forge.plan.values import Key, Observed
@@ -26,7 +27,10 @@ def service(live: Observed, context: ApplyContext) -> None:
     is_accepted = context.gate.accepts_loss_of(live.key)  # which saves a slow look at its files
     may_hold_data = is_accepted or bool(context.host.written_files(live))
     context.gate.check(Deletion(str(live.key), live.owner == context.owner, may_hold_data))
-    context.host.remove_service(live)
+    if context.is_live_update:
+        context.host.remove_service(live, STOP_GRACE_S)
+    else:
+        context.host.remove_service(live)
 
 
 def volume(live: Observed, context: ApplyContext) -> None:

@@ -82,9 +82,12 @@ spec:
           - source: edge/simulator
             target: /opt/praxis/project/edge/simulator
             restart: [deployment/sim*]
+            ignoreRuns: true  # the build only installs and imports these files
           - source: edge
             target: /opt/praxis/project/edge
+            ignoreRuns: true
           - source: grid
             target: /opt/praxis/project/grid
+            ignoreRuns: true
       process: []
       load: [all]

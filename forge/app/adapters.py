@@ -16,6 +16,7 @@ from forge.errors import ForgeError
 from forge.host.files import LabFiles
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.clusters import Balancers, Clusters, Images
+from forge.plan.interfaces.containers import Containers
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.forwards import Forwards
 from forge.plan.interfaces.key_material import KeyMaterial
@@ -57,6 +58,14 @@ class Adapters:
             from forge.host.images.loader import open_images
 
         return self._open("images", lambda: open_images(self._runtime, self._state_dir))
+
+    @property
+    def containers(self) -> Containers:
+        with IMPORT_LOCK:
+            from forge.host.engine import Engine
+            from forge.host.images.running import RunningContainers
+
+        return self._open("containers", lambda: RunningContainers(Engine(self._runtime)))
 
     @property
     def balancers(self) -> Balancers:

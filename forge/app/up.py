@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from forge.app import lab as labs
@@ -34,11 +34,15 @@ DEFAULT_PARALLEL = 8
 
 @dataclass(frozen=True, slots=True)
 class RunListener:
-    """Progress callbacks for a command. `plan` is called once, before any change."""
+    """Progress callbacks for a command. `plan` is called once, before any change.
+
+    `applied` is called when only the uptime checks remain, with what was `reloaded` or `restarted`.
+    """
 
     note: Callable[[str], None]
     plan: Callable[[Plan], None]
     event: Callable[[ActionEvent], None]
+    applied: Callable[[Mapping[str, str]], None] = lambda _: None
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +50,8 @@ class RunOptions:
     """Settings of a run. `only` limits it to these resources and their dependencies, ignoring autoStart.
 
     trust_builds: start the image that ran before, even if its parent or its tag has changed.
+    reload: copy live updates into the programs that reload them, instead of restarting those.
+    known_state: if the state is still this, a live update is planned from its records.
     """
 
     parallel: int = DEFAULT_PARALLEL
@@ -56,6 +62,8 @@ class RunOptions:
     replace: tuple[str, ...] = ()
     rebuild: bool = False
     trust_builds: bool = False
+    reload: bool = False
+    known_state: State | None = None
 
     def factories(self, lab: Lab, owner: Owner) -> RuntimeFactories:
         """Return factories that open each runtime's host and adapters once."""
@@ -169,6 +177,8 @@ def up(
             cancel,
             parallel=request.parallel,
             timeout_s=request.timeout_s,
+            reload=request.reload,
+            on_applied=listener.applied,
         )
 
 
@@ -215,4 +225,5 @@ def _prepare(
         pull=pull,
         rebuild=request.rebuild,
         trust_builds=request.trust_builds,
+        trust_records=state is not None and state == request.known_state,
     )

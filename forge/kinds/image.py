@@ -112,7 +112,16 @@ def _build_file(build: Build, files: Files) -> BuildFile:
 def _live_rule(rule: LiveUpdateRule) -> LiveRule:
     source = posixpath.normpath(rule.source)
     target = "/" + posixpath.normpath(rule.target).lstrip("/")
-    return LiveRule("" if source == "." else source, target, rule.restart or EVERYTHING, rule.exclude)
+    restart = (*rule.restart, *rule.reload) if rule.restart else EVERYTHING
+    return LiveRule(
+        "" if source == "." else source,
+        target,
+        restart,
+        rule.exclude,
+        rule.reload,
+        rule.signal,
+        rule.ignore_runs,
+    )
 
 
 def _path(path: str, context: PlanContext) -> str:

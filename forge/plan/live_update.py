@@ -19,6 +19,9 @@ from forge.plan.resources import LiveRule, LiveSources
 MOST_UPDATES = 50
 """Each update is a layer, and Docker allows an image 125."""
 
+STOP_GRACE_S = 2.0
+"""The time that a service gets to end. As PID 1, a program without a handler ignores SIGTERM."""
+
 EVERYTHING = ("*",)
 
 
@@ -76,7 +79,7 @@ def pending_update(history: ImageHistory | None, sources: LiveSources, image_id:
         return None
     if needed_build(history, sources):
         return None
-    changed = _changed_files(history, sources)
+    changed = changed_files(history, sources)
     restart: set[str] = set()
     for path in changed:
         for rule in rules_for(path, sources.rules):
@@ -84,18 +87,28 @@ def pending_update(history: ImageHistory | None, sources: LiveSources, image_id:
     return LiveUpdate(changed, tuple(sorted(restart)))
 
 
+def reload_signals(changed: Iterable[str], rules: Sequence[LiveRule], user: str) -> set[str] | None:
+    """Return the signals that make a user reload the changed files; None if it restarts or ignores them."""
+    concerning = set()
+    for path in changed:
+        concerning |= {rule for rule in rules_for(path, rules) if concerns(rule.restart, user)}
+    if not concerning or not all(concerns(rule.reload, user) for rule in concerning):
+        return None
+    return {rule.signal for rule in concerning if rule.signal}
+
+
 def needed_build(history: ImageHistory, sources: LiveSources) -> str:
     """Say why an edit of only mapped files takes a full build; empty if it does not."""
     if history.other_inputs != sources.other_inputs:
         return ""
-    for path in _changed_files(history, sources):
+    for path in changed_files(history, sources):
         reason = why_it_needs_a_build(path, sources.copies, len(rules_for(path, sources.rules)))
         if reason:
             return reason
     return ""
 
 
-def _changed_files(history: ImageHistory, sources: LiveSources) -> tuple[str, ...]:
+def changed_files(history: ImageHistory, sources: LiveSources) -> tuple[str, ...]:
     paths = sorted({*history.files, *sources.files})
     return tuple(path for path in paths if history.files.get(path) != sources.files.get(path))
 

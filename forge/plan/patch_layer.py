@@ -47,6 +47,12 @@ class LayerEntry:
     file: ImageFile
     content: bytes = b""
 
+    @property
+    def deletes(self) -> str:
+        """The path that this entry removes, if it is a whiteout."""
+        folder, name = posixpath.split(self.path)
+        return posixpath.join(folder, name.removeprefix(_WHITEOUT)) if name.startswith(_WHITEOUT) else ""
+
 
 _WHITEOUT = ".wh."
 _CACHE = "__pycache__"
@@ -81,6 +87,18 @@ def layer_entries(
         for parent in parents(path):
             entries[parent] = LayerEntry(parent, _nearest_directory(parent, image))
     return [entries[path] for path in sorted(entries)]
+
+
+def with_layer(image: Mapping[str, ImageFile], entries: Sequence[LayerEntry]) -> dict[str, ImageFile]:
+    """Return an image's files after a layer has been added."""
+    deleted = {entry.deletes for entry in entries}
+    files = {path: file for path, file in image.items() if deleted.isdisjoint((path, *parents(path)))}
+    for entry in entries:
+        if entry.file.is_directory:
+            files[entry.path] = entry.file
+        elif not entry.deletes:
+            files[entry.path] = replace(entry.file, digest=hashlib.sha256(entry.content).hexdigest())
+    return files
 
 
 def parents(path: str) -> Iterator[str]:

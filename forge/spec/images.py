@@ -6,9 +6,9 @@ import posixpath
 import re
 from collections.abc import Mapping, Sequence
 from operator import not_
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, Self
 
-from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
+from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema, model_validator
 
 from forge.spec.fields import (
     AbsolutePath,
@@ -97,6 +97,29 @@ class LiveUpdateRule(SpecModel):
         exclude_if=not_,
         description="Files whose edits build in full, as .dockerignore patterns relative to the context.",
     )
+    reload: tuple[Annotated[Text, AfterValidator(_restartable)], ...] = Field(
+        default=(),
+        exclude_if=not_,
+        description="Services and workloads that reload changed files, named as in `restart`. "
+        "`up --watch` copies the files into their containers instead of restarting them.",
+    )
+    signal: Literal["SIGHUP", "SIGUSR1", "SIGUSR2"] | None = Field(
+        default=None,
+        exclude_if=not_,
+        description="Sent to each container of `reload` after the copy. Omit it if the program watches files.",
+    )
+    ignore_runs: bool = Field(
+        default=False,
+        exclude_if=not_,
+        description="Do not warn that an edit skips the RUN instructions after the COPY of these files.",
+    )
+
+    @model_validator(mode="after")
+    def _signal_has_receivers(self) -> Self:
+        if self.signal and not self.reload:
+            help_ = "name what gets the signal, such as reload: [deployment/web]"
+            raise field_error("FG0857", "`signal` needs `reload`", help_)
+        return self
 
 
 class Build(SpecModel):

@@ -233,7 +233,9 @@ def _check_pod(pod: Object) -> WaitResult:
         reason, message = str(held.get("reason", "")), str(held.get("message", ""))
         if reason in FATAL_REASONS and not _TRANSIENT.search(message):
             return WaitResult(WaitState.FAILED, f"pod {name}: {reason}: {message}".rstrip(": "), name)
-        if reason == "CrashLoopBackOff":
+        # The kubelet may take a minute to report the back-off. In a new lab, that lets dependencies start.
+        has_failed = bool(_mapping(state.get("terminated")).get("exitCode")) and in_place.was_restarted(pod)
+        if reason == "CrashLoopBackOff" or (has_failed and in_place.crashes(pod, container) >= 0):
             count = in_place.crashes(pod, container)
             ended = _last_exit(container)
             if count >= MAX_CRASHES:

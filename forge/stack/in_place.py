@@ -8,14 +8,18 @@ resolves to the same version.
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
+from forge.plan.interfaces.containers import Container
 from forge.plan.objects import Object
 from forge.stack.pod_inputs import short_reference
 
 RESTARTS_BEFORE: Final = "dev.praxis.forge/restarts-before"
 """A pod annotation: as JSON, the restart count that each container had when it last got a new image."""
+
+RESTARTED_AT: Final = "dev.praxis.forge/restarted-at"
+"""The pod template annotation that starts a rollout."""
 
 _ID_PREFIX: Final = "sha256:"
 
@@ -28,14 +32,9 @@ def pod_patches(
     pods: those of its current revision. image_ids: by short reference, the ids of the images that changed.
     """
     template = workload["spec"]["template"]["spec"]
-    if workload["spec"].get("paused"):
+    staying = _updatable_pods(workload, pods, image_ids)
+    if staying is None:
         return None
-    for container in template.get("initContainers") or ():
-        if short_reference(container["image"]) in image_ids:
-            return None  # it runs only in a new pod
-    staying = [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
-    if len(staying) != _pod_count(workload):
-        return None  # a rollout is under way, or the selector matches other pods too
     patches = {}
     for pod in staying:
         patch = _pod_patch(template, pod, image_ids)
@@ -43,6 +42,53 @@ def pod_patches(
             return None
         patches[pod["metadata"]["name"]] = patch
     return patches
+
+
+def reloadable_containers(workload: Object, pods: Sequence[Object], image: str) -> set[Container] | None:
+    """Return the workload's containers of an image, or None unless a copy of files would update them all.
+
+    A container that names the image by id would lose the copy at its next restart.
+    """
+    staying = _updatable_pods(workload, pods, [image])
+    if staying is None:
+        return None
+    declared = workload["spec"]["template"]["spec"]["containers"]
+    names = {one["name"] for one in declared if short_reference(one["image"]) == image}
+    found: set[Container] = set()
+    for pod in staying:
+        running = _running(pod)
+        by_name = {one["name"] for one in pod["spec"]["containers"] if short_reference(one["image"]) == image}
+        if not names <= by_name & running.keys():
+            return None
+        found.update(running[name] for name in names)
+    return found
+
+
+def outgoing_containers(pod: Object) -> list[Container]:
+    """Return the running containers that the kubelet is to replace, because they have a new image."""
+    statuses = _statuses(pod)
+    return [container for name, container in _running(pod).items() if crashes(pod, statuses[name]) < 0]
+
+
+def _running(pod: Object) -> dict[str, Container]:
+    found = {}
+    for name, status in _statuses(pod).items():
+        if "running" in (status.get("state") or {}):
+            found[name] = Container(status["containerID"].rpartition("/")[2], pod["spec"]["nodeName"])
+    return found
+
+
+def _updatable_pods(workload: Object, pods: Sequence[Object], images: Collection[str]) -> list[Object] | None:
+    """Return the pods that stay, or None if new images take a rollout."""
+    if workload["spec"].get("paused"):
+        return None
+    for container in workload["spec"]["template"]["spec"].get("initContainers") or ():
+        if short_reference(container["image"]) in images:
+            return None  # it runs only in a new pod
+    staying = [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
+    if len(staying) != _pod_count(workload):
+        return None  # a rollout is under way, or the selector matches other pods too
+    return staying
 
 
 def _pod_count(workload: Object) -> int:
@@ -88,7 +134,7 @@ def pending(pod: Object) -> str:
         status = statuses.get(name, {})
         where = f"container {name} of pod {pod['metadata']['name']}"
         if status.get("restartCount", 0) <= before:
-            return f"{where} has not restarted yet"
+            return f"{where} has not restarted yet (see terminationGracePeriodSeconds)"
         if not status.get("ready"):
             return f"{where} is not ready"
     return ""
@@ -99,6 +145,12 @@ def crashes(pod: Object, status: Object) -> int:
     restarts = int(status.get("restartCount") or 0)
     before = _restarts_before(pod).get(status.get("name", ""))
     return restarts if before is None else restarts - before - 1
+
+
+def was_restarted(pod: Object) -> bool:
+    """Whether Forge restarted the pod's containers, or made the pod by a rollout."""
+    annotations = (pod.get("metadata") or {}).get("annotations") or {}
+    return RESTARTS_BEFORE in annotations or RESTARTED_AT in annotations
 
 
 def _statuses(pod: Object) -> dict[str, Object]:

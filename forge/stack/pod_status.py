@@ -156,7 +156,7 @@ class Rollout:
         return state, reason
 
     def failure(self, why: str, hint: str) -> Unhealthy:
-        what = f"{self._ref} did not become available after its restart"
+        what = f"{self._ref} did not become available"
         return Unhealthy(
             "FG0767", what, why=why, hint=hint, changed=True, detail=self._condition.diagnostics()
         )

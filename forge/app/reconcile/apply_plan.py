@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -41,7 +41,7 @@ _freeing = threading.Lock()
 """Without it, two faults that end together would each leave a shared volume to the other."""
 
 
-def apply_plan(
+def apply_plan(  # noqa: PLR0913 - independent options
     prepared: PreparedPlan,
     deletions: DeletionGate,
     on_event: Callable[[ActionEvent], None],
@@ -50,6 +50,8 @@ def apply_plan(
     *,
     parallel: int,
     timeout_s: float,
+    reload: bool = False,
+    on_applied: Callable[[Mapping[str, str]], None] = lambda _: None,
 ) -> tuple[Plan, RunOutcome]:
     """Apply the plan; return it with late values resolved, and the outcome."""
     desired_state, lab, plan = prepared.desired_state, prepared.lab, prepared.plan
@@ -87,15 +89,18 @@ def apply_plan(
         handlers={FAULT: partial(restore_fault, journal, links, faults_remain=_leaves_faults(prepared))},
         apply_links=links.apply,
         is_secret=is_secret,
+        is_live_update=prepared.restarts.is_live_update,
     )
     executor = Executor(tools, journal, desired_state.resources, prepared.observed, cancel, timeout_s)
     gates = ServiceGates(
         prepared.host, journal, executor.desired, cancel, timeout_s, faults_remain=_leaves_faults(prepared)
     )
     executor.begin(plan.actions)
-    prepared.restarts.begin(plan.actions, cancel, timeout_s)
+    prepared.restarts.begin(plan.actions, cancel, timeout_s, is_whole=not prepared.partial)
 
     def act(action: Action, progress: Progress) -> None:
+        if reload:
+            prepared.restarts.reload(action.change.key, progress)
         prepared.restarts.before(action.change, progress)
         executor.act(action, progress)
         links.after(action.change)
@@ -113,7 +118,10 @@ def apply_plan(
     outcome = apply(plan.actions, desired_state.resources, work, parallel=parallel, cancel=cancel)
     _clear_restored_faults(journal, prepared, outcome)
     if outcome.is_complete:
-        outcome = _await_restarted(prepared, journal, outcome, work, epoch)
+        outcome = with_rollouts(outcome, prepared.restarts.rolling(), work, epoch)
+    if outcome.is_complete:
+        on_applied(prepared.restarts.updated(journal.state.resources))
+        outcome = _await_uptime(prepared, journal, outcome, work, epoch)
     for warning in prepared.restarts.outdated(journal.state.resources):
         note(f"warning: {warning}")
     if not no_op:
@@ -122,14 +130,11 @@ def apply_plan(
     return replace(plan, desired=executor.desired), outcome
 
 
-def _await_restarted(
+def _await_uptime(
     prepared: PreparedPlan, journal: Journal, outcome: RunOutcome, work: SchedulerCallbacks, epoch: float
 ) -> RunOutcome:
-    """Wait until what the run has restarted is available, and then until it has stayed up."""
+    """Wait until what the run has started has stayed up."""
     restarts = prepared.restarts
-    outcome = with_rollouts(outcome, restarts.rolling(), work, epoch)
-    if not outcome.is_complete:
-        return outcome
     unprobed = restarts.start_uptime_checks(journal.state.resources)
     restarts.await_services()
     work = replace(work, await_gate=lambda key, _, progress: restarts.await_uptime(key, progress))

@@ -39,6 +39,7 @@ class ExecutorContext:
     handlers: by kind, for actions on keys that are not resources and have no record.
     apply_links: does nothing in `down`, where links end with their clusters and services.
     is_secret: whether a captured value must stay out of the state.
+    is_live_update: whether a service's image has changed by a live update.
     """
 
     host: Host
@@ -52,6 +53,7 @@ class ExecutorContext:
     handlers: Mapping[str, Handler] = field(default_factory=dict)
     apply_links: Callable[[Collection[Key]], None] = lambda _: None
     is_secret: Callable[[str], bool] = lambda _: False
+    is_live_update: Callable[[Desired], bool] = lambda _: False
 
 
 class Executor:
@@ -150,6 +152,7 @@ class Executor:
             progress(UNCHANGED)
             return
         apply_context = self._with_record(desired.key, self._apply_context(progress, cancel))
+        apply_context = replace(apply_context, is_live_update=self._tools.is_live_update(desired))
         self._journal.mark_creating(desired)
         change = _effective_change(action.change, desired, self._observed.get(desired.key))
         made = retry_transient(lambda: self._apply(change, desired, apply_context), apply_context)

@@ -15,8 +15,10 @@ from forge.plan.live_update import (
     concerns,
     needed_build,
     pending_update,
+    reload_signals,
+    rules_for,
 )
-from forge.plan.resources import ImageResource, LiveSources
+from forge.plan.resources import ImageResource, LiveRule, LiveSources
 from forge.plan.values import Change, Desired, Key, Observed, Phase, Recorded, Verb
 from forge.stack.pod_inputs import short_reference
 
@@ -40,6 +42,7 @@ class LiveUpdates:
         self._histories: dict[str, ImageHistory | None] = {}
         self._pending: dict[str, LiveUpdate] = {}
         self._patterns: dict[str, list[str]] = {}
+        self._rules: dict[str, tuple[LiveRule, ...]] = {}
         self._users: dict[str, set[str]] = {}
         for key, one in desired.items():
             sources = _live_sources(one)
@@ -48,6 +51,7 @@ class LiveUpdates:
             name = short_reference(key.name)
             self._histories[name] = lab.images.history(key.name)
             self._patterns[name] = _restart_patterns(sources)
+            self._rules[name] = sources.rules
             history = self._histories[name]
             if history is None or not self._has_same_parents(key):
                 continue
@@ -55,7 +59,7 @@ class LiveUpdates:
             update = pending_update(history, sources, observed[key].id)
             if update is not None and update.changed:
                 self._pending[name] = update
-                self._skipped_runs[name] = later_runs(update.changed, sources.copies)
+                self._skipped_runs[name] = _skipped_runs(update, sources)
 
     def _has_same_parents(self, key: Key) -> bool:
         """Whether the image sits on its parents as they are now, and this run leaves them so."""
@@ -72,16 +76,32 @@ class LiveUpdates:
         history = self._histories.get(short_reference(reference))
         return image_id if history is None else history.needed_by(user, image_id)
 
-    def is_live_update(self, reference: str, node_id: str) -> bool:
-        """Whether the version that nodes know by that id came from a live update."""
+    def is_live_update(self, reference: str, image_id: str) -> bool:
+        """Whether the version that the engine or the nodes know by that id came from a live update."""
         history = self._histories.get(short_reference(reference))
-        return history is not None and any(version.node_id == node_id for version in history.versions[1:])
+        return history is not None and any(
+            image_id in (version.id, version.node_id) for version in history.versions[1:]
+        )
 
     def may_restart(self, user: str, reference: str) -> bool:
         """Whether this run's change of an image, if there is one, may concern a user."""
         name = short_reference(reference)
         self._users.setdefault(name, set()).add(user)
         return name not in self._pending or concerns(self._pending[name].restart, user)
+
+    def is_pending(self, reference: str) -> bool:
+        return short_reference(reference) in self._pending
+
+    def can_reload(self, user: str, reference: str) -> bool:
+        """Whether any rule of the image says that the user reloads."""
+        return any(concerns(rule.reload, user) for rule in self._rules.get(short_reference(reference), ()))
+
+    def reload_signals(self, user: str, reference: str) -> set[str] | None:
+        """Return the signals with which a user reloads this run's live update, or None if it does not."""
+        name = short_reference(reference)
+        if name not in self._pending:
+            return None
+        return reload_signals(self._pending[name].changed, self._rules[name], user)
 
     def refresh(self, reference: str) -> None:
         """Read an image's history again, after it was built or loaded."""
@@ -105,7 +125,8 @@ class LiveUpdates:
                 listed = ", ".join(map(str, lines))
                 yield (
                     f"the {self._pending[name].cause} does not repeat RUN on line {listed} "
-                    f"of {name}; if that derives files from it, add it to the rule's `exclude`"
+                    f"of {name}; if that derives files from it, add it to the rule's `exclude`, "
+                    "and otherwise set `ignoreRuns: true`"
                 )
 
     def unmatched(self) -> Iterator[str]:
@@ -137,10 +158,18 @@ def with_rebuilds(desired: Mapping[Key, Desired]) -> dict[Key, Desired]:
     return result
 
 
+def _skipped_runs(update: LiveUpdate, sources: LiveSources) -> list[int]:
+    in_doubt = []
+    for path in update.changed:
+        if not all(rule.ignores_runs for rule in rules_for(path, sources.rules)):
+            in_doubt.append(path)
+    return later_runs(in_doubt, sources.copies)
+
+
 def _restart_patterns(sources: LiveSources) -> list[str]:
     patterns: set[str] = set()
     for rule in sources.rules:
-        patterns.update(rule.restart)
+        patterns.update(rule.restart, rule.reload)
     return sorted(patterns)
 
 

@@ -155,7 +155,7 @@ def _observe_clusters(
         found |= part
     for key, record in recorded.items():
         if record.has_undo and key not in found and key not in desired:  # it outlives its cluster
-            found[key] = _from_record(live_state, key, record)
+            found[key] = from_record(live_state, key, record)
     return found
 
 
@@ -180,7 +180,7 @@ def _observe_contents(
     if cluster.phase is not Phase.RUNNING:
         seen = _recorded_loads(loads_by_image.values(), recorded)
         for key, record in records.items():
-            seen[key] = _from_record(live_state, key, record)
+            seen[key] = from_record(live_state, key, record)
         return seen
 
     # A record with another id is from an earlier cluster of this name.
@@ -191,7 +191,7 @@ def _observe_contents(
         checked = dict(check_drift(name, current, desired, live_state.lab, live_state.held, partial=partial))
     seen = dict(images.result())
     for key, record in checked.items():
-        seen[key] = _from_record(live_state, key, record)
+        seen[key] = from_record(live_state, key, record)
         if key in desired:
             seen[key] = _with_drift(seen[key], desired[key], live_state.lab)
     return seen
@@ -223,7 +223,7 @@ def _observe_links(
     drift = live_state.lab.links.drift(wanted) if is_checked else {}
     seen = {}
     for record in records:
-        live = _from_record(live_state, record.key, record)
+        live = from_record(live_state, record.key, record)
         why = live.detail or drift.get(frozenset(links.ends_of(links.decode(record.settings))))
         seen[record.key] = replace(
             live, phase=Phase.BROKEN if why else Phase.PRESENT, detail=why or record.name
@@ -245,7 +245,7 @@ def _observe_node_images(
     }
 
 
-def _from_record(live_state: ObservedState, key: Key, record: Recorded) -> Observed:
+def from_record(live_state: ObservedState, key: Key, record: Recorded) -> Observed:
     """Convert a record to an observation. An empty fingerprint marks drift."""
     phase = Phase.PRESENT
     detail = ""

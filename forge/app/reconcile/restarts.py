@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from threading import Event
@@ -12,13 +13,15 @@ from threading import Event
 from forge.app.reconcile.desired import DesiredState
 from forge.app.reconcile.live_updates import LiveUpdates
 from forge.app.reconcile.observed import ObservedState
+from forge.app.reconcile.reloads import copy_update
 from forge.app.reconcile.restart_steps import waits_for_workloads
 from forge.app.reconcile.rollouts import await_check, await_rollout
+from forge.app.reconcile.service_inputs import ServiceInputs
 from forge.app.reconcile.uptime_checks import ServiceUptime, WorkloadUptime, is_crashing
 from forge.app.reconcile.workload_restarts import WorkloadRestarts
 from forge.errors import ForgeError
 from forge.host.clusters.input_digests import InputDigests
-from forge.host.file_times import MountedFiles
+from forge.plan.interfaces.containers import Container
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ImageResource, LoadResource, ServiceResource, StepResource
 from forge.plan.restarts import RestartTrigger
@@ -26,8 +29,8 @@ from forge.plan.uptime import MIN_UPTIME_S
 from forge.plan.values import Action, Change, Desired, Key, Observed, Phase, Recorded, RecordPhase, Verb
 from forge.retry import Deadline
 from forge.spec.steps import ForEachStep
+from forge.threads import in_background
 
-_FILE_WRITERS = ("authority", "certificate", "secret", "step")
 _PROXY_SYNC_S = 1.0
 """kube-proxy rewrites its rules at most once in this time."""
 
@@ -48,15 +51,16 @@ class RestartTracker:
         self._live_state = live_state
         self._desired = desired_state.resources
         self._observed = observed
-        self._mounts = MountedFiles(state_dir)
+        self._planned: set[Key] = set()
+        self._copied: dict[Key, set[Container]] = {}
         self._pending: set[Key] = set()
         self._cancel: Cancel = Event()
         self._timeout_s = 0.0
-        self._image_ids = {key: found.id for key, found in observed.items() if key.kind == "image"}
         self._built = dict(_built_images(self._desired))
         self.live_updates = LiveUpdates(
             live_state.lab, desired_state.resources, observed, live_state.recorded
         )
+        self._services = ServiceInputs(state_dir, self.live_updates, self._desired, observed)
         self._uptime_checks: dict[Key, list[ServiceUptime | WorkloadUptime]] = {}
         built = [key.name for key in self._built]
         self._clusters = {
@@ -97,20 +101,49 @@ class RestartTracker:
         """Whether a service's inputs differ, at this point of the run, from those it started with."""
         return any(trigger.changed for trigger in self._of_service(desired))
 
-    def begin(self, actions: Iterable[Action], cancel: Cancel, timeout_s: float) -> None:
-        self._pending = {action.change.key for action in actions}
+    def begin(self, actions: Iterable[Action], cancel: Cancel, timeout_s: float, *, is_whole: bool) -> None:
+        self._planned = {action.change.key for action in actions}
+        self._pending = set(self._planned)
         self._cancel, self._timeout_s = cancel, timeout_s
         for cluster in self._clusters.values():
             cluster.save_baseline()
+            cluster.on_terminating = self._hurry
+            cluster.checks_new_pods = is_whole  # a part may lack what its pods need
         for key in self._built.keys() & self._observed.keys():
             self._live_state.lab.images.note_parents(self._built[key])
         for found in self._observed.values():
-            self._record_mounts(found)
+            self._services.record_mounts(found)
 
-    def _record_mounts(self, service: Observed | None) -> None:
-        if service is not None and service.started_at is not None and service.key in self._desired:
-            for path in self._desired[service.key].watched:
-                self._mounts.record(service.key.name, Path(path), service.started_at)
+    def _hurry(self, containers: list[Container]) -> None:
+        if containers:
+            in_background(partial(self._live_state.lab.containers.kill_if_deaf, containers))
+
+    def reload(self, image: Key, progress: Progress) -> None:
+        """Copy an image's pending live update into the programs that reload. Call it before the build."""
+        if image not in self._built or not self.live_updates.is_pending(image.name):
+            return
+        targets = list(self._services.reload_targets(image))
+        for name, cluster in self._clusters.items():
+            if Key("cluster", name) not in self._planned:
+                targets += cluster.reload_targets(self._live_state.lab.kube(name), image.name)
+        self._copied[image] = copy_update(self._live_state, self._built[image], targets, progress)
+        for cluster in self._clusters.values():
+            cluster.copied |= self._copied[image]
+
+    def is_live_update(self, desired: Desired) -> bool:
+        return any(
+            need.key in self._built and self.live_updates.is_pending(need.key.name) for need in desired.needs
+        )
+
+    def updated(self, records: Mapping[Key, Recorded]) -> dict[str, str]:
+        """Return `reloaded` or `restarted` for each service and workload that this run has updated."""
+        found = dict.fromkeys(map(str, self._services.reloaded), "reloaded")
+        for key, before in self._observed.items():
+            if key.kind == "service" and key in records and records[key].id != before.id:
+                found[str(key)] = "restarted"
+        for cluster in self._clusters.values():
+            found |= cluster.updated
+        return found
 
     def before(self, change: Change, progress: Progress) -> None:
         """Restart broken workloads before a step that waits for them, or it would only time out."""
@@ -132,9 +165,9 @@ class RestartTracker:
         if record is not None and key.kind in ("image", "load"):
             self.live_updates.refresh(record.name)
         if record is not None and key.kind == "image":
-            self._image_ids[key] = record.id
+            self._services.set_image(key, record.id, self._copied.get(key, ()))
         if record is not None and key in self._desired and self._desired[key].watched:
-            self._record_mounts(self._live_state.host.inspect_service(key, record.name))
+            self._services.record_mounts(self._live_state.host.inspect_service(key, record.name))
         if record is None or key.cluster is None:
             return
         cluster = self._clusters[key.cluster]
@@ -194,12 +227,12 @@ class RestartTracker:
                 self._clusters[str(key.cluster)].mark_restarted(one.ref)
 
     def _is_unproven(self, service: Desired, records: Mapping[Key, Recorded]) -> bool:
-        """Whether a service of a built image was replaced or had crashed, and has no health check."""
+        """Whether a service of a built image is new or had crashed, and has no health check."""
         before = self._observed.get(service.key)
         is_built = any(need.key in self._built for need in service.needs)
-        if before is None or not is_built or service.gated or not service.start:
+        if not is_built or service.gated or not service.start:
             return False
-        if records[service.key].id != before.id:
+        if before is None or records[service.key].id != before.id:
             return True
         was_killed = any(fault.key == service.key for fault in self._live_state.faults)
         return not was_killed and is_crashing(before, self._live_state.now)
@@ -217,7 +250,7 @@ class RestartTracker:
             if desired.start or found is None or found.phase is not Phase.RUNNING:
                 continue
             is_same_container = key in records and records[key].id == found.id
-            for trigger in self._inputs_of(desired, found):
+            for trigger in self._services.triggers(desired, found):
                 if trigger.changed and is_same_container:
                     yield f"{key}: {trigger.drift}; run: praxis-forge service restart {key.name}"
 
@@ -239,21 +272,7 @@ class RestartTracker:
     def _of_service(self, desired: Desired) -> Iterator[RestartTrigger]:
         found = self._observed.get(desired.key)
         if desired.key.kind == "service" and found is not None and desired.start:
-            yield from self._inputs_of(desired, found)
-
-    def _inputs_of(self, desired: Desired, found: Observed) -> Iterator[RestartTrigger]:
-        for image in (need.key for need in desired.needs if need.key.kind == "image" and found.image_id):
-            user = str(desired.key)
-            running = self.live_updates.needed_by(user, image.name, found.image_id)
-            needed = self.live_updates.needed_by(user, image.name, self._image_ids.get(image, found.image_id))
-            producers = (image,) if self.live_updates.may_restart(user, image.name) else ()
-            yield RestartTrigger(desired.key, f"image {image.name}", running != needed, producers)
-        writers = tuple(need.key for need in desired.needs if need.key.kind in _FILE_WRITERS)
-        for path in desired.watched:
-            changed = found.started_at is not None and self._mounts.changed_since(
-                desired.key.name, Path(path), found.started_at
-            )
-            yield RestartTrigger(desired.key, f"volume {path}", changed, writers)
+            yield from self._services.triggers(desired, found)
 
 
 def _built_images(desired: Mapping[Key, Desired]) -> Iterator[tuple[Key, ImageResource]]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import cache, partial
@@ -12,24 +12,25 @@ from typing import Final
 from forge import delete
 from forge.app.lab import now
 from forge.app.reconcile.live_updates import LiveUpdates
+from forge.app.reconcile.reloads import ReloadTarget
 from forge.app.reconcile.unrestarted import UnrestartedObjects
 from forge.app.reconcile.workloads import unless_refused, workloads_of
 from forge.errors import OperationFailed
 from forge.host.clusters.input_digests import InputDigests
+from forge.plan.interfaces.containers import Container
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.restarts import RestartTrigger
 from forge.plan.values import Key, Recorded
 from forge.stack import in_place
+from forge.stack.in_place import RESTARTED_AT
 from forge.stack.old_pods import blocking_pods, why_pods_stay
 from forge.stack.pod_inputs import IMAGE, PodInput, pod_inputs, short_reference
 from forge.stack.pod_status import pods_of, unprobed_containers
 from forge.stack.readiness import readiness
 from forge.stack.workloads import pod_selector
 
-RESTARTED_AT: Final = "dev.praxis.forge/restarted-at"
-"""The pod template annotation that starts a rollout."""
 _ROLLING: Final = "rolling"
 """Stored among a workload's digests from its restart until it is available."""
 _UNKNOWN: Final = "unknown"
@@ -58,6 +59,10 @@ class _Workload:
         return f"{self.kind} {self.namespace}/{self.name}"
 
     @property
+    def user(self) -> str:
+        return _as_user(self.kind, self.name)
+
+    @property
     def changed(self) -> list[PodInput]:
         return [one for one, digest in self.current.items() if self.started.get(one.id, digest) != digest]
 
@@ -74,6 +79,9 @@ class WorkloadRestarts:
     """Compares inputs with the stored digests. An input without one is assumed to be up to date.
 
     built: the images that the lab builds. unprobed: by step, the restarted workloads that must also stay up.
+    copied: the containers that got this run's live update as a copy.
+    on_terminating: called with the containers that a restart in place ends.
+    updated: by user, `reloaded` or `restarted`. checks_new_pods: a first start must stay up too.
     """
 
     def __init__(self, store: InputDigests, live_updates: LiveUpdates, built: Collection[str] = ()) -> None:
@@ -91,6 +99,10 @@ class WorkloadRestarts:
         self.unprobed: dict[Key, dict[ObjectRef, None]] = {}
         self._with_old_pods: dict[str, _Workload] = {}
         self.has_restarted_in_place = False
+        self.checks_new_pods = False
+        self.copied: set[Container] = set()
+        self.on_terminating: Callable[[list[Container]], None] = lambda _: None
+        self.updated: dict[str, str] = {}
         self._lock = threading.Lock()
 
     def set_image(self, reference: str, image_id: str) -> None:
@@ -139,7 +151,7 @@ class WorkloadRestarts:
     def _producers(self, one: PodInput, workload: _Workload, records: Iterable[Recorded]) -> tuple[Key, ...]:
         if one.kind == IMAGE:
             name = self._in_engine(one.name)
-            if not self._live_updates.may_restart(_as_user(workload.kind, workload.name), name):
+            if not self._live_updates.may_restart(workload.user, name):
                 return ()
             return tuple(r.key for r in records if r.key.kind == "load" and short_reference(r.name) == name)
         identity = ("", one.kind, workload.namespace, one.name)
@@ -188,20 +200,73 @@ class WorkloadRestarts:
                 if only_broken and workload.is_available:
                     continue
                 self._refuse_stale(workload)
-                live = workload.live
-                if sources := dict.fromkeys(f"{one.kind} {one.name}" for one in workload.changed):
-                    progress(f"restarting {workload}: {', '.join(sources)} changed")
-                    if not self._restart_in_place(kube, workload):
-                        live = _start_rollout(kube, workload)
-                        self._note_old_pods(kube, replace(workload, live=live))
-                if rolling := bool(sources) or workload.is_rolling:
+                live = self._update(kube, workload, progress) if workload.changed else workload.live
+                rolling = bool(workload.changed) or workload.is_rolling or self._has_unproven_pods(workload)
+                if rolling:
                     ref = ObjectRef("apps/v1", workload.kind, workload.namespace, workload.name, workload.uid)
                     self.rolling.setdefault(workload.step.key, {})[ref] = None
                     if workload.is_unprobed:
                         self.unprobed.setdefault(workload.step.key, {})[ref] = None
-                    if workload.kind == "StatefulSet":
+                    if workload.kind == "StatefulSet" and (workload.changed or workload.is_rolling):
                         _unblock(kube, replace(workload, live=live), progress, cancel)
                 self._save(workload.uid, workload.digests, rolling=rolling)
+
+    def _update(self, kube: Kube, workload: _Workload, progress: Progress) -> Object:
+        """Bring a workload's changed inputs to its pods, and return the workload as it is afterwards."""
+        if self._has_reloaded(kube, workload):
+            self.updated[workload.user] = "reloaded"
+            return workload.live
+        sources = dict.fromkeys(f"{one.kind} {one.name}" for one in workload.changed)
+        progress(f"restarting {workload}: {', '.join(sources)} changed")
+        self.updated[workload.user] = "restarted"
+        if self._restart_in_place(kube, workload):
+            return workload.live
+        live = _start_rollout(kube, workload)
+        self._note_old_pods(kube, replace(workload, live=live))
+        return live
+
+    def _has_unproven_pods(self, workload: _Workload) -> bool:
+        """Whether this run created the workload or changed its pods, and no probe says that they work."""
+        if not self.checks_new_pods or not workload.is_unprobed:
+            return False
+        for before in self._observed:
+            if before.uid == workload.uid:
+                return bool(before.live["spec"]["template"] != workload.live["spec"]["template"])
+        return not workload.started
+
+    def reload_targets(self, kube: Kube, reference: str) -> Iterator[ReloadTarget]:
+        image = PodInput(IMAGE, short_reference(reference))
+        for workload in self._observed:
+            signals = self._live_updates.reload_signals(workload.user, reference)
+            if signals is None or image not in workload.current or workload.changed:
+                continue
+            containers = in_place.reloadable_containers(
+                workload.live, pods_of(kube, workload.live), image.name
+            )
+            if containers and image.name not in self._pushed:
+                mark = partial(self._mark_outdated, workload, image)
+                yield ReloadTarget(workload.user, containers, signals, mark)
+
+    def _mark_outdated(self, workload: _Workload, image: PodInput, _paths: list[str]) -> None:
+        with self._lock:
+            self._save(workload.uid, {**self._store.get(workload.uid), image.id: _UNKNOWN}, rolling=True)
+
+    def _has_reloaded(self, kube: Kube, workload: _Workload) -> bool:
+        """Whether every container got a copy. One that has started since may have the earlier image."""
+        if not self.copied:
+            return False
+        pods = pods_of(kube, workload.live)
+        for one in workload.changed:
+            if not self._is_live_update(one):
+                return False
+            containers = in_place.reloadable_containers(workload.live, pods, one.name)
+            if not containers or not containers <= self.copied:
+                return False
+        return True
+
+    def _is_live_update(self, one: PodInput) -> bool:
+        is_on_nodes = one.kind == IMAGE and one.name not in self._pushed
+        return is_on_nodes and self._live_updates.is_live_update(one.name, self._image_ids.get(one.name, ""))
 
     def _note_old_pods(self, kube: Kube, workload: _Workload) -> None:
         self._with_old_pods.pop(workload.uid, None)
@@ -214,20 +279,23 @@ class WorkloadRestarts:
         """Restart only the containers, if nothing but a live update concerns the workload."""
         image_ids = {}
         for one in workload.changed:
-            image_id = self._image_ids.get(one.name, "")
-            is_on_nodes = one.kind == IMAGE and one.name not in self._pushed
-            if not is_on_nodes or not self._live_updates.is_live_update(one.name, image_id):
+            # A pod that reloads must keep the image's name, so that a restarted container gets later edits.
+            if not self._is_live_update(one) or self._live_updates.can_reload(workload.user, one.name):
                 return False
-            image_ids[one.name] = image_id
+            image_ids[one.name] = self._image_ids[one.name]
         patches = in_place.pod_patches(workload.live, pods_of(kube, workload.live), image_ids)
         if patches is None:
             return False
         # If the run ends among the pods, the next one must restart them whichever image it has.
         unknown = {one.id: _UNKNOWN for one in workload.changed}
         self._save(workload.uid, {**workload.started, **unknown}, rolling=True)
+        outgoing = []
         for name, patch in patches.items():
-            if unless_refused(partial(kube.patch, "v1", "Pod", workload.namespace, name, patch)) is None:
+            pod = unless_refused(partial(kube.patch, "v1", "Pod", workload.namespace, name, patch))
+            if pod is None:
                 return False
+            outgoing += in_place.outgoing_containers(pod)
+        self.on_terminating(outgoing)
         self.has_restarted_in_place = True
         return True
 

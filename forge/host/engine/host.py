@@ -13,6 +13,7 @@ from functools import cache, cached_property
 from pathlib import Path
 
 from forge.errors import ForgeError, OperationFailed
+from forge.host.copied_files import CopiedFiles
 from forge.host.engine import containers, health, kernel, labels, logs, networks, remote, volumes
 from forge.host.engine.client import Engine
 from forge.host.engine.create_args import HostUser
@@ -148,7 +149,8 @@ class ContainerHost:
         containers.resume(self._engine, observed)
 
     def written_files(self, observed: Observed) -> Collection[str]:
-        return containers.written_files(self._engine, observed)
+        copied = CopiedFiles(self._state_dir).paths(observed)
+        return [path for path in containers.written_files(self._engine, observed) if path not in copied]
 
     def stop_service(self, observed: Observed, grace_s: float | None = None) -> None:
         containers.stop(self._engine, observed, grace_s)

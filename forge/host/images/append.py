@@ -62,7 +62,7 @@ def append_layer(
 ) -> AppendedImage:
     """inspected: the image as `docker image inspect` prints it. base: the blobs of its layers."""
     types = _OCI if base[0]["mediaType"].startswith("application/vnd.oci.") else _DOCKER
-    content = _layer(entries, now)
+    content = layer_archive(entries, now)
     diff_id = _digest(content)
     layer = gzip.compress(content, 1, mtime=0)
     config = _config(inspected, diff_id, now)
@@ -103,7 +103,7 @@ def _config(inspected: Mapping[str, Any], diff_id: str, now: float) -> bytes:
     return _json(config)
 
 
-def _layer(entries: Sequence[LayerEntry], now: float) -> bytes:
+def layer_archive(entries: Sequence[LayerEntry], now: float) -> bytes:
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w") as archive:
         for entry in entries:

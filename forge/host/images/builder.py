@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from forge.errors import OperationFailed
@@ -13,9 +13,9 @@ from forge.host.images.archive import Descriptor, SavedImage
 from forge.host.images.build import build_image
 from forge.host.images.records import ImageRecords
 from forge.plan.interfaces.progress import Cancel, Progress
-from forge.plan.live_update import EVERYTHING, ImageHistory, ImageVersion, pending_update
-from forge.plan.patch_layer import FileChange, NeedsBuild
-from forge.plan.resources import ImageResource, LiveRule
+from forge.plan.live_update import EVERYTHING, ImageHistory, ImageVersion, changed_files, pending_update
+from forge.plan.patch_layer import LayerEntry, NeedsBuild
+from forge.plan.resources import ImageResource
 from forge.plan.values import Owner
 
 Save = Callable[[str, str, Progress, Cancel], SavedImage]
@@ -29,6 +29,8 @@ class ImageBuilder:
         self._engine = engine
         self._records = records
         self._save = save
+        self._writers: dict[str, live_update.LayerWriter] = {}
+        self._previewed: dict[str, tuple[ImageResource, str, list[LayerEntry]]] = {}
         self.appended: dict[str, AppendedImage] = {}
 
     def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:
@@ -47,10 +49,8 @@ class ImageBuilder:
         elif not update.changed:  # an interrupted run got this far
             return old_id
         else:
-            changed = {path: history.files.get(path) for path in update.changed}
             try:
-                changes = live_update.read_changes(Path(recipe.context), sources.rules, changed)
-                new_id = self._append(reference, old_id, changes, owner, progress, cancel)
+                new_id = self._append(reference, old_id, self.next_layer(wanted, owner), progress, cancel)
             except NeedsBuild as reason:
                 progress(f"building in full, because {reason}")
                 new_id = self._build_in_full(wanted, progress, cancel)
@@ -59,6 +59,27 @@ class ImageBuilder:
                 versions = (*versions, ImageVersion(new_id, new_id, update.restart))
         self._records.set_history(reference, ImageHistory(sources.other_inputs, sources.files, versions))
         return new_id
+
+    def next_layer(self, wanted: ImageResource, owner: Owner) -> list[LayerEntry]:
+        """Return the layer of the pending live update. Raises NeedsBuild.
+
+        The files are read once, so containers that get a copy agree with the image despite a further save.
+        """
+        reference = wanted.reference
+        recipe = wanted.build
+        history = self._records.history(reference)
+        if recipe is None or recipe.live is None or history is None:
+            raise NeedsBuild("the image has no live updates")
+        image_id = history.versions[-1].id
+        previewed = self._previewed.get(reference)
+        if previewed is not None and previewed[:2] == (wanted, image_id):
+            return previewed[2]
+        changed = {path: history.files.get(path) for path in changed_files(history, recipe.live)}
+        changes = live_update.read_changes(Path(recipe.context), recipe.live.rules, changed)
+        writer = self._writers.setdefault(reference, live_update.LayerWriter(self._engine, reference))
+        entries = writer.entries(image_id, changes, owner)
+        self._previewed[reference] = (wanted, image_id, entries)
+        return entries
 
     def has_new_parent(self, wanted: ImageResource) -> bool:
         """A parent that was pruned is not new: a build would only pull it again."""
@@ -92,8 +113,7 @@ class ImageBuilder:
         self,
         reference: str,
         old_id: str,
-        changes: Mapping[LiveRule, Sequence[FileChange]],
-        owner: Owner,
+        entries: Sequence[LayerEntry],
         progress: Progress,
         cancel: Cancel,
     ) -> str:
@@ -106,8 +126,9 @@ class ImageBuilder:
             return [known[diff_id] for diff_id in diff_ids]
 
         progress("adding the changed files as a layer")
-        new_id, appended = live_update.append_changes(self._engine, reference, changes, blobs_of, owner)
+        new_id, appended = self._writers[reference].append(entries, blobs_of)
         self._records.add_layers({appended.diff_id: appended.layer})
         self._records.set_node_id(new_id, appended.node_id)
+        self.appended.pop(old_id, None)
         self.appended[new_id] = appended
         return new_id

@@ -18,7 +18,7 @@ from forge.retry import Deadline
 from forge.spec.images import qualify
 
 _CATCH_UP_S = 60.0
-_POLL_S = 0.25
+_POLL_S = 0.1
 _CTR = ("ctr", "--namespace=k8s.io")
 _MAX_DEPTH = 2
 """An index may hold an index, which holds manifests."""

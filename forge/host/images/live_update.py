@@ -8,6 +8,7 @@ import stat
 import tarfile
 import time
 from collections.abc import Callable, Mapping, Sequence
+from itertools import chain
 from pathlib import Path
 
 from forge.host.engine import Engine, EngineError
@@ -16,7 +17,7 @@ from forge.host.images.append import AppendedImage, append_layer
 from forge.host.images.archive import Descriptor
 from forge.plan.interfaces.files import EXECUTABLE
 from forge.plan.live_update import rules_for, target_of
-from forge.plan.patch_layer import FileChange, LayerEntry, NeedsBuild, layer_entries
+from forge.plan.patch_layer import FileChange, ImageFile, LayerEntry, NeedsBuild, layer_entries, with_layer
 from forge.plan.resources import LiveRule
 from forge.plan.values import Owner
 
@@ -67,41 +68,59 @@ def _read(context: Path, path: str, room: int) -> tuple[bytes | None, bool]:
         raise NeedsBuild(f"cannot read {path}: {error.strerror}") from None
 
 
-def append_changes(
-    engine: Engine,
-    reference: str,
-    changes: Mapping[LiveRule, Sequence[FileChange]],
-    blobs_of: LayerBlobs,
-    owner: Owner,
-) -> tuple[str, AppendedImage]:
-    """Give the engine's image one more layer, and return its new id. Raises NeedsBuild."""
-    if engine.is_podman:
-        raise NeedsBuild("Podman cannot load a single layer")
-    inspected = engine.image(reference)
-    if inspected is None:
-        raise NeedsBuild("the engine no longer has the image")
-    try:
-        entries = _entries(engine, inspected["Id"], changes, owner)
-        base = blobs_of(inspected["RootFS"]["Layers"])
-        appended = append_layer(reference, inspected, base, entries, time.time())
-        engine.run("image", "load", "--quiet", stdin=appended.archive)
-    except (EngineError, tarfile.TarError) as error:
-        raise NeedsBuild(f"the engine reports: {error}") from None
-    loaded = engine.image(reference)
-    if loaded is None or loaded["RootFS"]["Layers"][-1:] != [appended.diff_id]:
-        raise NeedsBuild("the engine did not take the layer")
-    return loaded["Id"], appended
+class LayerWriter:
+    """Adds layers to one image. It remembers the image's files, so that the next edit need not read them."""
 
+    def __init__(self, engine: Engine, reference: str) -> None:
+        self._engine = engine
+        self._reference = reference
+        self._image_id = ""
+        self._trees: set[str] = set()
+        self._files: dict[str, ImageFile] = {}
 
-def _entries(
-    engine: Engine, image_id: str, changes: Mapping[LiveRule, Sequence[FileChange]], owner: Owner
-) -> list[LayerEntry]:
-    trees = {rule.target for rule in changes}
-    for rule in changes:
-        if rule.target.endswith(".py"):  # a single file, whose bytecode is beside it
-            trees.add(posixpath.join(posixpath.dirname(rule.target), "__pycache__"))
-    image = image_files.read(engine, image_id, trees, owner)
-    for rule in changes:
-        if rule.target not in image:
-            raise NeedsBuild(f"the image has no {rule.target}")
-    return layer_entries([change for part in changes.values() for change in part], image, trees)
+    def entries(
+        self, image_id: str, changes: Mapping[LiveRule, Sequence[FileChange]], owner: Owner
+    ) -> list[LayerEntry]:
+        """Return the layer that makes the changes to a version of the image. Raises NeedsBuild."""
+        if self._engine.is_podman:
+            raise NeedsBuild("Podman cannot load a single layer")
+        trees = {rule.target for rule in changes}
+        for rule in changes:
+            if rule.target.endswith(".py"):  # a single file, whose bytecode is beside it
+                trees.add(posixpath.join(posixpath.dirname(rule.target), "__pycache__"))
+        self._read(image_id, trees, owner)
+        for rule in changes:
+            if rule.target not in self._files:
+                raise NeedsBuild(f"the image has no {rule.target}")
+        return layer_entries(list(chain.from_iterable(changes.values())), self._files, trees)
+
+    def append(self, entries: Sequence[LayerEntry], blobs_of: LayerBlobs) -> tuple[str, AppendedImage]:
+        """Give the engine's image the layer from `entries`, and return its new id. Raises NeedsBuild."""
+        inspected = self._engine.image(self._reference)
+        if inspected is None or inspected["Id"] != self._image_id:
+            raise NeedsBuild("the engine no longer has the image")
+        try:
+            base = blobs_of(inspected["RootFS"]["Layers"])
+            appended = append_layer(self._reference, inspected, base, entries, time.time())
+            self._engine.run("image", "load", "--quiet", stdin=appended.archive)
+        except (EngineError, tarfile.TarError) as error:
+            raise NeedsBuild(f"the engine reports: {error}") from None
+        loaded = self._engine.image(self._reference)
+        if loaded is None or loaded["RootFS"]["Layers"][-1:] != [appended.diff_id]:
+            raise NeedsBuild("the engine did not take the layer")
+        self._image_id = loaded["Id"]
+        self._files = with_layer(self._files, entries)
+        return self._image_id, appended
+
+    def _read(self, image_id: str, trees: set[str], owner: Owner) -> None:
+        if image_id != self._image_id:
+            self._image_id = image_id
+            self._trees = set()
+            self._files = {}
+        if trees <= self._trees:
+            return
+        try:
+            self._files |= image_files.read(self._engine, image_id, trees - self._trees, owner)
+        except (EngineError, tarfile.TarError) as error:
+            raise NeedsBuild(f"the engine reports: {error}") from None
+        self._trees |= trees

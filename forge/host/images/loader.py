@@ -17,6 +17,7 @@ import weakref
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import IO, TypeVar
@@ -37,6 +38,7 @@ from forge.plan.interfaces.clusters import Images
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.live_update import ImageHistory
 from forge.plan.node_images import tag_for
+from forge.plan.patch_layer import LayerEntry, NeedsBuild
 from forge.plan.resources import ClusterResource, Driver, ImageResource, RegistryRoute
 from forge.plan.values import Owner
 from forge.spec.images import qualify
@@ -57,6 +59,9 @@ class EmbeddedImages:
 
     def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:  # noqa: ARG002 - part of the interface
         return ""
+
+    def next_layer(self, wanted: ImageResource, owner: Owner) -> Sequence[LayerEntry]:  # noqa: ARG002
+        raise NeedsBuild("the embedded runtime has no images")
 
     def has_new_parent(self, wanted: ImageResource) -> bool:  # noqa: ARG002
         return False
@@ -97,6 +102,8 @@ class EngineImages:
         self._records = ImageRecords(self._cache)
         self._builder = ImageBuilder(engine, self._records, self._saved)
         self._archives: dict[tuple[str, str], SavedImage] = {}
+        self._after_layer: dict[tuple[str, ...], dict[Node, NodeStore]] = {}
+        """By image and clusters, what the nodes held after the last live update."""
         self._cached_nodes: set[str] = set()
         self._pushed: set[tuple[str, str]] = set()
         self._open_files = ExitStack()
@@ -109,6 +116,9 @@ class EngineImages:
 
     def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:
         return self._builder.build(wanted, owner, progress, cancel)
+
+    def next_layer(self, wanted: ImageResource, owner: Owner) -> Sequence[LayerEntry]:
+        return self._builder.next_layer(wanted, owner)
 
     def has_new_parent(self, wanted: ImageResource) -> bool:
         return self._builder.has_new_parent(wanted)
@@ -145,7 +155,11 @@ class EngineImages:
         image_id = (
             self._require_id(reference) if via is None else self.push(reference, via.push, progress, cancel)
         )
-        stores = _on_each(self._nodes(clusters), lambda node: kind_nodes.inspect(engine, node))
+        appended = self._builder.appended.get(image_id)
+        place = (reference, *(cluster.full_name for cluster in clusters))
+        stores = self._after_layer.pop(place, None)
+        if stores is None or appended is None:
+            stores = _on_each(self._nodes(clusters), lambda node: kind_nodes.inspect(engine, node))
         listings = {node: store.images for node, store in stores.items()}
         for label in {node.cached_images for node in stores}:
             self._records.add_label(label)
@@ -165,7 +179,13 @@ class EngineImages:
             )
             if cancel.is_set():
                 raise _interrupted(reference)
-        return self._verify(reference, image_id, listings)
+        node_id = self._verify(reference, image_id, listings)
+        if appended is not None:
+            blobs = appended.needs | {appended.layer["digest"]}
+            self._after_layer[place] = {
+                node: replace(store, images=listings[node], blobs=blobs) for node, store in stores.items()
+            }
+        return node_id
 
     def push(self, reference: str, destination: str, progress: Progress, cancel: Cancel) -> str:
         image_id = self._require_id(reference)
@@ -260,6 +280,8 @@ class EngineImages:
     def _saved(self, reference: str, image_id: str, progress: Progress, cancel: Cancel) -> SavedImage:
         with self._exclusive(reference, cancel):
             if (reference, image_id) not in self._archives:
+                for earlier in [key for key in self._archives if key[0] == reference]:
+                    self._archives.pop(earlier).whole.close()  # `up --watch` would keep every version
                 progress("saving the image")
                 saved = SavedImage(self._save(reference, cancel), self._new_file)
                 self._archives[reference, image_id] = saved

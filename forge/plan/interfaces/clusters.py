@@ -12,6 +12,7 @@ from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.live_update import ImageHistory
 from forge.plan.objects import ObjectRef
+from forge.plan.patch_layer import LayerEntry
 from forge.plan.resources import (
     BalancerResource,
     ClusterResource,
@@ -155,6 +156,10 @@ class Images(Protocol):
 
     def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:
         """Build or live-update the image, and return its id. Raises OperationFailed with the build's log."""
+        ...
+
+    def next_layer(self, wanted: ImageResource, owner: Owner) -> Sequence[LayerEntry]:
+        """Return the layer that `build` will add for a pending live update. Raises NeedsBuild."""
         ...
 
     def has_new_parent(self, wanted: ImageResource) -> bool:

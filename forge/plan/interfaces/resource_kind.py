@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 from forge.plan.facts import RuntimeFacts
 from forge.plan.gate import DeletionGate
 from forge.plan.interfaces.clusters import Balancers, Clusters, Images
+from forge.plan.interfaces.containers import Containers
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.forwards import Forwards
 from forge.plan.interfaces.host import Host
@@ -88,6 +89,7 @@ class ApplyContext:
     whole cluster. intend: records objects before they are created, so a partial failure leaks none. cache:
     lives as long as the run. apply_links: enforces the recorded links, checking the given ends.
     gate: decides about deletions; the default lets no data be lost.
+    is_live_update: a service is replaced for an edit, so its old process gets little time to end.
     """
 
     host: Host
@@ -105,6 +107,7 @@ class ApplyContext:
     cache: dict[str, Any] = field(default_factory=dict)
     apply_links: Callable[[Collection[Key]], None] = lambda _: None
     gate: DeletionGate = field(default_factory=DeletionGate)
+    is_live_update: bool = False
 
     @property
     def clusters(self) -> Clusters:
@@ -137,6 +140,9 @@ class ApplyContext:
 
 class LabAdapters(Protocol):
     """Lazily created adapters for everything other than the host runtime."""
+
+    @property
+    def containers(self) -> Containers: ...
 
     @property
     def clusters(self) -> Clusters: ...

@@ -25,12 +25,17 @@ class LiveRule:
     """source: a path in the build context, or empty for all of it. restart: patterns such as `service/db`.
 
     exclude: .dockerignore patterns for the files that it does not map.
+    reload: patterns for those among `restart` that can take a copy of the files instead, and then `signal`.
+    ignores_runs: no later RUN derives anything from the files.
     """
 
     source: str
     target: str
     restart: tuple[str, ...]
     exclude: tuple[str, ...] = field(default=(), metadata=HASHED_IF_SET)
+    reload: tuple[str, ...] = field(default=(), metadata=HASHED_IF_SET)
+    signal: str | None = field(default=None, metadata=NOT_HASHED)
+    ignores_runs: bool = field(default=False, metadata=NOT_HASHED)
 
 
 @dataclass(frozen=True, slots=True)

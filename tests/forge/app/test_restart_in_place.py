@@ -15,6 +15,7 @@ OLD, NEW = (f"sha256:{digit * 64}" for digit in "ab")
 LIVE_UPDATES = SimpleNamespace(
     needed_by=lambda _user, _name, image_id: image_id,
     is_live_update=lambda *_: True,
+    can_reload=lambda *_: False,
     may_restart=lambda *_: True,
 )
 

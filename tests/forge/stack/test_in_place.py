@@ -76,7 +76,11 @@ def test_other_workloads_need_a_rollout(found, pods):
 @pytest.mark.parametrize(
     ("before", "status", "reason"),
     [
-        ('{"app": 3}', {}, "container app of pod web-1 has not restarted yet"),
+        (
+            '{"app": 3}',
+            {},
+            "container app of pod web-1 has not restarted yet (see terminationGracePeriodSeconds)",
+        ),
         ('{"app": 2}', {"ready": False}, "container app of pod web-1 is not ready"),
         ('{"app": 2}', {}, ""),
         (None, {}, ""),

@@ -1,0 +1,64 @@
+"""Plan a live update from the records of the previous run, without observing the whole lab again."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from forge.app.reconcile.observed import ObservedState, from_record
+from forge.plan.crashes import with_exit_judged
+from forge.plan.fingerprint import keyed
+from forge.plan.live_update import pending_update
+from forge.plan.resources import ImageResource
+from forge.plan.values import Desired, Key, Observed, Phase, RecordPhase
+from forge.threads import parallel_map
+
+_WORKERS = 8
+
+
+def recall_lab(live: ObservedState, desired: Mapping[Key, Desired]) -> dict[Key, Observed] | None:
+    """Return the lab as it was recorded, or None if anything but a live update is due.
+
+    Services are inspected, since an earlier edit may have ended them.
+    """
+    if live.faults or not _has_only_live_updates(live, desired):
+        return None
+    found = {}
+    services = []
+    for key in desired.keys() & live.recorded.keys():
+        record = live.recorded[key]
+        if key.kind == "service":
+            services.append(record)
+        elif key.traits.is_cluster:
+            found[key] = replace(from_record(live, key, record), phase=Phase.RUNNING)
+        else:
+            found[key] = from_record(live, key, record)
+    for service in parallel_map(lambda one: live.host.inspect_service(one.key, one.name), services, _WORKERS):
+        if service is None:
+            return None
+        found[service.key] = with_exit_judged(keyed(service, live.key), desired[service.key])
+    return found
+
+
+def _has_only_live_updates(live: ObservedState, desired: Mapping[Key, Desired]) -> bool:
+    if any(not key.traits.is_storage for key in live.recorded.keys() - desired.keys()):
+        return False
+    edited = []
+    for key, wanted in desired.items():
+        record = live.recorded.get(key)
+        if record is None:
+            if wanted.start:
+                return False
+        elif record.phase is not RecordPhase.CREATED and key.kind != "step":
+            return False
+        elif record.fingerprint != wanted.fingerprint:
+            edited.append(wanted)
+    return bool(edited) and all(_is_live_update(live, wanted) for wanted in edited)
+
+
+def _is_live_update(live: ObservedState, wanted: Desired) -> bool:
+    image = wanted.resource
+    if not isinstance(image, ImageResource) or image.build is None or image.build.live is None:
+        return False
+    history = live.lab.images.history(image.reference)
+    return pending_update(history, image.build.live, live.recorded[wanted.key].id) is not None

@@ -1,0 +1,71 @@
+"""Copy a live update into the containers that reload it, before the image has the layer.
+
+A user counts as outdated from just before the copy until the image has caught up. So whatever ends the run
+in between, the next run restarts it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+
+from forge.app.reconcile.observed import ObservedState
+from forge.plan.interfaces.containers import Container
+from forge.plan.interfaces.progress import Progress
+from forge.plan.patch_layer import LayerEntry, NeedsBuild
+from forge.plan.resources import ImageResource
+from forge.threads import parallel_map
+
+_WORKERS = 8
+
+
+@dataclass(frozen=True, slots=True)
+class ReloadTarget:
+    """A service or workload that is up to date but for the pending live update.
+
+    mark_outdated: called with the paths that are about to be written.
+    mounts: paths through which a copy would reach a volume or the host.
+    """
+
+    user: str
+    containers: Collection[Container]
+    signals: Collection[str]
+    mark_outdated: Callable[[list[str]], None]
+    mounts: Collection[str] = ()
+
+
+def copy_update(
+    live: ObservedState, image: ImageResource, targets: Sequence[ReloadTarget], progress: Progress
+) -> set[Container]:
+    """Return the containers that now have the update. The other targets get a restart later in the run."""
+    if not targets:
+        return set()
+    try:
+        layer = live.lab.images.next_layer(image, live.owner)
+    except NeedsBuild:
+        return set()  # the build gives the reason
+    reachable = [target for target in targets if not _reaches_a_mount(layer, target.mounts)]
+    for target in reachable:
+        target.mark_outdated([entry.path for entry in layer if not entry.deletes])
+    copied: set[Container] = set()
+
+    def copy(target: ReloadTarget) -> None:
+        problem = live.lab.containers.copy(target.containers, layer, target.signals)
+        if problem:
+            progress(f"cannot copy the files into {target.user}, so it restarts: {problem}")
+        else:
+            copied.update(target.containers)
+
+    parallel_map(copy, reachable, _WORKERS)
+    return copied
+
+
+def _reaches_a_mount(layer: Sequence[LayerEntry], mounts: Collection[str]) -> bool:
+    for entry in layer:
+        for mount in mounts:
+            if PurePosixPath(entry.deletes or entry.path).is_relative_to(mount):
+                return True
+            if entry.deletes and PurePosixPath(mount).is_relative_to(entry.deletes):
+                return True
+    return False

@@ -1,0 +1,84 @@
+"""Compare the images and mounted files of a lab's services with those that they started with."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from functools import partial
+from pathlib import Path
+
+from forge.app.reconcile.live_updates import LiveUpdates
+from forge.app.reconcile.reloads import ReloadTarget
+from forge.host.copied_files import CopiedFiles
+from forge.host.file_times import MountedFiles
+from forge.plan.interfaces.containers import Container
+from forge.plan.resources import ServiceResource
+from forge.plan.restarts import RestartTrigger
+from forge.plan.values import Desired, Key, Need, Observed, Phase
+
+_FILE_WRITERS = ("authority", "certificate", "secret", "step")
+_NO_VERSION = "unknown"
+
+
+class ServiceInputs:
+    """reloaded: the services that got this run's live update as a copy."""
+
+    def __init__(
+        self,
+        state_dir: Path,
+        live_updates: LiveUpdates,
+        desired: Mapping[Key, Desired],
+        observed: Mapping[Key, Observed],
+    ) -> None:
+        self._mounts = MountedFiles(state_dir)
+        self._copies = CopiedFiles(state_dir)
+        self._live_updates = live_updates
+        self._desired = desired
+        self._observed = observed
+        self._image_ids = {key: found.id for key, found in observed.items() if key.kind == "image"}
+        self.reloaded: list[Key] = []
+
+    def triggers(self, desired: Desired, found: Observed) -> Iterator[RestartTrigger]:
+        user = str(desired.key)
+        for image in (need.key for need in desired.needs if need.key.kind == "image" and found.image_id):
+            running = self._live_updates.needed_by(user, image.name, self._copies.image_id(found))
+            needed = self._live_updates.needed_by(
+                user, image.name, self._image_ids.get(image, found.image_id)
+            )
+            producers = (image,) if self._live_updates.may_restart(user, image.name) else ()
+            yield RestartTrigger(desired.key, f"image {image.name}", running != needed, producers)
+        writers = tuple(need.key for need in desired.needs if need.key.kind in _FILE_WRITERS)
+        started = found.started_at
+        for path in desired.watched:
+            changed = started is not None and self._mounts.changed_since(
+                desired.key.name, Path(path), started
+            )
+            yield RestartTrigger(desired.key, f"volume {path}", changed, writers)
+
+    def record_mounts(self, service: Observed | None) -> None:
+        if service is not None and service.started_at is not None and service.key in self._desired:
+            for path in self._desired[service.key].watched:
+                self._mounts.record(service.key.name, Path(path), service.started_at)
+
+    def reload_targets(self, image: Key) -> Iterator[ReloadTarget]:
+        for key, desired in self._desired.items():
+            service = desired.resource
+            if not isinstance(service, ServiceResource) or Need(image) not in desired.needs:
+                continue
+            found = self._observed.get(key)
+            signals = self._live_updates.reload_signals(str(key), image.name)
+            if signals is None or found is None or found.phase is not Phase.RUNNING:
+                continue
+            if not any(trigger.changed for trigger in self.triggers(desired, found)):
+                mounts = [*found.volumes, *(mount.target for mount in service.mounts)]
+                mark = partial(self._copies.record, found, _NO_VERSION)
+                yield ReloadTarget(str(key), [Container(found.id)], signals, mark, mounts)
+
+    def set_image(self, image: Key, image_id: str, copied: Collection[Container]) -> None:
+        """Note an image's new version, and the containers that have a copy of its layer."""
+        self._image_ids[image] = image_id
+        if not self._live_updates.is_live_update(image.name, image_id):
+            return
+        for key, found in self._observed.items():
+            if Container(found.id) in copied:
+                self._copies.record(found, image_id)
+                self.reloaded.append(key)

@@ -1,0 +1,128 @@
+"""Bring a live update into running containers.
+
+A pod's files are written from its node, so the image needs no shell or tar, and the container may run as any
+user with a read-only root. As with a layer, whatever is mounted over the files stays untouched.
+"""
+
+from __future__ import annotations
+
+import shlex
+import time
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+
+from forge.errors import ForgeError
+from forge.host.engine import Engine, EngineError
+from forge.host.images.append import layer_archive
+from forge.plan.interfaces.containers import Container
+from forge.plan.patch_layer import LayerEntry
+from forge.threads import parallel_map
+
+_WORKERS = 8
+_TASKS = "/run/containerd/io.containerd.runtime.v2.task/k8s.io"
+_CTR_KILL = "ctr --namespace=k8s.io tasks kill"
+_MAX_SCRIPT = 100_000
+"""Bytes. Linux limits one argument to 128 KiB."""
+
+# Bit 14 of SigCgt is SIGTERM. Node.js drops its handler at the first signal, hence the repeated look.
+# An init such as tini has no handler, but waits for signals.
+_KILL_IF_DEAF = f"""
+for attempt in 1 2 3 4 5; do
+  sleep 1
+  left=
+  for id; do
+    pid=$(cat "{_TASKS}/$id/init.pid") && caught=$(grep SigCgt "/proc/$pid/status" | tail -c 5) || continue
+    if [ $((0x0$caught & 0x4000)) != 0 ] || grep -q sigtimedwait "/proc/$pid/wchan"; then
+      left=yes
+    else
+      {_CTR_KILL} --signal=SIGKILL "$id"
+    fi
+  done
+  [ "$left" ] || exit 0
+done
+"""
+
+
+class RunningContainers:
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+        self._last_mtimes: dict[Container, int] = {}
+
+    def copy(
+        self, containers: Collection[Container], layer: Sequence[LayerEntry], signals: Collection[str]
+    ) -> str:
+        by_node = _by_node(containers)
+        services = by_node.pop("", [])
+        archive = layer_archive([entry for entry in layer if not entry.deletes], self._mtime(containers))
+        script = _copy_script(layer, signals)
+        if len(script.encode(errors="replace")) > _MAX_SCRIPT:
+            return "too many files have changed"
+
+        def copy_on(node: str) -> None:
+            self._engine.run("exec", "-i", node, "sh", "-ec", script, "sh", *by_node[node], stdin=archive)
+
+        try:
+            parallel_map(copy_on, list(by_node), _WORKERS)
+            for service in services:
+                self._copy_to_service(service, layer, archive, signals)
+        except EngineError as error:
+            return error.reason
+        return ""
+
+    def kill_if_deaf(self, containers: Collection[Container]) -> None:
+        by_node = _by_node(containers)
+
+        def kill_on(node: str) -> None:
+            with suppress(EngineError, ForgeError):  # the kubelet kills them after their grace period
+                self._engine.run("exec", node, "sh", "-c", _KILL_IF_DEAF, "sh", *by_node[node])
+
+        parallel_map(kill_on, list(by_node), _WORKERS)
+
+    def _mtime(self, containers: Collection[Container]) -> int:
+        """Python's bytecode cache takes two versions of a file from the same second to be equal."""
+        last = max((self._last_mtimes.get(container, 0) for container in containers), default=0)
+        mtime = max(int(time.time()), last + 1)
+        self._last_mtimes |= dict.fromkeys(containers, mtime)
+        return mtime
+
+    def _copy_to_service(
+        self, container: str, layer: Sequence[LayerEntry], archive: bytes, signals: Collection[str]
+    ) -> None:
+        deleted = [entry.deletes for entry in layer if entry.deletes]
+        if deleted:
+            self._engine.run("exec", "--user=0", container, "rm", "-rf", "--", *deleted)
+        self._engine.run("container", "cp", "-", f"{container}:/", stdin=archive)
+        for signal in signals:
+            self._engine.run("container", "kill", f"--signal={signal}", container)
+
+
+def _copy_script(layer: Sequence[LayerEntry], signals: Collection[str]) -> str:
+    """Write the script that unpacks its input in each container whose id is an argument.
+
+    On the node, a container's symbolic link would lead out of the container. Files are overwritten in place,
+    because `node --watch` loses sight of a file that is replaced.
+    """
+    written = shlex.join(f".{entry.path}" for entry in layer if not entry.deletes)
+    deleted = shlex.join(f".{entry.deletes}" for entry in layer if entry.deletes)
+    return f"""
+archive=$(mktemp)
+trap 'rm -f "$archive"' EXIT
+cat >"$archive"
+for id; do
+  cd "{_TASKS}/$id/rootfs"
+  for path in {written}; do
+    if [ -L "$path" ]; then echo "$path is a symbolic link" >&2; exit 1; fi
+  done
+  rm -rf -- {deleted}
+  tar --extract --overwrite --numeric-owner --warning=no-timestamp --file="$archive"
+  cd /
+  for signal in {shlex.join(signals)}; do {_CTR_KILL} --signal="$signal" "$id"; done
+done
+"""
+
+
+def _by_node(containers: Collection[Container]) -> dict[str, list[str]]:
+    ids: dict[str, list[str]] = {}
+    for container in containers:
+        ids.setdefault(container.node, []).append(container.id)
+    return ids

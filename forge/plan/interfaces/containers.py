@@ -1,0 +1,27 @@
+"""Interface to the running containers of services and of pods on KIND nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import NamedTuple, Protocol
+
+from forge.plan.patch_layer import LayerEntry
+
+
+class Container(NamedTuple):
+    """A running container. node: the name of its KIND node; empty for a service."""
+
+    id: str
+    node: str = ""
+
+
+class Containers(Protocol):
+    def copy(
+        self, containers: Collection[Container], layer: Sequence[LayerEntry], signals: Collection[str]
+    ) -> str:
+        """Apply a layer to the containers, and then send the signals. Return why that failed, if it did."""
+        ...
+
+    def kill_if_deaf(self, containers: Collection[Container]) -> None:
+        """Kill those of the terminating pod containers that do not handle SIGTERM. Takes some seconds."""
+        ...
