@@ -1,26 +1,29 @@
-"""`up --watch`: detect changes to the files that a run has read.
-
-Each file is stamped before it is first read, so an edit during the run is not missed. Other files, such as
-a log beside forge.yaml, never trigger a run. Polling also works on mounts that deliver no file events.
-"""
+"""`up --watch`: run `up` for each save, and let a save end the waits of the run that it outdates."""
 
 from __future__ import annotations
 
+import threading
+from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 from forge.app.adapters import Adapters
+from forge.app.input_files import InputFiles
 from forge.app.lab import Lab
+from forge.app.reconcile.restart_steps import only_waits, waits_for_workloads
 from forge.app.up import RunListener, RunOptions, up
-from forge.plan.editor_files import is_editor_file
+from forge.errors import OperationFailed, Unhealthy
 from forge.plan.gate import UP
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.reports.run import RunOutcome
-from forge.plan.values import Plan
+from forge.plan.reports.run import ActionEvent, ActionEventType, RunOutcome
+from forge.plan.resources import ImageResource
+from forge.plan.values import Key, Owner, Plan
 from forge.spec.problems import ConfigErrors
+from forge.state.model import State
+from forge.threads import in_background
 
-_POLL_S = 0.3
+_POLL_S = 0.02
 _SAVE = "up --watch"
 
 
@@ -28,57 +31,130 @@ class LabWatcher:
     """Runs `up` and tracks its input files.
 
     Only the first run is one that someone typed. A save may delete no data, and repeats no `--replace`.
+    From one edit of sources to the next, it keeps the state and the adapters, with what they know of the
+    clusters, nodes and images.
     """
 
     def __init__(self, lab: Lab, options: RunOptions) -> None:
-        self._lab = replace(lab, on_read=self._track)
-        self._options = replace(options, open_adapters=partial(Adapters, on_read=self._track))
-        self._stamps: dict[Path, object] = {lab.config: None}
+        self._files = InputFiles(lab.config, lab.state_dir)
+        self._lab = replace(lab, on_read=self._files.track)
+        self._options = replace(options, open_adapters=self._open_adapters, reload=True)
         self._command = UP
+        self._adapters: dict[tuple[str, Owner], Adapters] = {}
+        self._known_state: State | None = None
+        self._contexts: list[str] = []
 
     def up(self, listener: RunListener, cancel: Cancel) -> tuple[Plan, RunOutcome]:
-        def on_plan(plan: Plan) -> None:
-            for mount in (Path(path) for desired in plan.desired.values() for path in desired.watched):
-                for path in (mount, *mount.rglob("*")):
-                    self._track(path)
-            listener.plan(plan)
+        """Run once. If the outcome is cancelled although *cancel* is not set, a save has outdated the run."""
+        known_state = self._recall(self._files.take_changes())
+        run = _Run(listener)
+        in_background(partial(run.cancel_with, cancel))
+        in_background(partial(run.cancel_when_outdated, self._files))
 
-        self._stamps = self._current()  # earlier inputs stay tracked, since a failed run reads fewer
+        def on_plan(plan: Plan) -> None:
+            self._track(plan)
+            run.on_plan(plan)
+
+        tracking = RunListener(listener.note, on_plan, run.on_event, run.on_applied)
+        attempt = partial(up, self._lab, tracking, run.cancel, command=self._command)
         try:
-            return up(self._lab, replace(listener, plan=on_plan), cancel, self._options, self._command)
+            try:
+                plan, outcome = attempt(replace(self._options, known_state=known_state))
+            except OperationFailed:
+                if known_state is None:
+                    raise
+                plan, outcome = attempt(self._options)  # a cluster may have stopped since
         except ConfigErrors as error:
             for problem in error.problems:
-                self._track(self._lab.root / problem.place.file)
+                self._files.track(self._lab.root / problem.place.file)
             raise
         finally:
+            run.ended.set()
             self._command = _SAVE
             self._options = replace(self._options, replace=())
+        if _is_lab_as_recorded(outcome):
+            self._known_state = self._lab.store.read()
+        return plan, outcome
 
     def wait(self, cancel: Cancel) -> list[Path]:
         """Return the changed files once they have stopped changing, or nothing if cancelled."""
-        previous = self._stamps
-        while not cancel.wait(_POLL_S):
-            current = self._current()
-            if current == previous != self._stamps:
-                return [path for path, stamp in current.items() if stamp != self._stamps[path]]
-            previous = current
-        return []
+        return self._files.wait(cancel)
 
-    def _track(self, path: Path) -> None:
-        if is_editor_file(path.name):
-            return
-        if path not in self._stamps and not path.is_relative_to(self._lab.state_dir):
-            self._stamps[path] = _stamp(path)
-
-    def _current(self) -> dict[Path, object]:
-        return {path: _stamp(path) for path in self._stamps}
-
-
-def _stamp(path: Path) -> object:
-    try:
-        if path.is_dir():
-            return frozenset(entry for entry in path.iterdir() if not is_editor_file(entry.name))
-        status = path.stat()
-    except OSError:
+    def _recall(self, changed: list[Path]) -> State | None:
+        """Return the last run's state if only sources have changed since. Otherwise forget that run."""
+        state = self._known_state
+        self._known_state = None
+        if state is not None and all(map(self._is_source, changed)) and state == self._lab.store.read():
+            return state
+        for adapters in self._adapters.values():
+            adapters.close()
+        self._adapters.clear()
         return None
-    return status.st_ino, status.st_size, status.st_ctime_ns
+
+    def _is_source(self, path: Path) -> bool:
+        return path != self._lab.config and any(map(path.is_relative_to, self._contexts))
+
+    def _open_adapters(self, lab: Lab, runtime: str, owner: Owner) -> Adapters:
+        return self._adapters.setdefault((runtime, owner), Adapters(lab, runtime, owner, self._files.track))
+
+    def _track(self, plan: Plan) -> None:
+        self._contexts = []
+        for desired in plan.desired.values():
+            image = desired.resource
+            if isinstance(image, ImageResource) and image.build is not None and image.build.live is not None:
+                self._contexts.append(image.build.context)
+            for mount in map(Path, desired.watched):
+                for path in (mount, *mount.rglob("*")):
+                    self._files.track(path)
+
+
+def _is_lab_as_recorded(outcome: RunOutcome) -> bool:
+    """Whether nothing went wrong, except that programs were not seen to work."""
+    if not all(isinstance(error, Unhealthy) for error in outcome.failed.values()):
+        return False
+    return all(key.kind in ("step", "service") for key in (*outcome.failed, *outcome.skipped))
+
+
+class _Run:
+    """Follows one run, to cancel it while it only waits. A half-made cluster or image would be work lost."""
+
+    def __init__(self, listener: RunListener) -> None:
+        self.cancel = threading.Event()
+        self.ended = threading.Event()
+        self._listener = listener
+        self._waiting_steps: set[Key] = set()
+        self._is_waiting: dict[Key, bool] = {}
+        self._is_applied = False
+
+    def on_plan(self, plan: Plan) -> None:
+        for key, desired in plan.desired.items():
+            if only_waits(desired) or waits_for_workloads(desired):
+                self._waiting_steps.add(key)
+        self._listener.plan(plan)
+
+    def on_event(self, event: ActionEvent) -> None:
+        if event.type in (ActionEventType.ACTED, ActionEventType.GATE):
+            self._is_waiting[event.key] = True
+        elif event.type in (ActionEventType.STARTED, ActionEventType.PROGRESS):
+            self._is_waiting[event.key] = event.key in self._waiting_steps
+        else:
+            self._is_waiting.pop(event.key, None)
+        self._listener.event(event)
+
+    def on_applied(self, updated: Mapping[str, str]) -> None:
+        self._is_applied = True
+        self._listener.applied(updated)
+
+    def cancel_with(self, stop: Cancel) -> None:
+        while not stop.is_set():
+            if self.ended.wait(_POLL_S):
+                return
+        self.cancel.set()
+
+    def cancel_when_outdated(self, files: InputFiles) -> None:
+        files.wait(self.ended)
+        while not self.ended.is_set():
+            waiting = self._is_waiting.copy().values()
+            if self._is_applied or (waiting and all(waiting)):
+                self.cancel.set()
+            self.ended.wait(_POLL_S)

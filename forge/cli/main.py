@@ -20,6 +20,7 @@ from forge.cli.commands import (
     export,
     fault,
     host,
+    logs,
     service,
     stack,
     ui,
@@ -43,6 +44,7 @@ app = typer.Typer(
     pretty_exceptions_enable=False,
 )
 app.add_typer(environment.app)
+app.add_typer(logs.app)
 app.add_typer(service.app, name="service", no_args_is_help=True)
 app.add_typer(cluster.app, name="cluster", no_args_is_help=True)
 app.add_typer(stack.app, name="stack", no_args_is_help=True)

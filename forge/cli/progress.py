@@ -17,9 +17,13 @@ if TYPE_CHECKING:  # importing rich takes a tenth of a second, and many runs dra
 
 
 class ProgressDisplay:
-    """Event callback of a run. The live table opens on the first event and stays on screen afterwards."""
+    """Event callback of a run. The live table opens on the first event and stays on screen afterwards.
 
-    def __init__(self, console: Console) -> None:
+    brief: without a terminal, print only warnings and what is left behind.
+    """
+
+    def __init__(self, console: Console, *, brief: bool = False) -> None:
+        self._brief = brief
         self._console = console
         self._opening = threading.Lock()
         self._board: ProgressTable | None = None
@@ -28,8 +32,8 @@ class ProgressDisplay:
     def __call__(self, event: ActionEvent) -> None:
         if self._console.is_live:
             self._table().update(event)
-            return
-        self._console.progress(event_line(event, clock(), self._console.err))
+        elif not self._brief or event.text.startswith(("keeping", "warning")):
+            self._console.progress(event_line(event, clock(), self._console.err))
 
     def close(self) -> None:
         """Draw the final state and release the terminal."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
+from dataclasses import replace
 
 from typer import Exit
 
@@ -19,7 +20,7 @@ from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import ForwardResource, ServiceResource
 from forge.plan.values import Desired, Plan
 from forge.render.object_diff import diff_json, diff_lines
-from forge.render.plan import plan_json, plan_lines
+from forge.render.plan import loss_lines, plan_json, plan_lines
 from forge.render.run import outcome_json, summary_lines
 
 RunCall = Callable[[RunListener, SignalCancel], tuple[Plan, RunOutcome] | None]
@@ -33,11 +34,16 @@ def run_plan(
     if_nothing: str = "Nothing to do.",
     cancel: SignalCancel | None = None,
     dry_run: bool = False,
+    brief: bool = False,
 ) -> None:
-    """Run *call* and print its outcome, or *if_nothing* if it returns None. Raises Exit on failure."""
-    started, progress = time.monotonic(), ProgressDisplay(console)
+    """Run *call* and print its outcome, or *if_nothing* if it returns None. Raises Exit on failure.
+
+    brief: print only what happens to data, and the result.
+    """
+    started = time.monotonic()
+    progress = ProgressDisplay(console, brief=brief)
     with nullcontext(cancel) if cancel else cancel_on_signal(console.note_from_signal) as stop:
-        listener = RunListener(console.note, lambda plan: _print_plan(plan, console), progress)
+        listener = RunListener(console.note, lambda plan: _print_plan(plan, console, brief=brief), progress)
         try:
             ended = call(listener, stop)
         except LockHeld as error:
@@ -54,6 +60,12 @@ def run_plan(
     if dry_run or (plan.is_empty and outcome.is_complete):
         console.result((), {"plan": plan_json(plan)})
         return
+    is_outdated = cancel is not None and outcome.cancelled and not cancel.is_set()
+    if is_outdated and not outcome.failed and not console.is_json:
+        console.note("stopped waiting, because a file was saved")
+        return
+    if brief and not console.is_json:
+        outcome = replace(outcome, timings={})
     _print_outcome(verb, plan, outcome, time.monotonic() - started, console, stop.signal_number)
 
 
@@ -63,8 +75,9 @@ def show_plan(plan: Plan, console: Console, diffs: Sequence[ObjectDiff] | None =
     console.result(lines, plan_json(plan) | ({} if diffs is None else {"diff": diff_json(diffs)}))
 
 
-def _print_plan(plan: Plan, console: Console) -> None:
-    for line in plan_lines(plan, console.out, with_kept=False):
+def _print_plan(plan: Plan, console: Console, *, brief: bool) -> None:
+    is_cut = brief and not plan.is_empty
+    for line in loss_lines(plan, console.out) if is_cut else plan_lines(plan, console.out, with_kept=False):
         console.line(line)
 
 

@@ -7,6 +7,8 @@ import os
 import shutil
 import sys
 import time
+from collections.abc import Callable
+from dataclasses import replace
 from typing import NoReturn
 
 from rich.control import Control
@@ -14,34 +16,55 @@ from typer import Exit
 
 from forge.app.lab import Lab
 from forge.app.status import status
-from forge.app.up import RunOptions
+from forge.app.up import RunListener, RunOptions
 from forge.app.watch import LabWatcher
 from forge.cli import streams
 from forge.cli.console import Console
+from forge.cli.lab_output import LabOutput
 from forge.cli.runner import run_plan
-from forge.cli.signals import cancel_on_signal
+from forge.cli.saves import WATCHING, SaveReport
+from forge.cli.signals import SignalCancel, cancel_on_signal
 from forge.errors import ForgeError
+from forge.plan.reports.run import RunOutcome
 from forge.plan.reports.status import LabStatus
+from forge.plan.values import Plan
 from forge.render.status import status_json, status_lines
 
 _STATUS_INTERVAL_S = 2.0
 
 
-def watch_up(lab: Lab, console: Console, options: RunOptions) -> NoReturn:
+def watch_up(lab: Lab, console: Console, options: RunOptions, *, logs: bool, verbose: bool) -> NoReturn:
     watcher = LabWatcher(lab, options)
-    with cancel_on_signal(console.note_from_signal) as stop:
-        while not stop.is_set():
-            try:
-                run_plan("up", console, watcher.up, cancel=stop)
-            except ForgeError as error:
-                console.error(error)
-            except Exit:
-                pass  # the failed actions are already printed
-            if not stop.is_set():
-                console.note("watching for changes; Ctrl-C leaves the lab running")
-            for path in watcher.wait(stop):
-                console.note(f"changed: {os.path.relpath(path, lab.root)}")
+    note_once = functools.cache(console.note)
+    with cancel_on_signal(console.note_from_signal) as stop, LabOutput(lab, console) as output:
+
+        def run(listener: RunListener) -> tuple[Plan, RunOutcome]:
+            return watcher.up(output.listening(listener), stop)
+
+        _run_in_full(lambda listener: run(replace(listener, note=note_once)), console, stop)
+        output.follow(with_logs=logs and not console.is_json)
+        while changed := watcher.wait(stop):
+            paths = [os.path.relpath(path, lab.root) for path in changed]
+            if verbose or console.is_json:
+                for path in paths:
+                    console.note(f"changed: {path}")
+                _run_in_full(run, console, stop)
+            else:
+                SaveReport(console, paths, note_once).run(run)
     raise Exit(128 + stop.signal_number)
+
+
+def _run_in_full(
+    run: Callable[[RunListener], tuple[Plan, RunOutcome]], console: Console, stop: SignalCancel
+) -> None:
+    try:
+        run_plan("up", console, lambda listener, _: run(listener), cancel=stop)
+    except ForgeError as error:
+        console.error(error)
+    except Exit:
+        pass  # the failed actions are already printed
+    if not stop.is_set():
+        console.note(f"{WATCHING}; Ctrl-C leaves the lab running")
 
 
 def watch_status(lab: Lab, console: Console) -> NoReturn:

@@ -39,6 +39,13 @@ def plan_lines(plan: Plan, style: Style, *, with_kept: bool = True) -> tuple[str
     return (*lines, counts(plan))
 
 
+def loss_lines(plan: Plan, style: Style) -> tuple[str, ...]:
+    """Format only the changes that delete data."""
+    changes = [action.change for action in plan.actions if action.change.data_loss]
+    width = max((len(str(change.key)) for change in changes), default=0)
+    return tuple(_line(change, width, style) for change in changes)
+
+
 def counts(plan: Plan) -> str:
     """Format the totals line of a plan."""
     verbs = [action.change.verb for action in plan.actions]

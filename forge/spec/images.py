@@ -106,7 +106,7 @@ class LiveUpdateRule(SpecModel):
     signal: Literal["SIGHUP", "SIGUSR1", "SIGUSR2"] | None = Field(
         default=None,
         exclude_if=not_,
-        description="Sent to each container of `reload` after the copy. Omit it if the program watches files.",
+        description="Sent to each container of `reload` after the copy. Omit it for a file watcher.",
     )
     ignore_runs: bool = Field(
         default=False,

@@ -130,7 +130,8 @@ def test_watch_applies_saved_files_and_survives_a_mistake(forge):
         (forge.folder / "app/.echo.py.swp").touch()
         output = save("app/echo.py", PROGRAM.replace('"version": 1', '"version": 2'))
         assert ask(endpoint)["version"] == 2
-        assert "changed: app\n" not in output
+        assert "changed: app/echo.py; restarted service/echo in " in output
+        assert len(output.splitlines()) == 1
         key = ask(endpoint)["KEY"]
         assert "FG0874" in save(
             "forge.yaml",

@@ -86,7 +86,7 @@ def test_watch_follows_a_local_dependency_but_no_ignored_file(lab):
         for value in ("one", "two"):
             lab.write("chart/a.log", value)
             lab.write("lib/templates/a.yaml", MAP % ("lib", value))
-            assert "changed: lib/templates/a.yaml\n" in read_until(up.stderr, "watching for changes")
+            assert "changed: lib/templates/a.yaml;" in read_until(up.stderr, "watching for changes")
             assert lab.get("cm/lib") == value
 
 

@@ -11,17 +11,21 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 
+from forge.app.follow.pod_logs import stored_lines
 from forge.app.log_bundle import add_pod_values, add_secret_values, used_namespaces
 from forge.app.monitor.masking import Masker
 from forge.app.monitor.views import Details, ItemEvent, ItemHealth, LogTail
 from forge.app.reconcile.workloads import unless_refused
+from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.resources import Driver
+from forge.stack.pod_containers import containers_of, is_selected, workload_of
 from forge.stack.readiness import Readiness, readiness
 from forge.stack.workloads import pod_selector
 from forge.state.model import State
+from forge.threads import parallel_map
 
 KINDS = {
     ("apps/v1", "Deployment"): "deployments.apps",
@@ -157,6 +161,20 @@ class ClusterReader:
             self._last_log = ref, lines
         return LogTail(self._masker.log(lines), source, tuple(sources))
 
+    def unmasked_logs(self, state: State, tail: int) -> list[list[LogLine]]:
+        """The log of each container but those of Kubernetes itself. The masker then knows their secrets."""
+        kube = self._adapters.kube(self._name)
+        containers = []
+        for pod in _list(kube, "pods", self._namespaces(state)):
+            if is_selected(self._name, pod, ()):
+                containers += containers_of(self._name, pod)
+        with self._masker.learning() as known:
+            for container in containers:
+                add_pod_values(known, container.pod)
+        logs = parallel_map(lambda container: stored_lines(kube, container, tail, 0.0), containers, 4)
+        self._learn_secrets(kube, {container.log.namespace for container in containers})
+        return logs
+
     def _with_pods(self, kube: Kube, ref: ObjectRef) -> tuple[Object | None, Sequence[Object]]:
         """Fetch a workload and its pods, newest first."""
         workload = kube.get(*ref.address)
@@ -211,12 +229,8 @@ def _by_owner(pods: Iterable[Object]) -> dict[tuple[str, ...], list[Object]]:
     """Group pods by the kind, namespace and name of their workload."""
     groups: dict[tuple[str, ...], list[Object]] = {}
     for pod in pods:
-        meta = pod["metadata"]
-        owner = next(iter(meta.get("ownerReferences") or ()), {"kind": "Pod", "name": meta["name"]})
-        kind, name = owner["kind"], owner["name"]
-        if kind == "ReplicaSet" and (suffix := (meta.get("labels") or {}).get("pod-template-hash")):
-            kind, name = "Deployment", name.removesuffix(f"-{suffix}")
-        groups.setdefault((kind, meta["namespace"], name), []).append(pod)
+        kind, name = workload_of(pod)
+        groups.setdefault((kind, pod["metadata"]["namespace"], name), []).append(pod)
     return groups
 
 

@@ -15,9 +15,9 @@ from forge.plan.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
 from forge.plan.objects import ObjectRef
 from forge.plan.values import Key, Phase, Recorded, RecordPhase
 from forge.spec.model import EnvironmentSpec
+from forge.stack.pod_containers import SYSTEM_NAMESPACES
 from forge.state.model import State
 
-_SYSTEM_NAMESPACES = ("kube-system", "local-path-storage", "metallb-system")
 Verdict = tuple[ItemHealth, str, str]
 """Health, summary and reason."""
 
@@ -171,7 +171,7 @@ def _workloads(found: Findings, cluster: Item, live: tuple[Workload, ...] | None
             drift.get(item_id, ()),
             parent=cluster.id,
             caption=one.ref.kind,
-            system=one.ref.namespace in _SYSTEM_NAMESPACES and one.ref.namespace not in own,
+            system=one.ref.namespace in SYSTEM_NAMESPACES and one.ref.namespace not in own,
         )
 
 

@@ -26,6 +26,7 @@ from forge.app.monitor.files import WatchedFiles
 from forge.app.monitor.items import Findings, host_addresses, items, workload_id
 from forge.app.monitor.link_items import link_items
 from forge.app.monitor.masking import Masker
+from forge.app.monitor.merged_log import merged_lines
 from forge.app.monitor.reading import Reading, Result, describe
 from forge.app.monitor.services import LiveService, ServiceReader, learn_environments
 from forge.app.monitor.views import Details, Item, ItemHealth, LogTail, Notice, Snapshot
@@ -139,7 +140,7 @@ class Monitor:
         return self._searched(read, search, LOG_LINES)
 
     def merged_log(self, search: str = "") -> LogTail:
-        """Return the last 1,000 lines of all services, in the order of time. *search* is as in `log`."""
+        """Return the last 1,000 lines of all services and pods, by time. *search* is as in `log`."""
         _, session, state = self._find("")
 
         def read() -> LogTail | None:
@@ -147,7 +148,17 @@ class Monitor:
                 return None
             services = [one.live for one in (session.services.result.value or {}).values()]
             tail = _SEARCHED_LINES if search.strip() else _MERGED_LINES
-            return session.service_reader.merged_log(services, partial(self._desired, session, state), tail)
+            desired = partial(self._desired, session, state)
+            logs, notes = session.service_reader.unmasked_logs(services, desired, tail)
+            for name, (reader, reading) in tuple(session.clusters.items()):
+                if reading.is_overdue or reading.result.value is None:
+                    notes.append(f"The pods of {name} are not shown: the cluster does not answer.")
+                    continue
+                try:
+                    logs += reader.unmasked_logs(state, tail)
+                except (ForgeError, OSError) as error:
+                    notes.append(f"The pods of {name} are not shown: {self.mask(describe(error))}.")
+            return LogTail("\n".join([*merged_lines(logs, self._masker), *notes]))
 
         return self._searched(read, search, _MERGED_LINES)
 

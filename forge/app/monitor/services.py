@@ -12,7 +12,7 @@ from forge.app.monitor.masking import Masker
 from forge.app.monitor.views import LogTail
 from forge.plan.crashes import with_exit_judged
 from forge.plan.fingerprint import keyed
-from forge.plan.interfaces.host import Host
+from forge.plan.interfaces.host import Host, LogLine
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Desired, Key, Observed, Phase
 from forge.probes.result import ProbeResult
@@ -74,25 +74,15 @@ class ServiceReader:
             return LogTail(problem=f"The log is not shown: {_UNKNOWN_SECRETS}.")
         return LogTail(self._masker.log(line.text for line in self._host.logs(live, tail=tail)))
 
-    def merged_log(
+    def unmasked_logs(
         self, services: Sequence[Observed], desired: Callable[[], Mapping[Key, Desired]], tail: int
-    ) -> LogTail:
-        """The logs of several services in the order of time, each line after its time and service."""
+    ) -> tuple[list[list[LogLine]], list[str]]:
+        """The logs whose secrets the masker knows, and a note on each other service."""
         shown = [live for live in services if self._knows_secrets(live, desired)]
-        width = max((len(live.key.name) for live in services), default=0)
         with ThreadPoolExecutor(8) as pool:
             logs = list(pool.map(lambda live: list(self._host.logs(live, tail=tail)), shown))
-        timed = []
-        for live, lines in zip(shown, logs, strict=True):
-            # A secret may span lines, so each log is masked by itself, and may get shorter.
-            masked = self._masker.log(line.text for line in lines).split("\n")
-            for line, text in zip(lines[-len(masked) :], masked, strict=False):
-                at = line.at or 0.0
-                clock = f"{time.strftime('%H:%M:%S', time.localtime(at))}.{int(at % 1 * 1000):03}"
-                timed.append((at, f"{clock} {live.key.name:<{width}} | {text}"))
-        timed.sort(key=lambda entry: entry[0])
         notes = [f"{one.key.name} is not shown: {_UNKNOWN_SECRETS}." for one in services if one not in shown]
-        return LogTail("\n".join([*(text for _, text in timed), *notes]))
+        return logs, notes
 
     def _knows_secrets(self, live: Observed, desired: Callable[[], Mapping[Key, Desired]]) -> bool:
         if live.id not in self._with_known_secrets:

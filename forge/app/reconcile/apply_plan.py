@@ -55,12 +55,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
 ) -> tuple[Plan, RunOutcome]:
     """Apply the plan; return it with late values resolved, and the outcome."""
     desired_state, lab, plan = prepared.desired_state, prepared.lab, prepared.plan
-    state = prepared.state
-    if state is None:
-        raise ValueError("a run needs a state to write to")
-    kept = state.kept if state.generation else lab.store.kept()
-    state = replace(state, kept=kept, home=str(lab.state_dir.resolve()), root=str(lab.root))
-    journal = Journal(lab.store, state, now)
+    journal = _open_journal(prepared)
     no_op = _is_no_op(prepared)
     if not no_op:
         journal.begin_operation("up", desired_state.runtime, desired_state.allocation)
@@ -118,10 +113,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
     outcome = apply(plan.actions, desired_state.resources, work, parallel=parallel, cancel=cancel)
     _clear_restored_faults(journal, prepared, outcome)
     if outcome.is_complete:
-        outcome = with_rollouts(outcome, prepared.restarts.rolling(), work, epoch)
-    if outcome.is_complete:
-        on_applied(prepared.restarts.updated(journal.state.resources))
-        outcome = _await_uptime(prepared, journal, outcome, work, epoch)
+        outcome = _await_restarted(prepared, journal, outcome, work, epoch, on_applied)
     for warning in prepared.restarts.outdated(journal.state.resources):
         note(f"warning: {warning}")
     if not no_op:
@@ -130,11 +122,30 @@ def apply_plan(  # noqa: PLR0913 - independent options
     return replace(plan, desired=executor.desired), outcome
 
 
-def _await_uptime(
-    prepared: PreparedPlan, journal: Journal, outcome: RunOutcome, work: SchedulerCallbacks, epoch: float
+def _open_journal(prepared: PreparedPlan) -> Journal:
+    lab = prepared.lab
+    state = prepared.state
+    if state is None:
+        raise ValueError("a run needs a state to write to")
+    kept = state.kept if state.generation else lab.store.kept()
+    state = replace(state, kept=kept, home=str(lab.state_dir.resolve()), root=str(lab.root))
+    return Journal(lab.store, state, now)
+
+
+def _await_restarted(
+    prepared: PreparedPlan,
+    journal: Journal,
+    outcome: RunOutcome,
+    work: SchedulerCallbacks,
+    epoch: float,
+    on_applied: Callable[[Mapping[str, str]], None],
 ) -> RunOutcome:
-    """Wait until what the run has started has stayed up."""
+    """Wait until what the run has restarted is available, and then until it has stayed up."""
     restarts = prepared.restarts
+    outcome = with_rollouts(outcome, restarts.rolling(), work, epoch)
+    if not outcome.is_complete:
+        return outcome
+    on_applied(restarts.updated(journal.state.resources))
     unprobed = restarts.start_uptime_checks(journal.state.resources)
     restarts.await_services()
     work = replace(work, await_gate=lambda key, _, progress: restarts.await_uptime(key, progress))

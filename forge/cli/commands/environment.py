@@ -68,6 +68,12 @@ def up(
     watch: Annotated[
         bool, Option("-w", "--watch", help="Apply again whenever an input file is saved.")
     ] = False,
+    no_logs: Annotated[
+        bool, Option("--no-logs", help="With --watch, show a log only after a crash.")
+    ] = False,
+    verbose: Annotated[
+        bool, Option("-v", "--verbose", help="With --watch, show each save's plan and progress.")
+    ] = False,
     replacements: Replace = None,
     rebuild: Rebuild = False,
 ) -> None:
@@ -79,7 +85,13 @@ def up(
         raise typer.BadParameter("--watch cannot be combined with --dry-run or --replace")
     if watch and rebuild:
         raise typer.BadParameter("--watch cannot be combined with --rebuild; run `up --rebuild` first")
-    _up(flags, replacements or (), watch=watch, rebuild=rebuild, parallel=parallel, timeout=timeout)
+    if watch:
+        from forge.app.up import RunOptions
+        from forge.cli.watch import watch_up
+
+        with session(flags) as (lab, console):
+            watch_up(lab, console, RunOptions(parallel, timeout), logs=not no_logs, verbose=verbose)
+    _up(flags, replacements or (), rebuild=rebuild, parallel=parallel, timeout=timeout)
 
 
 @app.command()
@@ -105,12 +117,11 @@ def _up(
     *,
     parallel: int,
     timeout: float,
-    watch: bool = False,
     rebuild: bool = False,
 ) -> None:
     from forge.app import up as use_case
+    from forge.cli.lab_output import LabOutput
     from forge.cli.runner import run_plan
-    from forge.cli.watch import watch_up
 
     if flags.dry_run:
         _show_plan(flags, replacements, rebuild=rebuild)
@@ -119,9 +130,12 @@ def _up(
         request = use_case.RunOptions(
             parallel=parallel, timeout_s=timeout, replace=tuple(replacements), rebuild=rebuild
         )
-        if watch:
-            watch_up(lab, console, request)
-        run_plan("up", console, lambda listener, cancel: use_case.up(lab, listener, cancel, request))
+        with LabOutput(lab, console) as output:
+            run_plan(
+                "up",
+                console,
+                lambda listener, cancel: use_case.up(lab, output.listening(listener), cancel, request),
+            )
 
 
 @app.command()
@@ -202,7 +216,15 @@ def resume(flags: GlobalFlags, *, timeout: Timeout = TIMEOUT_S) -> None:
 
 @app.command()
 @global_flags(*LAB, "output", "lock_timeout", "dry_run")
-def down(flags: GlobalFlags, *, parallel: Parallel = PARALLEL, _force: Force = False) -> None:
+def down(
+    flags: GlobalFlags,
+    *,
+    parallel: Parallel = PARALLEL,
+    _force: Force = False,
+    verbose: Annotated[
+        bool, Option("-v", "--verbose", help="Also show the plan, progress and timings.")
+    ] = False,
+) -> None:
     """Remove every resource that `up` created.
 
     Works without a valid forge.yaml.
@@ -219,6 +241,7 @@ def down(flags: GlobalFlags, *, parallel: Parallel = PARALLEL, _force: Force = F
             ),
             if_nothing=f"The lab is not up: there is no state in {lab.state_dir}. See `praxis-forge ls`.",
             dry_run=flags.dry_run,
+            brief=not verbose and not flags.dry_run,
         )
         if not flags.dry_run:
             use_case.sweep(lab)

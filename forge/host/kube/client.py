@@ -10,7 +10,7 @@ from typing import Any
 from kubernetes.dynamic.client import DynamicClient
 
 from forge.errors import OperationFailed
-from forge.host.kube import errors
+from forge.host.kube import errors, streams
 from forge.host.kube.api_resources import ApiResource, split
 from forge.host.kube.apply import ApplyOperation, object_ref, patch_body, send_apply
 from forge.host.kube.delete import DeleteOperation
@@ -20,7 +20,7 @@ from forge.host.kube.retry import WRITE_BUDGET_S, RetryBudget
 from forge.host.kube.session import METADATA, METADATA_LIST, ApiSession
 from forge.host.kube.watch import ObjectWatch
 from forge.plan.interfaces.clusters import ClusterAccess
-from forge.plan.interfaces.kube import ExistingCallback, IntentCallback
+from forge.plan.interfaces.kube import ExistingCallback, IntentCallback, LogQuery
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef
 from forge.plan.ownership import MANAGED
@@ -212,6 +212,12 @@ class KubernetesClient:
 
         log = self._session.call(action, read) or b""
         return tuple(log.decode("utf-8", "replace").splitlines()[-tail:])
+
+    def timed_log(self, query: LogQuery) -> Iterator[tuple[float, str]]:
+        return streams.timed_log(self._session, query)
+
+    def pod_changes(self, namespace: str) -> Iterator[tuple[Object, bool]]:
+        return streams.pod_changes(self._session, namespace)
 
     def patch(
         self, api_version: str, kind: str, namespace: str, name: str, change: Object, *, sub: str = ""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 
 from forge.errors import OperationFailed
@@ -18,6 +19,19 @@ ExistingCallback: TypeAlias = Callable[[Object, Object], Object | None]
 
 FORBIDDEN = "FG0755"
 """The error code of a request that the cluster does not authorize."""
+
+
+@dataclass(frozen=True, slots=True)
+class LogQuery:
+    """A part of a container's log. since: Unix seconds. previous: of the run before its last restart."""
+
+    namespace: str
+    pod: str
+    container: str
+    tail: int | None = None
+    since: float = 0.0
+    previous: bool = False
+    follow: bool = False
 
 
 class Kube(Protocol):
@@ -126,6 +140,14 @@ class Kube(Protocol):
         self, namespace: str, name: str, *, container: str = "", tail: int = 20, previous: bool = False
     ) -> tuple[str, ...]:
         """Last log lines of a pod; with `previous`, from before its last restart."""
+        ...
+
+    def timed_log(self, query: LogQuery) -> Iterator[tuple[float, str]]:
+        """Yield each line with its Unix time, until the log or the connection ends."""
+        ...
+
+    def pod_changes(self, namespace: str) -> Iterator[tuple[Object, bool]]:
+        """Yield every pod and then each change, with whether the pod is gone, until the connection ends."""
         ...
 
     def patch(

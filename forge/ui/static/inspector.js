@@ -20,7 +20,7 @@ function labPanel(view, heldLog) {
   const troubled = items.filter((item) => item.health === "failing" || item.health === "faulted");
   if (view.isMerged) {
     const close = html("button", { class: "quiet", "data-select": "", "aria-label": "Close the logs" }, icon("close"));
-    const heading = [html("small", {}, view.lab.name), html("h2", {}, "All services"), close];
+    const heading = [html("small", {}, view.lab.name), html("h2", {}, "All logs"), close];
     return [html("div", { class: "heading", "data-key": "merged" }, heading), logs(view, heldLog)];
   }
   return [
@@ -31,7 +31,7 @@ function labPanel(view, heldLog) {
     section("Drift", lines(drift)),
     section("Keys", facts([
       ["Tab", "next card or panel"], ["Arrows", "move on the map"], ["Enter", "select"],
-      ["d", "go to the details"], ["Esc", "back to the map"], ["/", "filter"], ["l", "logs of all services"],
+      ["d", "go to the details"], ["Esc", "back to the map"], ["/", "filter"], ["l", "all logs"],
     ])),
   ];
 }

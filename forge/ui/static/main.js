@@ -17,7 +17,7 @@ const view = {
   showSystem: false,
   details: null,
   log: null,
-  isMerged: false, // the logs of all services take the place of the lab's details
+  isMerged: false, // the merged log takes the place of the lab's details
   logQuery: {},
   answered: "", // the search that `log` is the answer to
   offers: null,
@@ -80,7 +80,7 @@ function drawHeader({ name, items }) {
     number > 0 && html("span", { class: `pill is-${health}`, "data-key": health }, icon(health), `${number} ${health === "drift" ? "drifted" : health}`);
   document.title = `${name} · Forge`;
   byId("name").textContent = name;
-  byId("merge").hidden = !items.some((item) => item.kind === "service");
+  byId("merge").hidden = !items.some((item) => item.kind === "service" || item.kind === "workload");
   byId("system-choice").hidden = !items.some((item) => item.system);
   render(
     byId("totals"),

@@ -1,0 +1,4 @@
+"""Follow a running lab: the logs and the crashes of its services and pods.
+
+A stream cannot be interrupted, so its thread is a daemon, which ends at the next line or with the process.
+"""

@@ -1,0 +1,108 @@
+"""Report each crash when it happens. A wait gives a program several attempts, which can take a minute."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+
+from forge.app.follow.masking import learn_secrets
+from forge.app.follow.pods import states, watch_pods
+from forge.app.lab import Lab
+from forge.app.monitor.masking import Masker
+from forge.app.reconcile.service_monitor import LOG_LINES
+from forge.app.services import LiveServices, observe_services
+from forge.errors import ForgeError
+from forge.plan.crashes import ServiceRun, crashes
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.objects import Object
+from forge.plan.values import RecordPhase
+from forge.stack.pod_containers import PodContainer, containers_of, is_selected, workload_of
+from forge.state.model import State
+
+_SERVICE_POLL_S = 2.0
+
+
+@dataclass(frozen=True, slots=True)
+class Crash:
+    """source: a service or container, as `logs` names it. program: the same for all replicas of a version.
+
+    read_log: returns its last lines, masked.
+    """
+
+    source: str
+    summary: str
+    program: tuple[str, ...]
+    read_log: Callable[[], list[str]]
+
+
+def watch_pod_crashes(lab: Lab, report: Callable[[Crash], None], cancel: Cancel) -> None:
+    """Report the crashes of containers and init containers, from now until cancelled."""
+    started = int(time.time())
+    reported: dict[tuple[str, str], int] = {}
+
+    def on_pod(kube: Kube, cluster: str, pod: Object, is_gone: bool) -> None:
+        if is_gone or not is_selected(cluster, pod, ()):
+            return
+        for container in containers_of(cluster, pod):
+            crash = container.last_crash()
+            if crash is None or crash.at < started or crash.run <= reported.get(container.id, -1):
+                continue
+            reported[container.id] = crash.run
+            program = (
+                cluster,
+                *workload_of(pod),
+                container.status["name"],
+                container.status.get("imageID", ""),
+            )
+            report(Crash(container.label, crash.summary, program, partial(_pod_log, lab, kube, container)))
+
+    watch_pods(lab, on_pod, cancel)
+
+
+def watch_service_crashes(lab: Lab, report: Callable[[Crash], None], cancel: Cancel) -> None:
+    """Report the crashes of services that were seen running, until cancelled."""
+    before: dict[str, ServiceRun] = {}
+    for state in states(lab, cancel, _SERVICE_POLL_S):
+        if not any(key.kind == "service" for key in state.resources):
+            continue
+        with suppress(ForgeError, OSError):
+            found = observe_services(lab)
+            after = _service_runs(found, lab.state())
+            for name, summary in crashes(before, after).items():
+                report(Crash(name, summary, (found.live[name].id,), partial(_service_log, lab, found, name)))
+            before = after
+
+
+def _service_runs(found: LiveServices, state: State) -> dict[str, ServiceRun]:
+    """state: read after the observation, so that it knows of every stop that Forge has made."""
+    faulted = {fault.key for fault in state.faults}
+    runs = {}
+    for name, live in found.live.items():
+        record = state.resources.get(live.key)
+        if record is not None and record.phase is RecordPhase.CREATED and record.id == live.id:
+            runs[name] = ServiceRun(live, is_held=record.stopped or live.key in faulted)
+    return runs
+
+
+def _pod_log(lab: Lab, kube: Kube, container: PodContainer) -> list[str]:
+    query = replace(container.log, tail=LOG_LINES, previous=container.is_running)
+    lines = _masked(lab, (text for _, text in kube.timed_log(query)))
+    # The kubelet may have started the next run since it reported the exit.
+    return lines or _masked(lab, (text for _, text in kube.timed_log(replace(query, previous=True))))
+
+
+def _service_log(lab: Lab, found: LiveServices, name: str) -> list[str]:
+    return _masked(lab, (line.text for line in found.host.logs(found.live[name], tail=LOG_LINES)))
+
+
+def _masked(lab: Lab, log: Iterable[str]) -> list[str]:
+    masker = Masker()
+    with suppress(ForgeError):
+        lines = list(log)
+        if lines and learn_secrets(masker, lab):
+            return masker.log(lines).split("\n")
+    return []

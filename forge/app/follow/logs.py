@@ -1,0 +1,164 @@
+"""`logs`: merge the logs of a lab's services and of the pods in all its clusters."""
+
+from __future__ import annotations
+
+import queue
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator
+from contextlib import suppress
+from functools import partial
+from itertools import chain
+from threading import Thread
+
+from forge.app import lab as labs
+from forge.app.adapters import Adapters
+from forge.app.follow.pod_logs import ContainerFollower, stored_lines
+from forge.app.follow.pods import POLL_S, namespaces, running_clusters, start_thread, states, watch_pods
+from forge.app.lab import Lab
+from forge.app.logs import LogRequest
+from forge.app.services import observe_services
+from forge.errors import ForgeError, UsageError
+from forge.plan.interfaces.host import LogLine
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.objects import Object
+from forge.plan.values import Key, Recorded, RecordPhase
+from forge.stack.pod_containers import containers_of, is_selected, matches_any, workload_of
+from forge.state.model import State
+from forge.threads import CANCEL_POLL_S, parallel_map
+
+_WORKERS = 8
+_BUFFERED_LINES = 1000
+_SERVICE_POLL_S = 0.3
+
+Emit = Callable[[LogLine], None]
+
+
+class LabLogs:
+    """The logs that a request selects. `follow` goes on where `stored` has ended."""
+
+    def __init__(self, lab: Lab, request: LogRequest, note: Callable[[str], None]) -> None:
+        self._lab = lab
+        self._request = request
+        self._note = note
+        self._floor = time.time() if request.tail == 0 else request.since or 0.0
+        self._read_until: dict[object, float] = {}
+        """By a service's key or a container's id, the time of its last line so far."""
+        self._followers: dict[tuple[str, str], ContainerFollower] = {}
+
+    def stored(self) -> list[LogLine]:
+        """Return the lines so far in the order of time. Raises UsageError FG0401 or FG0408."""
+        request = self._request
+        found = observe_services(self._lab)
+        adapters = Adapters(self._lab, found.state.runtime, found.state.owner)
+        clusters = [key.name for key in found.state.resources if key.traits.is_cluster]
+        listed = parallel_map(partial(self._pods, adapters, found.state), clusters, _WORKERS)
+        pods = list(chain.from_iterable(listed))
+        self._check_names(found.live, clusters, pods)
+
+        readers: dict[object, Callable[[], Iterable[LogLine]]] = {}
+        for name, service in found.live.items():
+            if _is_selected_service(name, request.names):
+                readers[service.key] = partial(
+                    found.host.logs, service, tail=request.tail, since=request.since
+                )
+        for cluster, pod in pods:
+            if is_selected(cluster, pod, request.names):
+                kube = adapters.kube(cluster)
+                for container in containers_of(cluster, pod):
+                    readers[container.id] = partial(stored_lines, kube, container, request.tail, self._floor)
+        logs = parallel_map(lambda source: self._read(source, readers[source]), list(readers), _WORKERS)
+        return sorted(chain.from_iterable(logs), key=lambda line: line.at)
+
+    def follow(self, cancel: Cancel) -> Iterator[LogLine]:
+        """Yield each new line until cancelled."""
+        lines: queue.Queue[LogLine] = queue.Queue(_BUFFERED_LINES)
+        start_thread(partial(watch_pods, self._lab, partial(self._on_pod, lines.put, cancel), cancel))
+        start_thread(partial(self._follow_services, lines.put, cancel))
+        while not cancel.is_set():
+            with suppress(queue.Empty):
+                yield lines.get(timeout=CANCEL_POLL_S)
+
+    def _follow_services(self, emit: Emit, cancel: Cancel) -> None:
+        threads: dict[Key, Thread] = {}
+        for state in states(self._lab, cancel, _SERVICE_POLL_S):
+            for key, record in state.resources.items():
+                if key.kind != "service" or not _is_selected_service(key.name, self._request.names):
+                    continue
+                if record.phase is RecordPhase.CREATED and not (key in threads and threads[key].is_alive()):
+                    threads[key] = start_thread(partial(self._follow_service, state, record, emit, cancel))
+
+    def _read(self, source: object, reader: Callable[[], Iterable[LogLine]]) -> list[LogLine]:
+        try:
+            lines = list(reader())
+        except ForgeError as error:
+            self._note(f"warning: {error.what}: {error.why}")
+            return []
+        self._read_until[source] = max((line.at for line in lines), default=self._floor)
+        return lines
+
+    def _pods(self, adapters: Adapters, state: State, cluster: str) -> list[tuple[str, Object]]:
+        if cluster not in running_clusters(state):
+            self._note(f"warning: cluster {cluster} is not running, so its pods are left out")
+            return []
+        pods: list[Object] = []
+        try:
+            for namespace in namespaces(adapters, state, cluster):
+                pods += adapters.kube(cluster).select("pods", namespace)
+        except ForgeError as error:
+            self._note(f"warning: {error.what}: {error.why}")
+        return [(cluster, pod) for pod in pods]
+
+    def _check_names(
+        self, services: Collection[str], clusters: Collection[str], pods: list[tuple[str, Object]]
+    ) -> None:
+        for name in self._request.names:
+            if name in clusters or any(_is_selected_service(service, [name]) for service in services):
+                continue
+            if any(is_selected(cluster, pod, [name]) for cluster, pod in pods):
+                continue
+            if self._request.follow:
+                self._note(f"nothing matches {name!r} yet")
+                continue
+            workloads = [workload_of(pod)[1] for cluster, pod in pods if is_selected(cluster, pod, ())]
+            raise UsageError(
+                "FG0408",
+                f"no service, cluster, workload or pod matches {name!r}",
+                hint=f"available: {', '.join(sorted({*services, *clusters, *workloads})) or 'none'}",
+                changed=False,
+            )
+
+    def _on_pod(
+        self, emit: Emit, cancel: Cancel, kube: Kube, cluster: str, pod: Object, is_gone: bool
+    ) -> None:
+        if not is_selected(cluster, pod, self._request.names):
+            return
+        for container in containers_of(cluster, pod):
+            if container.id in self._followers:
+                self._followers[container.id].update(container, is_gone=is_gone)
+            elif not is_gone:
+                follower = ContainerFollower(
+                    kube, container, self._read_until.get(container.id, self._floor), emit
+                )
+                self._followers[container.id] = follower
+                start_thread(partial(follower.run, cancel))
+            if is_gone:
+                self._followers.pop(container.id, None)
+
+    def _follow_service(self, state: State, record: Recorded, emit: Emit, cancel: Cancel) -> None:
+        """Stream one container until it is removed."""
+        since = self._read_until.get(record.key, self._floor)
+        with suppress(ForgeError, OSError):
+            host = labs.open_host(state.runtime, self._lab.state_dir)
+            service = host.inspect_service(record.key, record.name)
+            if service is not None and service.owner == state.owner:
+                for line in host.logs(service, since=since or None, follow=True, cancel=cancel):
+                    if line.at > since:
+                        self._read_until[record.key] = line.at
+                        emit(line)
+                return
+        cancel.wait(POLL_S)
+
+
+def _is_selected_service(name: str, patterns: Collection[str]) -> bool:
+    return not patterns or matches_any((name, f"service/{name}"), patterns)

@@ -1,0 +1,70 @@
+"""Read a container's log, and follow it across restarts without repeating a line."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import replace
+from threading import Event
+
+from forge.app.follow.pods import POLL_S
+from forge.errors import ForgeError
+from forge.plan.interfaces.host import LogLine
+from forge.plan.interfaces.kube import Kube, LogQuery
+from forge.plan.interfaces.progress import Cancel
+from forge.stack.pod_containers import PodContainer
+
+
+def stored_lines(kube: Kube, container: PodContainer, tail: int | None, since: float) -> list[LogLine]:
+    """Return the lines of the container's last two runs, which are all that a kubelet keeps."""
+    query = replace(container.log, tail=tail, since=since)
+    lines = list(_read(kube, container, query))
+    if container.restarts and (tail is None or len(lines) < tail):
+        # During a back-off, the current and the previous log are the same.
+        earlier = _read(kube, container, replace(query, previous=True))
+        lines = [line for line in earlier if not lines or line.at < lines[0].at] + lines
+    return lines[-tail:] if tail else lines
+
+
+class ContainerFollower:
+    """Streams the lines of one container that are newer than *since*."""
+
+    def __init__(
+        self, kube: Kube, container: PodContainer, since: float, emit: Callable[[LogLine], None]
+    ) -> None:
+        self._kube = kube
+        self._container = container
+        self._since = since
+        self._emit = emit
+        self._changed = Event()
+        self._is_gone = False
+
+    def update(self, container: PodContainer, *, is_gone: bool) -> None:
+        self._container = container
+        self._is_gone = is_gone
+        self._changed.set()
+
+    def run(self, cancel: Cancel) -> None:
+        restarts = 0
+        while not cancel.is_set() and not self._is_gone:
+            self._changed.clear()
+            container = self._container
+            is_complete = False
+            with suppress(ForgeError):
+                if container.restarts > restarts:  # a short run may have ended unseen
+                    self._send(container, replace(container.log, previous=True))
+                    restarts = container.restarts
+                self._send(container, replace(container.log, follow=True))
+                is_complete = not container.is_running
+            self._changed.wait(None if is_complete else POLL_S)
+
+    def _send(self, container: PodContainer, query: LogQuery) -> None:
+        for line in _read(self._kube, container, replace(query, since=self._since)):
+            self._since = max(self._since, line.at)
+            self._emit(line)
+
+
+def _read(kube: Kube, container: PodContainer, query: LogQuery) -> Iterator[LogLine]:
+    run = container.restarts - 1 if query.previous else container.restarts
+    for at, text in kube.timed_log(query):
+        yield LogLine(container.label, at, "stdout", text, str(run))  # Kubernetes merges the two streams

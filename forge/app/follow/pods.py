@@ -1,0 +1,88 @@
+"""List and watch the pods of all of a lab's clusters, including clusters that start later."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from threading import Thread
+
+from forge.app.adapters import Adapters
+from forge.app.lab import Lab
+from forge.app.log_bundle import used_namespaces
+from forge.errors import ForgeError
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.objects import Object
+from forge.plan.resources import Driver
+from forge.plan.values import RecordPhase
+from forge.state.model import State
+
+POLL_S = 1.0
+
+PodCallback = Callable[[Kube, str, Object, bool], None]
+"""Gets a cluster's client and name, a pod, and whether the pod is gone."""
+
+
+def running_clusters(state: State) -> list[str]:
+    names = []
+    for key, record in state.resources.items():
+        if key.traits.is_cluster and record.phase is RecordPhase.CREATED and not record.stopped:
+            names.append(key.name)
+    return names if state.suspension is None else []
+
+
+def namespaces(adapters: Adapters, state: State, cluster: str) -> Sequence[str]:
+    """Return the namespaces that the lab uses in an existing cluster, and otherwise "" for all."""
+    if adapters.clusters.driver(cluster) is Driver.EXISTING:
+        return used_namespaces(state, cluster)
+    return ("",)
+
+
+def states(lab: Lab, cancel: Cancel, pause_s: float = POLL_S) -> Iterator[State]:
+    """Yield the lab's state at intervals, while it has one."""
+    while not cancel.is_set():
+        state = None
+        with suppress(ForgeError):
+            state = lab.store.read()
+        if state is not None and state.runtime:
+            yield state
+        cancel.wait(pause_s)
+
+
+def start_thread(call: Callable[[], None]) -> Thread:
+    thread = Thread(target=call, daemon=True)
+    thread.start()
+    return thread
+
+
+def watch_pods(lab: Lab, on_pod: PodCallback, cancel: Cancel) -> None:
+    """Report every pod and its changes until cancelled. After a lost connection, pods are reported again."""
+    watches: dict[tuple[str, str], Thread] = {}
+    known: dict[tuple[str, str], dict[str, Object]] = {}
+
+    def watch(adapters: Adapters, cluster: str, namespace: str) -> None:
+        pods = known.setdefault((cluster, namespace), {})
+        with suppress(ForgeError, OSError):  # the cluster is down, or is being replaced
+            kube = adapters.kube(cluster)
+            if pods:
+                present = {pod["metadata"]["uid"] for pod in kube.select("pods", namespace)}
+                for uid in pods.keys() - present:
+                    on_pod(kube, cluster, pods.pop(uid), True)  # noqa: FBT003 - a callback
+            for pod, is_gone in kube.pod_changes(namespace):
+                if cancel.is_set():
+                    return
+                pods[pod["metadata"]["uid"]] = pod
+                if is_gone:
+                    del pods[pod["metadata"]["uid"]]
+                on_pod(kube, cluster, pod, is_gone)
+        cancel.wait(POLL_S)
+
+    for state in states(lab, cancel):
+        adapters = Adapters(lab, state.runtime, state.owner)
+        for cluster in running_clusters(state):
+            with suppress(ForgeError, OSError):
+                for namespace in namespaces(adapters, state, cluster):
+                    place = (cluster, namespace)
+                    if place not in watches or not watches[place].is_alive():
+                        watches[place] = start_thread(partial(watch, adapters, cluster, namespace))

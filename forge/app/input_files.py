@@ -1,0 +1,80 @@
+"""Detect changes to the files that a run has read.
+
+Each file is stamped before it is first read, so an edit during the run is not missed. Other files, such as
+a log beside forge.yaml, never trigger a run. Polling also works on mounts that deliver no file events.
+"""
+
+from __future__ import annotations
+
+import stat
+import time
+from pathlib import Path
+
+from forge.plan.editor_files import is_editor_file
+from forge.plan.interfaces.progress import Cancel
+
+_POLL_S = 0.05
+_PAUSE_PER_SECOND_SCANNED = 10
+"""A large tree is scanned less often, so that watching takes a tenth of a core at most."""
+
+
+class InputFiles:
+    """Thread-safe."""
+
+    def __init__(self, config: Path, state_dir: Path) -> None:
+        self._state_dir = state_dir
+        self._stamps: dict[Path, object] = {config: None}
+
+    def track(self, path: Path) -> None:
+        if path in self._stamps or is_editor_file(path.name) or path.is_relative_to(self._state_dir):
+            return
+        self._stamps[path] = _stamp(path)
+
+    def take_changes(self) -> list[Path]:
+        """Return the changed files, and count them as read. They stay tracked: a failed run reads fewer."""
+        changes = self._changes()
+        paths = self._paths(changes)
+        self._stamps.update(changes)
+        return paths
+
+    def wait(self, cancel: Cancel) -> list[Path]:
+        """Return the changed files once they have stopped changing, or nothing if cancelled."""
+        previous: dict[Path, object] = {}
+        while True:
+            began = time.thread_time()
+            changes = self._changes()
+            if changes and changes == previous:
+                return self._paths(changes)
+            previous = changes
+            rest_s = 0.0 if changes else (time.thread_time() - began) * _PAUSE_PER_SECOND_SCANNED
+            if cancel.wait(max(_POLL_S, rest_s)):
+                return []
+
+    def _changes(self) -> dict[Path, object]:
+        changes = {}
+        for path, before in self._stamps.copy().items():
+            stamp = _stamp(path)
+            if stamp != before:
+                changes[path] = stamp
+        return changes
+
+    def _paths(self, changes: dict[Path, object]) -> list[Path]:
+        """Name what a folder has gained or lost, rather than the folder."""
+        paths = set()
+        for path, stamp in changes.items():
+            before = self._stamps[path]
+            if isinstance(stamp, frozenset) and isinstance(before, frozenset):
+                paths |= {path / name for name in stamp ^ before}
+            else:
+                paths.add(path)
+        return sorted(paths)
+
+
+def _stamp(path: Path) -> object:
+    try:
+        status = path.stat()
+        if stat.S_ISDIR(status.st_mode):
+            return frozenset(entry.name for entry in path.iterdir() if not is_editor_file(entry.name))
+    except OSError:
+        return None
+    return status.st_ino, status.st_size, status.st_ctime_ns

@@ -1,0 +1,71 @@
+"""The `logs` command."""
+
+from __future__ import annotations
+
+import sys
+import time
+from itertools import chain
+from typing import Annotated
+
+import typer
+from typer import Argument, Option
+
+from forge.cli.completion import names_of
+from forge.cli.options import LAB, GlobalFlags, global_flags
+from forge.cli.session import session
+
+app = typer.Typer()
+
+
+@app.command()
+@global_flags(*LAB, "output", read_only=True)
+def logs(
+    flags: GlobalFlags,
+    *,
+    names: Annotated[
+        list[str] | None,
+        Argument(
+            metavar="NAME",
+            help="Services, clusters, namespaces, workloads or pods, such as web, east/web or 'api-*'. "
+            "Default: all but the pods of Kubernetes itself.",
+            autocompletion=names_of("service", "cluster"),
+        ),
+    ] = None,
+    follow: Annotated[
+        bool, Option("-f", "--follow", help="Stream new lines, across restarts and new pods.")
+    ] = False,
+    tail: Annotated[
+        int | None,
+        Option("-n", "--tail", min=0, metavar="N", help="Show the last N lines of each container."),
+    ] = None,
+    since: Annotated[
+        str | None, Option(metavar="WHEN", help="Show lines newer than 10s, 5m, 2h or 2026-01-31T12:00:00Z.")
+    ] = None,
+    timestamps: Annotated[bool, Option("-t", "--timestamps", help="Show the time of each line.")] = False,
+    no_prefix: Annotated[bool, Option("--no-prefix", help="Omit the name of the service or pod.")] = False,
+) -> None:
+    """Show the logs of services and pods, merged by time.
+
+    With --output json, prints one object per line.
+    """
+    from forge.app.follow.logs import LabLogs
+    from forge.app.logs import LogRequest
+    from forge.cli import streams
+    from forge.cli.signals import cancel_on_signal
+    from forge.render.logs import LogStyle, log_json, log_line, parse_since
+
+    with session(flags, search=()) as (lab, console), cancel_on_signal(lambda _: None) as stopped:
+        instant = None if since is None else parse_since(since, time.time())
+        lab_logs = LabLogs(lab, LogRequest(tuple(names or ()), tail, instant, follow), console.note)
+        stored = lab_logs.stored()
+        width = max((len(line.service) for line in stored), default=0)
+        if follow:
+            streams.on_reader_closed(sys.stdout, stopped.set)
+        for line in chain(stored, lab_logs.follow(stopped) if follow else ()):
+            width = max(width, len(line.service))
+            layout = LogStyle(width, timestamps=timestamps, prefix=not no_prefix)
+            text = log_json(line) if console.is_json else log_line(line, layout, console.out)
+            if stopped.is_set() or not streams.write_result(sys.stdout, text):
+                break
+    if stopped.signal_number:
+        raise typer.Exit(128 + stopped.signal_number)

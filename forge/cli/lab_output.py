@@ -1,0 +1,111 @@
+"""Print what a lab's programs do while `up` runs: their crashes, and under --watch their logs."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from typing import Self
+
+from forge.app.follow.crashes import Crash, watch_pod_crashes, watch_service_crashes
+from forge.app.follow.logs import LabLogs
+from forge.app.follow.masking import learn_secrets
+from forge.app.follow.pods import start_thread
+from forge.app.lab import Lab
+from forge.app.logs import LogRequest
+from forge.app.monitor.masking import Masker
+from forge.app.monitor.services import learn_environments
+from forge.app.up import RunListener
+from forge.cli.console import Console
+from forge.errors import ForgeError
+from forge.plan.interfaces.host import LogLine
+from forge.plan.values import Plan
+from forge.render.logs import LogStyle, log_line
+
+_FIRST_LINES = 10
+
+
+class LabOutput:
+    """A context manager. Its threads print nothing once it has been left."""
+
+    def __init__(self, lab: Lab, console: Console) -> None:
+        self._lab = lab
+        self._console = console
+        self._closed = threading.Event()
+        self._printing = threading.Lock()
+        self._started: set[object] = set()
+        self._with_log_shown: set[tuple[str, ...]] = set()
+        self._masker = Masker()
+        self._known_runs: set[tuple[str, str]] = set()
+        self._width = 0
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        with self._printing:
+            self._closed.set()
+
+    def listening(self, listener: RunListener) -> RunListener:
+        """Return a listener that also reports the crashes of pods, if the run changes a cluster."""
+
+        def on_plan(plan: Plan) -> None:
+            listener.plan(plan)
+            learn_environments(self._masker, plan.desired)
+            if any(action.change.key.cluster for action in plan.actions):
+                self._start(self._watch_pods)
+
+        return replace(listener, plan=on_plan)
+
+    def follow(self, *, with_logs: bool) -> None:
+        """Go on between runs. A run reports the crashes of the services that it starts."""
+        self._start(self._watch_pods)
+        self._start(self._watch_services)
+        if with_logs:
+            self._start(self._stream)
+
+    def _start(self, task: Callable[[], None]) -> None:
+        if task not in self._started:
+            self._started.add(task)
+            start_thread(task)
+
+    def _watch_pods(self) -> None:
+        watch_pod_crashes(self._lab, self._print_crash, self._closed)
+
+    def _watch_services(self) -> None:
+        watch_service_crashes(self._lab, self._print_crash, self._closed)
+
+    def _stream(self) -> None:
+        logs = LabLogs(self._lab, LogRequest(tail=_FIRST_LINES, follow=True), lambda _: None)
+        with suppress(ForgeError):  # the first run has failed, and has said why
+            lines = logs.stored()
+            self._width = max((len(line.service) for line in lines), default=0)
+            self._learn_secrets(lines)
+            for line in lines:
+                self._print_line(line)
+        for line in logs.follow(self._closed):
+            self._print_line(line)
+
+    def _learn_secrets(self, lines: list[LogLine]) -> None:
+        """A program that has just started may have been given new secrets."""
+        runs = {(line.service, line.run) for line in lines}
+        if not runs <= self._known_runs and learn_secrets(self._masker, self._lab):
+            self._known_runs |= runs
+
+    def _print_line(self, line: LogLine) -> None:
+        self._learn_secrets([line])
+        masked = replace(line, text=self._masker.log([line.text]))
+        with self._printing:
+            self._width = max(self._width, len(line.service))
+            if self._known_runs and not self._closed.is_set():
+                self._console.line(log_line(masked, LogStyle(self._width), self._console.out))
+
+    def _print_crash(self, crash: Crash) -> None:
+        lines = [self._console.err.paint(f"{crash.source} {crash.summary}", "red")]
+        if self._stream not in self._started and crash.program not in self._with_log_shown:
+            self._with_log_shown.add(crash.program)
+            lines += [f"  {self._masker.text(line)}" for line in crash.read_log()]
+        with self._printing:
+            if not self._closed.is_set():
+                self._console.progress("\n".join(lines))

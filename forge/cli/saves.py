@@ -1,0 +1,90 @@
+"""Apply one save under `up --watch`, and report it in one line."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+
+from forge.app.reconcile.restart_steps import only_waits
+from forge.app.up import RunListener
+from forge.cli.console import Console, clock
+from forge.errors import ForgeError
+from forge.plan.reports.run import UNCHANGED, ActionEvent, ActionEventType, RunOutcome
+from forge.plan.values import Key, Plan, Verb
+from forge.render.run import describe_event
+from forge.render.saves import changed_text, effects_text
+from forge.render.style import seconds
+from forge.threads import in_background
+
+WATCHING = "watching for changes"
+_FIRST_REMINDER_S = 6.0
+_REMINDER_S = 30.0
+_REASONS = ("building in full", "cannot copy", "warning", "keeping")
+"""The progress messages that say why an edit is slow, or what it leaves undone."""
+
+
+class SaveReport:
+    """The line comes as soon as the edit runs. A program that does not stay up adds an error later."""
+
+    def __init__(self, console: Console, paths: Sequence[str], note: Callable[[str], None]) -> None:
+        self._console = console
+        self._changed = changed_text(paths)
+        self._note = note
+        self._started = time.monotonic()
+        self._waits: set[Key] = set()
+        self._active: dict[Key, ActionEvent] = {}
+        self._done: dict[Key, str] = {}
+        self._reported = threading.Event()
+
+    def run(self, call: Callable[[RunListener], tuple[Plan, RunOutcome]]) -> None:
+        in_background(self._remind)
+        try:
+            _, outcome = call(RunListener(self._note, self._on_plan, self._on_event, self._on_applied))
+        except ForgeError as error:
+            self._console.error(error)
+            self._print(f"not applied; {WATCHING}", "red")
+            return
+        for failure in outcome.failed.values():
+            failure.changed = None  # it would read as true of the whole run
+            self._console.text_error(failure)
+        if outcome.failed:
+            self._print(f"failed after {self._took}; {WATCHING}", "red")
+        elif not self._reported.is_set():
+            self._print(f"stopped waiting after {self._took}", "dim")
+
+    @property
+    def _took(self) -> str:
+        return seconds(time.monotonic() - self._started)
+
+    def _on_plan(self, plan: Plan) -> None:
+        self._waits = {key for key, desired in plan.desired.items() if only_waits(desired)}
+        self._waits |= {action.change.key for action in plan.actions if action.change.only_restarts}
+
+    def _on_event(self, event: ActionEvent) -> None:
+        self._active[event.key] = event
+        if event.text.startswith(_REASONS):
+            self._note(f"{event.key}: {event.text}")
+        if event.type in (ActionEventType.DONE, ActionEventType.FAILED, ActionEventType.SKIPPED):
+            del self._active[event.key]
+        is_change = event.verb is not Verb.WAIT and event.text != UNCHANGED and event.key not in self._waits
+        if event.type is ActionEventType.DONE and is_change:
+            self._done[event.key] = describe_event(event)
+
+    def _on_applied(self, updated: Mapping[str, str]) -> None:
+        implied = ("image", "load") if updated else ("load",)
+        effects = {str(key): verb for key, verb in self._done.items() if key.kind not in implied}
+        effects.update(updated)
+        result = f"{effects_text(effects)} in {self._took}" if effects else "nothing to do"
+        self._print(f"{result}; {WATCHING}", "green")
+
+    def _remind(self) -> None:
+        pause_s = _FIRST_REMINDER_S
+        while not self._reported.wait(pause_s):
+            pause_s = _REMINDER_S
+            for event in list(self._active.values())[:1]:
+                self._console.note(f"{clock()} {self._changed}; {event.key} {describe_event(event)}")
+
+    def _print(self, result: str, colour: str) -> None:
+        self._reported.set()
+        self._console.progress(self._console.err.paint(f"{clock()} {self._changed}; {result}", colour))

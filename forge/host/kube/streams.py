@@ -1,0 +1,77 @@
+"""Read responses that may never end: a followed log, and a watch of pods."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import Any
+
+from kubernetes.dynamic.client import DynamicClient
+from urllib3.exceptions import HTTPError
+
+from forge.host.kube.api_client import CONNECT_TIMEOUT_S
+from forge.host.kube.session import ApiSession
+from forge.plan.interfaces.kube import LogQuery
+from forge.plan.objects import Object
+
+_FOLLOW_IDLE_S = 300
+_READ_IDLE_S = 30
+
+
+def pod_changes(session: ApiSession, namespace: str) -> Iterator[tuple[Object, bool]]:
+    path = f"/api/v1/namespaces/{namespace}/pods" if namespace else "/api/v1/pods"
+    for line in _lines(session, path, {"watch": "true"}, "watch pods", _FOLLOW_IDLE_S):
+        try:
+            event = json.loads(line)
+        except ValueError:  # the connection broke within a line
+            return
+        if event["type"] == "ERROR":
+            return
+        yield event["object"], event["type"] == "DELETED"
+
+
+def timed_log(session: ApiSession, query: LogQuery) -> Iterator[tuple[float, str]]:
+    options = {"container": query.container, "timestamps": "true"}
+    if query.tail is not None:
+        options["tailLines"] = str(query.tail)
+    if query.since > 0:
+        options["sinceTime"] = f"{datetime.fromtimestamp(query.since, UTC):%Y-%m-%dT%H:%M:%SZ}"
+    if query.previous:
+        options["previous"] = "true"
+    if query.follow:
+        options["follow"] = "true"
+    path = f"/api/v1/namespaces/{query.namespace}/pods/{query.pod}/log"
+    action = f"read the log of Pod {query.namespace}/{query.pod}"
+    for line in _lines(session, path, options, action, _FOLLOW_IDLE_S if query.follow else _READ_IDLE_S):
+        stamp, _, text = line.partition(" ")
+        try:
+            at = datetime.fromisoformat(stamp).timestamp()
+        except ValueError:  # the kubelet's own remark that the container is gone
+            continue
+        if at > query.since:  # the server compares whole seconds
+            yield at, text
+
+
+def _lines(
+    session: ApiSession, path: str, query: Mapping[str, str], action: str, idle_s: float
+) -> Iterator[str]:
+    """Yield a response's lines until it ends or breaks. 400 and 404 mean that a container has no log."""
+
+    def send(client: DynamicClient) -> Any:
+        return client.request(
+            "GET",
+            path,
+            query_params=list(query.items()),
+            header_params={"Accept": "*/*"},
+            serialize=False,
+            _request_timeout=(CONNECT_TIMEOUT_S, idle_s),
+        )
+
+    response = session.call(action, send, ignore=(400, 404))
+    if response is None:
+        return
+    with response, suppress(HTTPError, OSError):
+        for line in response:
+            yield line.decode("utf-8", "replace").removesuffix("\n")

@@ -1,0 +1,134 @@
+"""Name a pod's containers for a reader of logs, and tell their crashes from other exits."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+from datetime import datetime
+from fnmatch import fnmatchcase
+from itertools import product
+
+from forge.plan.interfaces.kube import LogQuery
+from forge.plan.objects import Object
+from forge.stack import in_place
+
+SYSTEM_NAMESPACES = ("kube-system", "local-path-storage", "metallb-system")
+
+
+@dataclass(frozen=True, slots=True)
+class ContainerExit:
+    """at: Unix seconds. run: the container's restart count at that time."""
+
+    at: float
+    run: int
+    summary: str
+
+
+@dataclass(frozen=True, slots=True)
+class PodContainer:
+    """A container or init container, with its entry in the pod's status."""
+
+    cluster: str
+    pod: Object
+    status: Object
+
+    @property
+    def id(self) -> tuple[str, str]:
+        return self.pod["metadata"]["uid"], self.status["name"]
+
+    @property
+    def label(self) -> str:
+        """Such as `east/web-0`, with the container's name unless it is the pod's first."""
+        label = f"{self.cluster}/{self.pod['metadata']['name']}"
+        is_first = self.status["name"] == self.pod["spec"]["containers"][0]["name"]
+        return label if is_first else f"{label}/{self.status['name']}"
+
+    @property
+    def log(self) -> LogQuery:
+        return LogQuery(self.pod["metadata"]["namespace"], self.pod["metadata"]["name"], self.status["name"])
+
+    @property
+    def restarts(self) -> int:
+        return int(self.status.get("restartCount") or 0)
+
+    @property
+    def is_running(self) -> bool:
+        return "running" in (self.status.get("state") or {})
+
+    @property
+    def has_run(self) -> bool:
+        return self.is_running or bool(self._termination)
+
+    @property
+    def _termination(self) -> Object:
+        for state in (self.status.get("state"), self.status.get("lastState")):
+            if state and state.get("terminated"):
+                return dict(state["terminated"])
+        return {}
+
+    def last_crash(self) -> ContainerExit | None:
+        """Return the last exit, unless it was a success or was caused by an update or the node's restart."""
+        ended = self._termination
+        if not ended.get("finishedAt") or self.pod["metadata"].get("deletionTimestamp"):
+            return None
+        runs_since = 1 if self.is_running else 0
+        if in_place.crashes(self.pod, self.status) < runs_since or "Unknown" in ended.get("reason", ""):
+            return None
+        if not ended.get("exitCode") and not self._is_server:
+            return None
+        summary = f"exited with {ended.get('exitCode', 0)}"
+        if ended.get("reason") not in (None, "Error", "Completed"):
+            summary += f" ({ended['reason']})"
+        at = datetime.fromisoformat(ended["finishedAt"]).timestamp()
+        return ContainerExit(at, self.restarts - runs_since, summary)
+
+    @property
+    def _is_server(self) -> bool:
+        spec = self.pod["spec"]
+        is_main = any(one["name"] == self.status["name"] for one in spec["containers"])
+        return is_main and spec.get("restartPolicy", "Always") == "Always"
+
+
+def containers_of(cluster: str, pod: Object) -> list[PodContainer]:
+    """Return those that have run, and so have a log."""
+    status = pod.get("status") or {}
+    listed = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
+    containers = (PodContainer(cluster, pod, one) for one in listed)
+    return [container for container in containers if container.has_run]
+
+
+def workload_of(pod: Object) -> tuple[str, str]:
+    """Return the kind and name of the workload that a pod belongs to, or of the pod itself."""
+    meta = pod["metadata"]
+    owner = next(iter(meta.get("ownerReferences") or ()), {"kind": "Pod", "name": meta["name"]})
+    suffix = (meta.get("labels") or {}).get("pod-template-hash")
+    if owner["kind"] == "ReplicaSet" and suffix:
+        return "Deployment", owner["name"].removesuffix(f"-{suffix}")
+    return owner["kind"], owner["name"]
+
+
+def is_selected(cluster: str, pod: Object, patterns: Collection[str]) -> bool:
+    """Whether a pattern names the pod, or its workload, namespace or cluster.
+
+    No patterns, or a cluster's name, select all but the pods of Kubernetes itself.
+    """
+    namespace = pod["metadata"]["namespace"]
+    is_system = namespace in SYSTEM_NAMESPACES
+    if not patterns:
+        return not is_system
+    kind, workload = workload_of(pod)
+    names = [namespace, f"{cluster}/{namespace}"]
+    for name in (
+        workload,
+        f"{kind.lower()}/{workload}",
+        pod["metadata"]["name"],
+        f"pod/{pod['metadata']['name']}",
+    ):
+        names += [name, f"{cluster}/{name}", f"{namespace}/{name}", f"{cluster}/{namespace}/{name}"]
+    if not is_system:
+        names += [cluster, f"cluster/{cluster}"]
+    return matches_any(names, patterns)
+
+
+def matches_any(names: Collection[str], patterns: Collection[str]) -> bool:
+    return any(fnmatchcase(name, pattern) for name, pattern in product(names, patterns))
