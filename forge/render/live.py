@@ -45,6 +45,9 @@ class ProgressTable:
         with self._lock:
             row = self._rows.setdefault(event.key, _Row(event, self._now()))
             row.event = event
+            if row.ended is not None:  # a check at the end of the run; the time in between does not count
+                row.started += self._now() - row.ended
+                row.ended = None
             if event.type in _ENDED:
                 row.ended = self._now()
 

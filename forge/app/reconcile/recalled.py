@@ -29,6 +29,8 @@ def recall_lab(live: ObservedState, desired: Mapping[Key, Desired]) -> dict[Key,
         record = live.recorded[key]
         if key.kind == "service":
             services.append(record)
+        elif not desired[key].owned:  # with a fingerprint, an image or load would not follow its source
+            found[key] = Observed(key, None, None, Phase.PRESENT, id=record.id)
         elif key.traits.is_cluster:
             found[key] = replace(from_record(live, key, record), phase=Phase.RUNNING)
         else:

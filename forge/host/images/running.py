@@ -21,6 +21,8 @@ from forge.threads import parallel_map
 _WORKERS = 8
 _TASKS = "/run/containerd/io.containerd.runtime.v2.task/k8s.io"
 _CTR_KILL = "ctr --namespace=k8s.io tasks kill"
+_UNTAR = ("tar", "-x", "--overwrite", "--numeric-owner")
+"""It writes in place, unlike `docker cp`: `node --watch` loses sight of a file that is replaced."""
 _MAX_SCRIPT = 100_000
 """Bytes. Linux limits one argument to 128 KiB."""
 
@@ -91,7 +93,10 @@ class RunningContainers:
         deleted = [entry.deletes for entry in layer if entry.deletes]
         if deleted:
             self._engine.run("exec", "--user=0", container, "rm", "-rf", "--", *deleted)
-        self._engine.run("container", "cp", "-", f"{container}:/", stdin=archive)
+        try:
+            self._engine.run("exec", "-i", "--user=0", container, *_UNTAR, "-C", "/", "-f", "-", stdin=archive)
+        except EngineError:  # the image has no tar
+            self._engine.run("container", "cp", "-", f"{container}:/", stdin=archive)
         for signal in signals:
             self._engine.run("container", "kill", f"--signal={signal}", container)
 
@@ -99,8 +104,7 @@ class RunningContainers:
 def _copy_script(layer: Sequence[LayerEntry], signals: Collection[str]) -> str:
     """Write the script that unpacks its input in each container whose id is an argument.
 
-    On the node, a container's symbolic link would lead out of the container. Files are overwritten in place,
-    because `node --watch` loses sight of a file that is replaced.
+    On the node, a container's symbolic link would lead out of the container.
     """
     written = shlex.join(f".{entry.path}" for entry in layer if not entry.deletes)
     deleted = shlex.join(f".{entry.deletes}" for entry in layer if entry.deletes)
@@ -114,7 +118,7 @@ for id; do
     if [ -L "$path" ]; then echo "$path is a symbolic link" >&2; exit 1; fi
   done
   rm -rf -- {deleted}
-  tar --extract --overwrite --numeric-owner --warning=no-timestamp --file="$archive"
+  {shlex.join(_UNTAR)} -f "$archive"
   cd /
   for signal in {shlex.join(signals)}; do {_CTR_KILL} --signal="$signal" "$id"; done
 done
