@@ -132,6 +132,8 @@ def test_watch_applies_saved_files_and_survives_a_mistake(forge):
         assert ask(endpoint)["version"] == 2
         assert "changed: app/echo.py; restarted service/echo in " in output
         assert len(output.splitlines()) == 1
+        (forge.folder / "app/.echo.py.swp").unlink()
+        assert "nothing to do" in save("app.env", "WORD=two\n")
         key = ask(endpoint)["KEY"]
         assert "FG0874" in save(
             "forge.yaml",

@@ -55,10 +55,10 @@ def program(word: str) -> str:
     return _PROGRAM.replace("WORD", word)
 
 
-def answer(address: str, port: int) -> str | None:
+def answer(address: str, port: int, timeout_s: float = 5) -> str | None:
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
-        with opener.open(f"http://{address}:{port}", timeout=5) as response:
+        with opener.open(f"http://{address}:{port}", timeout=timeout_s) as response:
             return response.read().decode()
     except (OSError, HTTPException):
         return None

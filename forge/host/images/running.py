@@ -94,7 +94,9 @@ class RunningContainers:
         if deleted:
             self._engine.run("exec", "--user=0", container, "rm", "-rf", "--", *deleted)
         try:
-            self._engine.run("exec", "-i", "--user=0", container, *_UNTAR, "-C", "/", "-f", "-", stdin=archive)
+            self._engine.run(
+                "exec", "-i", "--user=0", container, *_UNTAR, "-C", "/", "-f", "-", stdin=archive
+            )
         except EngineError:  # the image has no tar
             self._engine.run("container", "cp", "-", f"{container}:/", stdin=archive)
         for signal in signals:

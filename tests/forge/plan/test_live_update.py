@@ -14,6 +14,7 @@ from forge.plan.live_update import (
     ImageHistory,
     ImageVersion,
     pending_update,
+    reload_signals,
     rules_for,
 )
 from forge.plan.patch_layer import FileChange, ImageFile, NeedsBuild, layer_entries, parents
@@ -151,3 +152,24 @@ def test_an_excluded_file_is_mapped_by_no_rule():
     rules = (RULES[0], replace(RULES[1], exclude=("**/*.scss",)))
     assert rules_for("src/web/css/page.scss", rules) == []
     assert rules_for("src/web/page.py", rules) == [rules[1]]
+
+
+@pytest.mark.parametrize(
+    ("changed", "user", "signals"),
+    [
+        (["src/a"], "service/web", set()),
+        (["src/a", "conf/a"], "service/web", {"SIGHUP"}),
+        (["src/a", "jobs/a"], "service/web", set()),
+        (["src/a", "src/boot/a"], "service/web", None),
+        (["jobs/a"], "service/web", None),
+        (["src/a"], "service/worker", None),
+    ],
+)
+def test_a_user_reloads_only_if_every_rule_that_concerns_it_says_so(changed, user, signals):
+    rules = (
+        LiveRule("src", "/app", EVERYTHING, reload=("service/web",)),
+        LiveRule("src/boot", "/app/boot", EVERYTHING),
+        LiveRule("conf", "/conf", EVERYTHING, reload=("service/*",), signal="SIGHUP"),
+        LiveRule("jobs", "/jobs", ("service/worker",)),
+    )
+    assert reload_signals(changed, rules, user) == signals

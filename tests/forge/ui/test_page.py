@@ -147,7 +147,9 @@ def test_logs_follow_as_text_without_secrets(scene):
 def test_the_merged_log_is_searched_after_masking(scene):
     tab = scene.tab
     tab.click("#merge")
-    tab.sees("#log", "web | a later line")
+    tab.sees("#log", " | a later line")
+    tab.sees("#log", "east/cart-")
+    assert "battery-staple" not in tab.text("#log")
     tab.press(*"later")
     tab.sees("#log mark", "later")
     assert MARKUP not in tab.text("#log")
