@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import threading
+import time
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
@@ -24,6 +26,8 @@ from forge.state.model import State
 from forge.threads import in_background
 
 _POLL_S = 0.02
+_SHORT_WAIT_S = 0.3
+"""A wait that is met at once is not cancelled, because the actions after it would be skipped."""
 _SAVE = "up --watch"
 
 
@@ -123,7 +127,8 @@ class _Run:
         self.ended = threading.Event()
         self._listener = listener
         self._waiting_steps: set[Key] = set()
-        self._is_waiting: dict[Key, bool] = {}
+        self._waiting_since: dict[Key, float] = {}
+        """For each running action; infinite while it works."""
         self._is_applied = False
 
     def on_plan(self, plan: Plan) -> None:
@@ -133,12 +138,13 @@ class _Run:
         self._listener.plan(plan)
 
     def on_event(self, event: ActionEvent) -> None:
-        if event.type in (ActionEventType.ACTED, ActionEventType.GATE):
-            self._is_waiting[event.key] = True
-        elif event.type in (ActionEventType.STARTED, ActionEventType.PROGRESS):
-            self._is_waiting[event.key] = event.key in self._waiting_steps
-        else:
-            self._is_waiting.pop(event.key, None)
+        key = event.key
+        if event.type is ActionEventType.STARTED:
+            self._waiting_since[key] = time.monotonic() if key in self._waiting_steps else math.inf
+        elif event.type in (ActionEventType.ACTED, ActionEventType.GATE):
+            self._waiting_since[key] = min(self._waiting_since.get(key, math.inf), time.monotonic())
+        elif event.type is not ActionEventType.PROGRESS:
+            self._waiting_since.pop(key, None)
         self._listener.event(event)
 
     def on_applied(self, updated: Mapping[str, str]) -> None:
@@ -154,7 +160,7 @@ class _Run:
     def cancel_when_outdated(self, files: InputFiles) -> None:
         files.wait(self.ended)
         while not self.ended.is_set():
-            waiting = self._is_waiting.copy().values()
-            if self._is_applied or (waiting and all(waiting)):
+            latest = max(self._waiting_since.copy().values(), default=math.inf)
+            if self._is_applied or time.monotonic() - latest > _SHORT_WAIT_S:
                 self.cancel.set()
             self.ended.wait(_POLL_S)

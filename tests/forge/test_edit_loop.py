@@ -11,6 +11,7 @@ from tests.kind import image as node
 from tests.kit import images
 from tests.kit.docker_engine import new_name
 from tests.kit.forked_forge import ForkedForge
+from tests.kit.praxis_forge import read_until, watching
 
 pytestmark = pytest.mark.needs("busybox")
 
@@ -45,12 +46,13 @@ class Application(ForkedForge):
         for edit in (self.pull_os, self.edit_parent, self.mend, self.add_file, self.add_file):
             edit()
 
-    def configure(self, **spec):
+    def configure(self, reload=(), **spec):
         rules = {"base": ("library", "/srv/library"), "app": (".", "/srv/app")}
 
         def build(context, **args):
             source, target = rules[context]
-            return {"context": context, "args": args, "liveUpdate": [{"source": source, "target": target}]}
+            rule = {"source": source, "target": target, "reload": reload if context == "app" else ()}
+            return {"context": context, "args": args, "liveUpdate": [rule]}
 
         spec["runtime"] = {"provider": "docker"}
         spec["images"] = [
@@ -74,7 +76,7 @@ class Application(ForkedForge):
     def pull_os(self):
         busybox = Path(shutil.which("busybox"))
         files = {"/bin/busybox": busybox, "/srv/os": self.word().encode(), **images.library_files([busybox])}
-        for name in ("sh", "find", "grep", "md5sum", "sleep", "sort", "stat", "tr"):
+        for name in ("sh", "find", "grep", "md5sum", "rm", "sleep", "sort", "stat", "tr"):
             files[f"/bin/{name}"] = b"#!/bin/busybox sh\n" + f'exec busybox {name} "$@"'.encode()
         images.import_tree(self.engine, self.os, images.tar(files), "ENV PATH=/bin")
 
@@ -165,6 +167,23 @@ def test_a_service_has_the_files_of_a_fresh_build(app, docker, seed, main, servi
     app.configure(services=[{"name": "worker", "image": app.image, **service}])
     app("up")
     app.play(edits, lambda: [docker.exec(f"{app.folder.name}-worker", LISTING).out])
+
+
+@pytest.mark.docker
+@pytest.mark.long
+def test_saves_leave_the_files_of_a_fresh_build_whether_they_are_copied_or_not(app, docker):
+    app.create(docker, 0, QUICK_TO_STOP)
+    names = ("web", "worker")
+    app.configure(["service/web"], services=[{"name": name, "image": app.image, **PROBED} for name in names])
+    edits = ["edit_source", "add_file", "rename_folder"] * 2 + ["edit_parent", "edit_dependencies"]
+    with watching(app, "up") as up:
+        read_until(up.stderr, "watching for changes")
+        for edit in app.random.sample(edits, len(edits)):
+            getattr(app, edit)()
+            read_until(up.stderr, " s; watching for changes")
+            expected = app.fresh_listing()
+            for name in names:
+                assert docker.exec(f"{app.folder.name}-{name}", LISTING).out.split() == expected, edit
 
 
 @pytest.mark.docker

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from threading import Thread
+from threading import Thread, main_thread
 
 from forge.app.adapters import Adapters
 from forge.app.lab import Lab
@@ -51,7 +51,14 @@ def states(lab: Lab, cancel: Cancel, pause_s: float = POLL_S) -> Iterator[State]
 
 
 def start_thread(call: Callable[[], None]) -> Thread:
-    thread = Thread(target=call, daemon=True)
+    def run() -> None:
+        try:
+            call()
+        except RuntimeError:
+            if main_thread().is_alive():  # an exiting interpreter refuses new threads
+                raise
+
+    thread = Thread(target=run, daemon=True)
     thread.start()
     return thread
 

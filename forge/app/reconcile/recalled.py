@@ -63,4 +63,5 @@ def _is_live_update(live: ObservedState, wanted: Desired) -> bool:
     if not isinstance(image, ImageResource) or image.build is None or image.build.live is None:
         return False
     history = live.lab.images.history(image.reference)
-    return pending_update(history, image.build.live, live.recorded[wanted.key].id) is not None
+    update = pending_update(history, image.build.live, live.recorded[wanted.key].id)
+    return update is not None and not live.lab.images.has_new_parent(image)
