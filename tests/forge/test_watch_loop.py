@@ -121,7 +121,7 @@ def test_a_reloading_service_keeps_its_container_and_a_worker_restarts(lab):
 @pytest.mark.docker
 def test_a_save_ends_the_wait_for_a_version_that_never_gets_healthy(lab):
     check = {"type": "tcp", "port": 8000, "startPeriod": "1h"}
-    lab.configure([RULE], services=[lab.service("web", SERVER, healthCheck=check)])
+    lab.configure([RULE], services=[lab.service("web", SERVER, healthCheck=check, network="environment")])
     with lab.watching():
         lab.sees(WATCHING)
         lab.put("app/src/main.py", "print('stuck'); import time; time.sleep(9999)")
