@@ -53,6 +53,7 @@ class Lab(WebApp):
             self._log.open("w") as log,
             subprocess.Popen(argv, cwd=self.folder, env=self.forge.environ, stdout=log, stderr=log) as up,
         ):
+            self._up = up
             try:
                 yield
             finally:
@@ -63,6 +64,7 @@ class Lab(WebApp):
         """Wait for the patterns in any order, in the output since the last call."""
 
         def output():
+            assert self._up.poll() is None, self._log.read_text()
             return self._log.read_text()[self._seen :]
 
         until(lambda: all(re.search(pattern, output()) for pattern in patterns), output)
