@@ -35,7 +35,7 @@ def lab(docker, kind, tmp_path_factory):
         first = forge("up")
         yield forge, first.stdout + first.stderr
     finally:
-        last = forge("down")
+        last = forge("down", "--verbose")
     assert 'secret "east" deleted' in last.stdout + last.stderr
     assert left_over(docker) == before
     assert not (folder / ".forge").exists()
