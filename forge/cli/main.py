@@ -25,6 +25,7 @@ from forge.cli.commands import (
     stack,
     ui,
 )
+from forge.cli.help import CommandsByTask
 from forge.cli.options import GLOBAL_FLAGS, GlobalFlags, global_flags
 
 PROGRAM: Final = "praxis-forge"
@@ -38,6 +39,7 @@ _STDOUT_ERRORS: Final = (errno.EPIPE, errno.ENOSPC, errno.EDQUOT, errno.EIO)
 """These can only come from stdout, because every other writer converts its errors to ForgeError."""
 
 app = typer.Typer(
+    cls=CommandsByTask,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
     epilog=_EXIT_CODES,
     rich_markup_mode=None,

@@ -1,0 +1,44 @@
+"""The layout of `--help`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from typer.core import TyperArgument, TyperGroup
+
+SECTIONS = {
+    "Set up a lab": ("config", "doctor", "plan", "up", "apply", "down"),
+    "Look at it": ("status", "logs", "ui", "graph", "export"),
+    "Test it": ("fault", "evidence"),
+    "Halt it for a while": ("stop", "start", "suspend", "resume"),
+    "Work on one part": ("service", "cluster", "stack"),
+    "Manage this machine": ("ls", "gc", "cache"),
+    "Get help": ("explain", "completion"),
+}
+
+
+class CommandsByTask(TyperGroup):
+    """The root command. typer groups commands only in its boxed layout, which is slow to import."""
+
+    def __init__(self, **settings: Any) -> None:
+        super().__init__(**settings)
+        _hide_argument_types(self)
+
+    def format_commands(self, ctx: Any, formatter: Any) -> None:  # noqa: ARG002 - typer's signature
+        width = max(map(len, self.commands))
+        for title, names in SECTIONS.items():
+            rows = []
+            for name in names:
+                summary = self.commands[name].get_short_help_str(formatter.width - width - 4)
+                rows.append((name.ljust(width), summary))
+            with formatter.section(title):
+                formatter.write_dl(rows)
+
+
+def _hide_argument_types(command: Any) -> None:
+    """typer prints an argument's Python type, such as `<list[str]>`, and has no setting for that."""
+    for parameter in command.params:
+        if isinstance(parameter, TyperArgument) and parameter.metavar:
+            vars(parameter)["display_type_rich"] = lambda **_: None
+    for child in getattr(command, "commands", {}).values():
+        _hide_argument_types(child)
