@@ -1,6 +1,6 @@
 """Delete a lab's things. No plan or fault calls an adapter's delete except through this module.
 
-Whatever may hold data passes the gate first, which raises if the deletion is not allowed. Forwards, pods,
+Whatever may hold data passes the policy first, which raises if the deletion is not allowed. Forwards, pods,
 empty namespaces and saved undo commands hold none. tests/forge/test_delete.py enforces both rules.
 """
 
@@ -11,7 +11,7 @@ from contextlib import ExitStack, contextmanager
 
 from forge.errors import OperationFailed
 from forge.plan import losses
-from forge.plan.gate import Deletion
+from forge.plan.deletion_policy import Deletion
 from forge.plan.interfaces.files import ANY_ROOT
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.interfaces.progress import Cancel
@@ -24,9 +24,9 @@ from forge.plan.values import Key, Observed
 
 def service(live: Observed, context: ApplyContext) -> None:
     """Remove a service, which may have written its first data since the plan was made."""
-    is_accepted = context.gate.accepts_loss_of(live.key)  # which saves a slow look at its files
+    is_accepted = context.deletions.accepts_loss_of(live.key)  # which saves a slow look at its files
     may_hold_data = is_accepted or bool(context.host.written_files(live))
-    context.gate.check(Deletion(str(live.key), live.owner == context.owner, may_hold_data))
+    context.deletions.check(Deletion(str(live.key), live.owner == context.owner, may_hold_data))
     if context.is_live_update:
         context.host.remove_service(live, STOP_GRACE_S)
     else:
@@ -34,7 +34,7 @@ def service(live: Observed, context: ApplyContext) -> None:
 
 
 def volume(live: Observed, context: ApplyContext) -> None:
-    context.gate.check(_of_resource(live, context))
+    context.deletions.check(_of_resource(live, context))
     context.host.remove_volume(live)
 
 
@@ -45,7 +45,7 @@ def unsynced_data(volumes: Collection[Observed], kill: Callable[[], None], conte
     """
     for live in volumes:
         is_ours = live.owner == context.owner
-        context.gate.check(Deletion(f"the unsynced data of {live.key}", is_ours, holds_data=True))
+        context.deletions.check(Deletion(f"the unsynced data of {live.key}", is_ours, holds_data=True))
     with ExitStack() as stack:
         switches = [stack.enter_context(context.host.disks.power_switch(live)) for live in volumes]
         kill()
@@ -57,13 +57,13 @@ def unsynced_data(volumes: Collection[Observed], kill: Callable[[], None], conte
 
 
 def network(live: Observed, context: ApplyContext) -> None:
-    context.gate.check(_of_resource(live, context))
+    context.deletions.check(_of_resource(live, context))
     context.host.remove_network(live)
 
 
 def cluster(live: Observed, full_name: str, context: ApplyContext) -> None:
     """Delete a cluster. Of an `existing` one, only Forge's access files go."""
-    context.gate.check(_of_resource(live, context))
+    context.deletions.check(_of_resource(live, context))
     context.clusters.remove(live, full_name, context.cancel)
 
 
@@ -73,14 +73,14 @@ def forward(live: Observed, context: ApplyContext) -> None:
 
 def key_material(live: Observed, context: ApplyContext) -> None:
     """Delete an authority, a certificate or a secret."""
-    context.gate.check(_of_resource(live, context))
+    context.deletions.check(_of_resource(live, context))
     context.material.remove(live.key)
 
 
 def before_new_key(key: Key, wanted: AuthorityResource | SecretResource, context: ApplyContext) -> None:
-    """Ask the gate if applying *wanted* would replace a CA's key or a generated value."""
+    """Ask the policy if applying *wanted* would replace a CA's key or a generated value."""
     if context.material.would_replace(wanted):
-        context.gate.check(Deletion(str(key), is_ours=True, holds_data=True))
+        context.deletions.check(Deletion(str(key), is_ours=True, holds_data=True))
 
 
 def _of_resource(live: Observed, context: ApplyContext) -> Deletion:
@@ -92,7 +92,7 @@ def own_objects(refs: Collection[ObjectRef], cluster: str, context: ApplyContext
     """Delete those of the objects that carry this lab's labels."""
     kube = context.kube(cluster)
     for deletion in _of_objects(refs, cluster, kube):
-        context.gate.check(deletion)
+        context.deletions.check(deletion)
     kube.delete(refs, owner=context.owner, cancel=context.cancel)
 
 
@@ -105,14 +105,14 @@ def known_objects(refs: Collection[ObjectRef], cluster: str, context: ApplyConte
     """Delete objects that the caller has found to be this lab's, such as those of its Helm releases."""
     kube = context.kube(cluster)
     for deletion in _of_objects(refs, cluster, kube):
-        context.gate.check(deletion)
+        context.deletions.check(deletion)
     kube.delete(refs, cancel=cancel)
 
 
 def before_helm(refs: Collection[ObjectRef], cluster: str, context: ApplyContext) -> None:
-    """Ask the gate about the objects that `helm upgrade` or `helm uninstall` is about to delete."""
+    """Ask the policy about the objects that `helm upgrade` or `helm uninstall` is about to delete."""
     for deletion in _of_objects(refs, cluster, context.kube(cluster)):
-        context.gate.check(deletion)
+        context.deletions.check(deletion)
 
 
 def requested_objects(
@@ -122,7 +122,7 @@ def requested_objects(
     kube = context.kube(cluster)
     for ref in with_data(refs, kube):
         if kube.get(*ref.address) is not None:
-            context.gate.check(_requested(str(ref), cluster))
+            context.deletions.check(_requested(str(ref), cluster))
     return kube.delete(refs, cancel=cancel)
 
 
@@ -211,18 +211,20 @@ def step_file(step: Key, output: StepOutput, context: ApplyContext) -> None:
         return
     holds_data = losses.output_loss(step, output) is not None and files.exists(output.name)
     name = losses.file_name(output.name)
-    context.gate.check(Deletion(name, is_ours=True, holds_data=holds_data, cluster=step.cluster))
+    context.deletions.check(Deletion(name, is_ours=True, holds_data=holds_data, cluster=step.cluster))
     files.remove(output.name)
 
 
 def before_overwrite(path: str, cluster: str, context: ApplyContext) -> None:
-    """Ask the gate before a step writes over a file that this lab did not write."""
-    context.gate.check(_requested(losses.file_name(path), cluster))
+    """Ask the policy before a step writes over a file that this lab did not write."""
+    context.deletions.check(_requested(losses.file_name(path), cluster))
 
 
 def before_undo(output: StepOutput, cluster: str, context: ApplyContext) -> None:
-    """Ask the gate before an undo command runs."""
-    context.gate.check(Deletion(losses.undo_name(output), is_ours=True, holds_data=True, cluster=cluster))
+    """Ask the policy before an undo command runs."""
+    context.deletions.check(
+        Deletion(losses.undo_name(output), is_ours=True, holds_data=True, cluster=cluster)
+    )
 
 
 def saved_undo(output: StepOutput, context: ApplyContext) -> None:

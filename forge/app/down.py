@@ -28,8 +28,8 @@ from forge.app.up import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, UsageError
 from forge.host.files import LabFiles
 from forge.plan.data import is_named_volume
+from forge.plan.deletion_policy import CLUSTER_DELETE, DOWN, DeletionPolicy
 from forge.plan.diff import removal
-from forge.plan.gate import CLUSTER_DELETE, DOWN, DeletionGate
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.order import removal_order
 from forge.plan.reports.run import RunOutcome
@@ -134,8 +134,8 @@ def delete_cluster(
         journal = Journal(lab.store, lab.state(), now)
         factories = request.factories(lab, journal.state.owner)
         journal.activity.begin(f"cluster delete {name}", len(plan.actions))
-        gate = DeletionGate(CLUSTER_DELETE)
-        outcome = _remove(journal, plan, observed, gate, listener, cancel, request.parallel, factories)
+        deletions = DeletionPolicy(CLUSTER_DELETE)
+        outcome = _remove(journal, plan, observed, deletions, listener, cancel, request.parallel, factories)
         if plan.is_empty:  # already deleted outside Forge
             journal.remove_record(Key("cluster", name))
         return plan, outcome
@@ -237,12 +237,12 @@ def _run(
 ) -> RunOutcome:
     journal = Journal(lab.store, state, now, required=False)
     journal.begin_operation("down", state.runtime, state.allocation)
-    gate = DeletionGate(DOWN)
+    deletions = DeletionPolicy(DOWN)
     if not state.runtime:
         state_cleanup.delete_state(lab.store, state.kept, has_kept_data=False)
         return RunOutcome((), {}, {}, {})
     journal.activity.begin("down", len(plan.actions))
-    outcome = _remove(journal, plan, observed, gate, listener, cancel, parallel, factories)
+    outcome = _remove(journal, plan, observed, deletions, listener, cancel, parallel, factories)
     if not outcome.is_complete:
         journal.end_operation("interrupted" if outcome.cancelled else "failed")
         return outcome
@@ -267,7 +267,7 @@ def _remove(
     journal: Journal,
     plan: Plan,
     observed: dict[Key, Observed],
-    gate: DeletionGate,
+    deletions: DeletionPolicy,
     listener: RunListener,
     cancel: Cancel,
     parallel: int,
@@ -276,7 +276,7 @@ def _remove(
     host = factories.host(plan.runtime)
     adapters = factories.adapters(plan.runtime)
     restore_foreign_workloads(FaultContext(journal, host, adapters, listener.note, cancel), observed)
-    tools = ExecutorContext(host, adapters, gate.admit(plan))
+    tools = ExecutorContext(host, adapters, deletions.admit(plan))
     executor = Executor(tools, journal, {}, observed, cancel, timeout_s=120.0)
     on_event = journal.activity.recording(listener.event, is_masked=False)
     work = SchedulerCallbacks(executor.act, lambda *_: None, on_event, time.monotonic)

@@ -11,7 +11,7 @@ from forge.app.lab import Lab, now
 from forge.app.reconcile.journal import Journal
 from forge.app.up import RunListener, RunOptions, plan, up
 from forge.errors import LockHeld, UsageError
-from forge.plan.gate import DeletionGate
+from forge.plan.deletion_policy import DeletionPolicy
 from forge.plan.host_ports import port_bindings
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
@@ -143,7 +143,7 @@ def restart(
 ) -> tuple[Plan, RunOutcome]:
     """Restart services but not their dependencies. Plans first, so that a refusal stops nothing."""
     prepared = plan(lab, listener.note, _only(request, names))
-    DeletionGate("service restart").admit(prepared.plan)
+    DeletionPolicy("service restart").admit(prepared.plan)
     stop(lab, names, listener, open_host=request.open_host, is_cancelled=cancel.is_set)
     try:
         return start(lab, names, listener, cancel, request)

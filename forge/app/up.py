@@ -18,7 +18,7 @@ from forge.app.reconcile.link_sync import unsupported_link
 from forge.app.reconcile.preflight import preflight
 from forge.app.reconcile.prepare import PreparedPlan, prepare
 from forge.errors import ForgeError, Unhealthy
-from forge.plan.gate import UP, DeletionGate
+from forge.plan.deletion_policy import UP, DeletionPolicy
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
@@ -165,13 +165,13 @@ def up(
         state = lab.store.read_or_new(name)
         prepared = _prepare(lab, state, listener.note, request, pull=cancel)
         listener.plan(prepared.plan)
-        gate = DeletionGate(command).admit(prepared.plan)
+        deletions = DeletionPolicy(command).admit(prepared.plan)
         if missing := _unsupported(prepared) or _missing_tool(prepared):
             raise missing
         _preflight(prepared, listener.note)
         return apply_plan(
             prepared,
-            gate,
+            deletions,
             listener.event,
             listener.note,
             cancel,

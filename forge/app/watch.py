@@ -16,7 +16,7 @@ from forge.app.lab import Lab
 from forge.app.reconcile.restart_steps import only_waits, waits_for_workloads
 from forge.app.up import RunListener, RunOptions, up
 from forge.errors import OperationFailed, Unhealthy
-from forge.plan.gate import UP
+from forge.plan.deletion_policy import UP
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import ActionEvent, ActionEventType, RunOutcome
 from forge.plan.resources import ImageResource

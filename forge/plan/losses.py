@@ -1,4 +1,4 @@
-"""Describe the data that each change of a plan deletes. The gate lets nothing else be lost."""
+"""Describe the data that each change of a plan deletes. The policy lets nothing else be lost."""
 
 from __future__ import annotations
 

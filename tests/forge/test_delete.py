@@ -1,4 +1,4 @@
-"""Nothing with data reaches an adapter's delete without passing the gate."""
+"""Nothing with data reaches an adapter's delete without passing the policy."""
 
 import ast
 from pathlib import Path
@@ -7,7 +7,7 @@ import pytest
 
 import forge
 from forge.errors import ForgeError
-from forge.plan.gate import Deletion, DeletionGate
+from forge.plan.deletion_policy import Deletion, DeletionPolicy
 
 ROOT = Path(forge.__file__).parent
 ABOVE_THE_ADAPTERS = ("api", "app", "cli", "kinds", "plan", "render", "spec", "stack", "ui")
@@ -46,7 +46,7 @@ def test_only_the_delete_module_calls_an_adapters_delete():
     assert found == set(EXEMPT)
 
 
-def test_each_function_that_may_delete_data_asks_the_gate_first():
+def test_each_function_that_may_delete_data_asks_the_policy_first():
     deleting = [function for function in functions(ROOT / "delete.py") if lines_with(function, DELETING)]
     assert len(deleting) > 10
     for function in (one for one in deleting if one.name not in WITHOUT_DATA):
@@ -56,7 +56,7 @@ def test_each_function_that_may_delete_data_asks_the_gate_first():
 
 
 @pytest.mark.parametrize(("module", "verb"), [("helm/client.py", "uninstall"), ("steps/helm.py", "upgrade")])
-def test_helm_deletes_from_one_place_which_asks_the_gate(module, verb):
+def test_helm_deletes_from_one_place_which_asks_the_policy(module, verb):
     texts = {str(path.relative_to(ROOT / "stack")): path.read_text() for path in ROOT.glob("stack/**/*.py")}
     assert [name for name, text in texts.items() if f'"{verb}", "--' in text] == [module]
     assert "delete.before_helm(" in texts[module]
@@ -68,26 +68,26 @@ NAMED = frozenset({(None, "cluster/east")})
 
 
 @pytest.mark.parametrize(
-    ("gate", "deletion", "code"),
+    ("policy", "deletion", "code"),
     [
-        pytest.param(DeletionGate("up", NAMED), DATA, None, id="up, as planned"),
-        pytest.param(DeletionGate("up"), DATA, "FG0875", id="up, not in the plan"),
-        pytest.param(DeletionGate("up"), REQUESTED, None, id="up, a delete step"),
-        pytest.param(DeletionGate("down"), DATA, None, id="down"),
-        pytest.param(DeletionGate("start", NAMED), DATA, "FG0874", id="start, even as planned"),
-        pytest.param(DeletionGate("stack apply"), REQUESTED, "FG0874", id="stack apply, a delete step"),
-        pytest.param(DeletionGate(), DATA, "FG0874", id="a caller that names no command"),
+        pytest.param(DeletionPolicy("up", NAMED), DATA, None, id="up, as planned"),
+        pytest.param(DeletionPolicy("up"), DATA, "FG0875", id="up, not in the plan"),
+        pytest.param(DeletionPolicy("up"), REQUESTED, None, id="up, a delete step"),
+        pytest.param(DeletionPolicy("down"), DATA, None, id="down"),
+        pytest.param(DeletionPolicy("start", NAMED), DATA, "FG0874", id="start, even as planned"),
+        pytest.param(DeletionPolicy("stack apply"), REQUESTED, "FG0874", id="stack apply, a delete step"),
+        pytest.param(DeletionPolicy(), DATA, "FG0874", id="a caller that names no command"),
         pytest.param(
-            DeletionGate("start"), Deletion("x", is_ours=True, holds_data=False), None, id="no data"
+            DeletionPolicy("start"), Deletion("x", is_ours=True, holds_data=False), None, id="no data"
         ),
         pytest.param(
-            DeletionGate("down"), Deletion("x", is_ours=False, holds_data=False), "FG0876", id="foreign"
+            DeletionPolicy("down"), Deletion("x", is_ours=False, holds_data=False), "FG0876", id="foreign"
         ),
     ],
 )
-def test_the_gate(gate, deletion, code):
+def test_the_policy(policy, deletion, code):
     try:
-        gate.check(deletion)
+        policy.check(deletion)
     except ForgeError as error:
         refusal = error.code
     else:

@@ -11,8 +11,8 @@ from typing import Any
 from forge.errors import OperationFailed
 from forge.host.files import LabFiles
 from forge.host.tools.adapter import LabTools
+from forge.plan.deletion_policy import DOWN, DeletionPolicy
 from forge.plan.facts import RuntimeFacts
-from forge.plan.gate import DOWN, DeletionGate
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, PlanContext
@@ -153,7 +153,7 @@ class StepLab:
             self.cancel,
             self,
             self.facts,
-            gate=DeletionGate(DOWN),
+            deletions=DeletionPolicy(DOWN),
         )
 
 

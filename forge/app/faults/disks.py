@@ -11,8 +11,8 @@ from forge.app.lab import now
 from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.errors import UsageError
 from forge.plan.data import is_named_volume
+from forge.plan.deletion_policy import POWER_LOSS, DeletionPolicy
 from forge.plan.faults import Fault, FaultMode, TargetType
-from forge.plan.gate import POWER_LOSS, DeletionGate
 from forge.plan.values import PAUSED, Key, Observed, Phase
 from forge.threads import parallel_map
 
@@ -53,7 +53,7 @@ def power_loss_injections(context: FaultContext, names: Sequence[str]) -> list[I
     def act(fault: Fault) -> None:
         if fault.key != services[-1].key:
             return
-        applying = replace(context.apply_context(fault.name), gate=DeletionGate(POWER_LOSS))
+        applying = replace(context.apply_context(fault.name), deletions=DeletionPolicy(POWER_LOSS))
         unchanged = delete.unsynced_data(list(volumes.values()), kill_all, applying)
         for volume in volumes.values():
             if not volume.size:

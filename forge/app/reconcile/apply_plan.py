@@ -23,11 +23,11 @@ from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.reconcile.rollouts import with_rollouts
 from forge.app.reconcile.service_monitor import ServiceGates
 from forge.errors import ForgeError
+from forge.plan.deletion_policy import DeletionPolicy
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import KIND as FAULT
 from forge.plan.faults import Fault
 from forge.plan.fingerprint import has_other_key
-from forge.plan.gate import DeletionGate
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult
@@ -43,7 +43,7 @@ _freeing = threading.Lock()
 
 def apply_plan(  # noqa: PLR0913 - independent options
     prepared: PreparedPlan,
-    deletions: DeletionGate,
+    deletions: DeletionPolicy,
     on_event: Callable[[ActionEvent], None],
     note: Callable[[str], None],
     cancel: Cancel,

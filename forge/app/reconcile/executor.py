@@ -11,9 +11,9 @@ from typing import Any, TypeVar
 from forge import catalog
 from forge.app.reconcile.journal import Journal
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
+from forge.plan.deletion_policy import DeletionPolicy, NotAnnounced
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import faulted_uids
-from forge.plan.gate import DeletionGate, NotAnnounced
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, LabAdapters, SequenceKind
@@ -44,7 +44,7 @@ class ExecutorContext:
 
     host: Host
     lab: LabAdapters
-    gate: DeletionGate
+    deletions: DeletionPolicy
     resolve: Callable[[Desired], Desired] = lambda desired: desired
     facts: Callable[[], RuntimeFacts] = RuntimeFacts
     is_outdated: Callable[[Desired], bool] = lambda _: False
@@ -219,7 +219,7 @@ class Executor:
             records=lambda: self._journal.state.resources,
             cache=self._cache,
             apply_links=self._tools.apply_links,
-            gate=self._tools.gate,
+            deletions=self._tools.deletions,
         )
 
 

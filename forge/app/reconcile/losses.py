@@ -21,7 +21,7 @@ _MAY_DELETE = (Verb.UPDATE, Verb.REPLACE, Verb.REMOVE)
 
 
 class LossFinder:
-    """Marks the changes that delete data, for the plan's reader and for the gate.
+    """Marks the changes that delete data, for the plan's reader and for the policy.
 
     view_of: returns the view of a running cluster that has steps.
     """

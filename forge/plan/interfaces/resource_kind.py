@@ -11,8 +11,8 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 
+from forge.plan.deletion_policy import DeletionPolicy
 from forge.plan.facts import RuntimeFacts
-from forge.plan.gate import DeletionGate
 from forge.plan.interfaces.clusters import Balancers, Clusters, Images
 from forge.plan.interfaces.containers import Containers
 from forge.plan.interfaces.files import Files
@@ -88,7 +88,7 @@ class ApplyContext:
     objects, Helm releases and outputs that this resource created earlier. known: releases recorded for the
     whole cluster. intend: records objects before they are created, so a partial failure leaks none. cache:
     lives as long as the run. apply_links: enforces the recorded links, checking the given ends.
-    gate: decides about deletions; the default lets no data be lost.
+    deletions: decides about deletions; the default lets no data be lost.
     is_live_update: a service is replaced for an edit, so its old process gets little time to end.
     """
 
@@ -106,7 +106,7 @@ class ApplyContext:
     records: Callable[[], Mapping[Key, Recorded]] = dict
     cache: dict[str, Any] = field(default_factory=dict)
     apply_links: Callable[[Collection[Key]], None] = lambda _: None
-    gate: DeletionGate = field(default_factory=DeletionGate)
+    deletions: DeletionPolicy = field(default_factory=DeletionPolicy)
     is_live_update: bool = False
 
     @property

@@ -246,7 +246,7 @@ def test_data_goes_only_as_announced(lab, seed, rounds):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("lab", ["embedded"], indirect=True)
-def test_the_property_fails_without_the_gate(lab):
+def test_the_property_fails_without_the_policy(lab):
     lab.forge = UngatedForge(lab.folder, lab.forge.env, lab.forge.timeout_s)
     with pytest.raises(AssertionError, match="lost without notice"):
         Session(lab, 0).play(4)
@@ -258,6 +258,6 @@ class UngatedForge(ForkedForge):
 
 
 def _let_every_command_delete():
-    from forge.plan.gate import DeletionGate
+    from forge.plan.deletion_policy import DeletionPolicy
 
-    DeletionGate.may_lose_data = True
+    DeletionPolicy.may_lose_data = True

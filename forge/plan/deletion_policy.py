@@ -1,6 +1,6 @@
-"""The gate that a plan's deletions pass. It decides; forge/delete.py acts.
+"""The policy that a plan's deletions pass. It decides; forge/delete.py acts.
 
-A command makes one gate. The gate refuses a whole plan before anything changes, and is asked again before
+A command makes one policy. The policy refuses a whole plan before anything changes, and is asked again before
 each single deletion, because some values exist only during a run.
 """
 
@@ -52,7 +52,7 @@ class NotAnnounced(UsageError):
 
 
 @dataclass(frozen=True, slots=True)
-class DeletionGate:
+class DeletionPolicy:
     """Decides which deletions a command may make.
 
     command: as the user types it, such as `fault restore`.
@@ -66,8 +66,8 @@ class DeletionGate:
     def may_lose_data(self) -> bool:
         return self.command == UP or self.command in _EXIST_TO_DELETE
 
-    def admit(self, plan: Plan) -> DeletionGate:
-        """Return the gate for a run of this plan. Raises UsageError FG0874 if the command may not run it."""
+    def admit(self, plan: Plan) -> DeletionPolicy:
+        """Return the policy for this plan. Raises UsageError FG0874 if the command may not run it."""
         losing = [action.change for action in plan.actions if action.change.data_loss]
         likely = [change for change in losing if not change.is_loss_conditional]
         if likely and not self.may_lose_data:
