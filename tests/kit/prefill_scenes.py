@@ -90,13 +90,22 @@ def inline(scene, chance):
         yield at, [([{"role": "user", "content": document["content"] + question["content"]}], output, 0)]
 
 
+def _agent_turns(chance, at, preamble, count):
+    turns = [[preamble, _say("user", f"t{at:.6f}", 500)]]
+    for turn in range(count - 1):
+        result = _say("user", f"r{at:.6f}.{turn}", chance.randint(200, 2000))
+        turns.append([_say("assistant", f"a{at:.6f}", 60), result])
+    return [(messages, 60, chance.uniform(0.5, 2)) for messages in turns]
+
+
 def agents(scene, chance):
     for at in _arrivals(scene, chance, 0.8):
-        turns = [[_say("system", f"s{chance.randrange(3)}", 4000), _say("user", f"t{at:.6f}", 500)]]
-        for turn in range(9):
-            result = _say("user", f"r{at:.6f}.{turn}", chance.randint(200, 2000))
-            turns.append([_say("assistant", f"a{at:.6f}", 60), result])
-        yield at, [(messages, 60, chance.uniform(0.5, 2)) for messages in turns]
+        yield at, _agent_turns(chance, at, _say("system", f"s{chance.randrange(3)}", 4000), 10)
+
+
+def coding(scene, chance):
+    for at in _arrivals(scene, chance, 0.4):
+        yield at, _agent_turns(chance, at, _say("system", "preamble", 12_000), 20)
 
 
 def mixed(scene, chance):
@@ -107,7 +116,7 @@ def mixed(scene, chance):
             yield at, [([_say("user", f"m{at:.6f}", chance.randint(100, 600))], chance.randint(50, 400), 0)]
 
 
-TRAFFIC = {each.__name__: each for each in (documents, inline, agents, mixed)}
+TRAFFIC = {each.__name__: each for each in (documents, inline, agents, coding, mixed)}
 
 
 class Timeline(Clock):
@@ -192,6 +201,17 @@ class LongestMatch(LeastConnections):
         return server
 
 
+class PrefixHash(LeastConnections):
+    """smg's `prefix_hash`: a hash of the first 256 tokens, unless that server is far busier than the mean."""
+
+    def choose(self, ask):
+        opening = ask.messages[0]["content"][: 256 * TOKEN_BYTES]
+        server = random.Random(opening).randrange(len(self.open))
+        mean_open = self.open.total() / len(self.open)
+        is_overloaded = self.open[server] > max(1.25 * mean_open, mean_open + 10)
+        return super().choose(ask) if is_overloaded else server
+
+
 class Gateway:
     prefix_affinity = True
     prefix_scopes: ClassVar = {}
@@ -238,7 +258,7 @@ class GatewayWithoutAffinity(Gateway):
     prefix_affinity = False
 
 
-def _blocks(messages):
+def prompt_blocks(messages):
     prompt = "".join(message["role"] + message["content"] for message in messages)
     size, key, keys = BLOCK_TOKENS * TOKEN_BYTES, 0, []
     for start in range(0, len(prompt) - size + 1, size):
@@ -268,7 +288,7 @@ def play(scene, router, seed):
         messages, output, pause_s = turns.popleft()
         history = history + messages
         ask = Ask(history, output, timeline.at, lambda: timeline.after(pause_s, take_turn, history, turns))
-        ask.blocks, ask.tokens = _blocks(history)
+        ask.blocks, ask.tokens = prompt_blocks(history)
         ask.tenant = f"t{len(asks) % scene.tenants}"
         asks.append(ask)
         servers[chance.choice(edges).route(ask)].serve(ask)
