@@ -11,6 +11,8 @@ from typing import Final
 _BEST_SCORE: Final = 4
 _NO_CACHE_SCORE: Final = -4
 _WORST_SCORE: Final = -8
+# Another edge's prompts can distort one server's waits, so those count only together with other servers'.
+_WORST_TIMED_SCORE: Final = -3
 # A miss costs one point. A short wait is good evidence of a hit, but not the proof that a report is.
 _TIMED_HIT_POINTS: Final = 3
 # The shares of the expected saving below which a prompt has missed, and from which a wait shows a hit.
@@ -29,19 +31,20 @@ class CacheRecord:
     def add_report(self, saved_share: float) -> None:
         """Note the share of an expected saving that the server reported as cached."""
         if saved_share < _MISS_SHARE:
-            self._add_miss()
+            self._add_miss(_WORST_SCORE)
         else:
             self.score = _BEST_SCORE
 
     def add_timing(self, saved_share: float) -> None:
         """Note the share of an expected saving that the wait for a first event suggests."""
         if saved_share < _MISS_SHARE:
-            self._add_miss()
+            self._add_miss(_WORST_TIMED_SCORE)
         elif saved_share >= _TIMED_HIT_SHARE:
             self.score = min(_BEST_SCORE, self.score + _TIMED_HIT_POINTS)
 
-    def _add_miss(self) -> None:
-        self.score = max(_WORST_SCORE, self.score - 1)
+    def _add_miss(self, worst: int) -> None:
+        if self.score > worst:
+            self.score -= 1
 
 
 def without_cache(records: Mapping[str, CacheRecord]) -> set[str]:

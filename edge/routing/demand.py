@@ -18,6 +18,7 @@ class Demand:
     held: by backend, how much of the prompt it probably holds if it has a cache.
     cacheless: the backends that seem to have none.
     popular: the opening that so many requests share that several servers need it.
+    needs_copy: a smaller share of the servers holds that opening than of the requests has it.
     home_key: hashes to the request's home; None if it has none.
     trust: from 0 to 1, how likely it is that other requests share the rest of the prompt.
     """
@@ -27,6 +28,7 @@ class Demand:
         self.held: dict[str, int] = {}
         self.cacheless: Collection[str] = ()
         self.popular = 0
+        self.needs_copy = False
         self.home_key: bytes | None = None
         self.trust = 0.0
 
@@ -52,6 +54,9 @@ class PrefixDemand(Demand):
         self.held = index.held_bytes(prompt)
         popular_blocks = index.popular_blocks(prompt, model, servers)
         self.popular = prompt.bytes_in(popular_blocks)
+        if popular_blocks:
+            copies = len([size for size in self.held.values() if size >= self.popular])
+            self.needs_copy = copies < round(servers * index.share(prompt.keys[popular_blocks - 1], model))
         if popular_blocks < len(prompt.keys) and len(cacheless) < servers:
             self.home_key = prompt.keys[popular_blocks]
             reuse = index.reuse(prompt)

@@ -15,10 +15,12 @@ from edge.routing.prefix import Prompt
 _GENERATION_BLOCKS: Final = 50_000
 _GENERATION_REQUESTS: Final = 200
 _MIN_POPULAR_REQUESTS: Final = 4
+# The turns of one conversation follow each other, so a second server would not speed them up.
+_MIN_POPULAR_CONVERSATIONS: Final = 2
 # A block is popular once it is in this share of the requests that one server gets.
 _POPULAR_SHARE: Final = 0.5
 _REUSE_MEMORY: Final = 0.97
-_HOPE_MEMORY: Final = 0.8
+_HOPE_MEMORY: Final = 0.95
 # An edge sees only some of the repeats, so a share of a quarter earns full trust.
 _REUSE_GAIN: Final = 4.0
 
@@ -44,15 +46,40 @@ class Reuse:
 
 
 class _Recent:
-    """One generation of attempts. requests: by model. uses: by block. blocks: by backend."""
+    """One generation of attempts. requests: by model. uses: by block. blocks: by backend.
 
-    __slots__ = ("blocks", "length", "requests", "uses")
+    conversations: by block, the uses that did not continue an earlier prompt.
+    latest_turns: the size of each conversation's latest prompt, by its last block.
+    """
+
+    __slots__ = ("blocks", "conversations", "latest_turns", "length", "requests", "uses")
 
     def __init__(self) -> None:
         self.length = 0
         self.requests: Counter[str] = Counter()
         self.uses: Counter[bytes] = Counter()
         self.blocks: dict[str, set[bytes]] = {}
+        self.conversations: Counter[bytes] = Counter()
+        self.latest_turns: dict[bytes, int] = {}
+
+    def add(self, prompt: Prompt, model: str, backend: str) -> None:
+        previous_turn = self._previous_turn(prompt)
+        if previous_turn is None:
+            self.conversations.update(prompt.keys)
+        else:
+            del self.latest_turns[previous_turn]
+        self.latest_turns[prompt.keys[-1]] = prompt.size
+        self.length += 1
+        self.requests[model] += 1
+        self.uses.update(prompt.keys)
+        self.blocks.setdefault(backend, set()).update(prompt.keys)
+
+    def _previous_turn(self, prompt: Prompt) -> bytes | None:
+        """Return the last block of the shorter prompt that *prompt* continues, if there is one."""
+        for key in reversed(prompt.keys):
+            if self.latest_turns.get(key, prompt.size) < prompt.size:
+                return key
+        return None
 
 
 class PrefixIndex:
@@ -82,14 +109,24 @@ class PrefixIndex:
 
     def popular_blocks(self, prompt: Prompt, model: str, servers: int) -> int:
         """Return how many opening blocks are in too many of *model*'s requests to go to one of *servers*."""
-        requests = self._recent.requests[model] + self._older.requests[model]
-        least = max(float(_MIN_POPULAR_REQUESTS), _POPULAR_SHARE * requests / servers)
+        least = max(float(_MIN_POPULAR_REQUESTS), _POPULAR_SHARE * self._requests(model) / servers)
         blocks = 0
         for key in prompt.keys:
-            if self._recent.uses.get(key, 0) + self._older.uses.get(key, 0) < least:
+            conversations = max(self._recent.conversations.get(key, 0), self._older.conversations.get(key, 0))
+            if conversations < _MIN_POPULAR_CONVERSATIONS or self._uses(key) < least:
                 break
             blocks += 1
         return blocks
+
+    def share(self, key: bytes, model: str) -> float:
+        """Return the share of *model*'s recent requests that had this block."""
+        return self._uses(key) / max(1, self._requests(model))
+
+    def _requests(self, model: str) -> int:
+        return self._recent.requests[model] + self._older.requests[model]
+
+    def _uses(self, key: bytes) -> int:
+        return self._recent.uses.get(key, 0) + self._older.uses.get(key, 0)
 
     def reuse(self, prompt: Prompt) -> Reuse:
         """Return the record of prompts of about this size: documents may repeat while chats do not."""
@@ -110,11 +147,7 @@ class PrefixIndex:
         if self._recent.length >= _GENERATION_REQUESTS:
             self._older = self._recent
             self._recent = _Recent()
-        recent = self._recent
-        recent.length += 1
-        recent.requests[model] += 1
-        recent.uses.update(prompt.keys)
-        recent.blocks.setdefault(backend, set()).update(prompt.keys)
+        self._recent.add(prompt, model, backend)
 
 
 def _opening_in(blocks: set[bytes], keys: list[bytes]) -> int:

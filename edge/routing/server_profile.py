@@ -47,12 +47,14 @@ class ServerProfile:
 
     token_s: the seconds that a prompt token takes.
     reports_cache: the server has reported a hit, so its usage is all the evidence that is needed.
+    timed_prefills: how many long prompts have taken as long as uncached ones do.
     """
 
     def __init__(self) -> None:
         self.tokens_per_byte = _USUAL_TOKENS_PER_BYTE
         self.token_s = _USUAL_TOKEN_S
         self.reports_cache = False
+        self.timed_prefills = 0
         self.cache = CacheRecord()
         self._measured_at = -math.inf
         self._foreign_hit_at = -math.inf
@@ -106,8 +108,17 @@ class ServerProfile:
 
         if is_reported:
             self._measure_speed(total - cached, prefill.took_s, now)
-        elif 2 * expected < total:
+            return
+        if self._was_too_fast(total - expected, prefill.took_s):
+            self._foreign_hit_at = now
+        if 2 * expected < total:
             self._measure_speed(total - expected, prefill.took_s, now)
+
+    def _was_too_fast(self, tokens: float, took_s: float) -> bool:
+        """Return whether *tokens* that this worker never sent there must have been cached."""
+        if tokens < _MIN_SAMPLE_TOKENS or not self._was_measured():
+            return False
+        return 0 < took_s < tokens * self.token_s * _DOUBTFUL_SHARE
 
     def _was_measured(self) -> bool:
         return self._measured_at > -math.inf
@@ -133,3 +144,4 @@ class ServerProfile:
         share = _NEW_SAMPLE_SHARE if self.has_recent_speed(now) else 1.0
         self.token_s += share * (sample - self.token_s)
         self._measured_at = now
+        self.timed_prefills += 1

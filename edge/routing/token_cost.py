@@ -32,6 +32,7 @@ _HOME_SHARE_SEEN: Final = 0.5
 # A prompt's home changes when its opening becomes popular. It leaves a known copy only for this much more.
 _MIN_GUESSED_GAIN_BYTES: Final = 512
 _MAX_FILL: Final = 1.1
+_ENOUGH_TIMED_PREFILLS: Final = 24
 _TIE_BREAK_BYTES: Final = 0.001  # even without trust, the home wins a tie
 # Smaller differences between measured speeds are noise.
 _MIN_SLOWNESS: Final = 2.0
@@ -44,6 +45,7 @@ def token_costs(candidates: Sequence[Candidate], view: LoadView, home_key: bytes
     queues = [view.load.waiting_tokens(each, view.now) for each in backends]
     slowness = _slowness(backends, view.now)
     savings = _savings(candidates, backends, view, home_key)
+    openings = _free_openings(backends, view)
 
     count = len(candidates)
     mean_weight = sum([each.weight for each in candidates]) / count
@@ -54,8 +56,7 @@ def token_costs(candidates: Sequence[Candidate], view: LoadView, home_key: bytes
 
     costs: list[float] = []
     for at, candidate in enumerate(candidates):
-        popular_held = min(_held(backends[at], demand), demand.popular)
-        uncached = (demand.size - popular_held - savings[at]) * tokens_per_byte
+        uncached = (demand.size - openings[at] - savings[at]) * tokens_per_byte
         repeated = (best_saving - savings[at]) * tokens_per_byte
         ahead = queues[at] * mean_weight / candidate.weight
         prefill = (ahead + uncached) * slowness[at] + penalty * repeated
@@ -93,13 +94,13 @@ def _savings(
 
 
 def _is_only_sender(backends: list[Backend], now: float) -> bool:
-    """Return whether the servers report their hits, and none was on another edge's or worker's prompt."""
+    """Return whether a hit on another edge's or worker's prompt would have shown, and none has."""
     has_reports = False
     for backend in backends:
         if backend.profile.has_other_senders(now):
             return False
         has_reports = has_reports or backend.profile.reports_cache
-    return has_reports
+    return has_reports or sum([each.profile.timed_prefills for each in backends]) >= _ENOUGH_TIMED_PREFILLS
 
 
 def _with_cache_room(home: int, candidates: Sequence[Candidate], backends: list[Backend], now: float) -> int:
@@ -112,6 +113,21 @@ def _with_cache_room(home: int, candidates: Sequence[Candidate], backends: list[
     if fills[home] <= _MAX_FILL * mean_fill:
         return home
     return fills.index(min(fills))
+
+
+def _free_openings(backends: list[Backend], view: LoadView) -> list[int]:
+    """Return the bytes of the popular opening that do not count against each backend.
+
+    A further copy serves many later requests. If one request had to pay for it, that server would stay idle.
+    """
+    demand = view.demand
+    held = [min(_held(each, demand), demand.popular) for each in backends]
+    if not demand.needs_copy:
+        return held
+    holders = [each for at, each in enumerate(backends) if held[at] == demand.popular]
+    if not any(view.load.in_flight(each) for each in holders):
+        return held
+    return [0 if each.key in demand.cacheless else demand.popular for each in backends]
 
 
 def _held(backend: Backend, demand: Demand) -> int:

@@ -11,6 +11,7 @@ from tests.kit.prefill_scenes import (
     GatewayWithoutAffinity,
     LeastConnections,
     LongestMatch,
+    PrefixHash,
     Scene,
     play,
 )
@@ -18,6 +19,7 @@ from tests.kit.prefill_scenes import (
 DOCUMENTS = Scene(("documents",))
 INLINE = Scene(("inline",))
 AGENTS = Scene(("agents",))
+CODING = Scene(("coding",), reports=False)
 MIXED = Scene(("mixed",))
 SEEDS = [1, pytest.param(2, marks=pytest.mark.long), pytest.param(3, marks=pytest.mark.long)]
 
@@ -88,6 +90,21 @@ def test_affinity_costs_nothing_on_servers_without_a_cache(scene):
 def test_affinity_returns_when_the_servers_begin_to_cache(reports):
     scene = replace(DOCUMENTS, documents=40, load=0.7, reports=reports, caches_from_s=25)
     assert play(scene, Gateway, 1).cached > 1.2 * play(scene, GatewayWithoutAffinity, 1).cached
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("edges", "peer"), [(1, LongestMatch), (3, PrefixHash)])
+def test_documents_without_reports_keep_up_with_the_policy_that_suits_them(edges, peer):
+    scene = replace(DOCUMENTS, edges=edges, reports=False)
+    seeds = range(1, 13)  # how evenly a hash fills the caches is luck
+    ours = sum(play(scene, Gateway, seed).mean_s for seed in seeds)
+    assert ours <= 1.1 * sum(play(scene, peer, seed).mean_s for seed in seeds)
+
+
+@pytest.mark.slow
+def test_one_edge_spreads_coding_agents_as_well_as_three_do():
+    scene = replace(CODING, seconds=80)
+    assert play(scene, Gateway, 2).mean_s <= 1.1 * play(replace(scene, edges=3), Gateway, 2).mean_s
 
 
 def test_three_edges_find_each_others_prompts_among_64_servers():
