@@ -30,7 +30,7 @@ class Dispatcher:
         self._reads_before = 0
         self._ticking: asyncio.TimerHandle | None = None
         self._date = (0, b"")
-        self._has_waited = False
+        self._ticked_at = self.now()
 
     def start_timers(self) -> None:
         self._tick()
@@ -49,16 +49,13 @@ class Dispatcher:
     def _tick(self) -> None:
         """Advance the timers and update busy polling.
 
-        The loop runs timers before I/O. After a process pause, skip one tick so that pending input is read
-        before any timeout fires.
+        The loop runs timers before I/O. So a deadline that passed during a pause of the process waits for the
+        next tick, by when pending input has been read.
         """
         now = self.now()
-        was_paused = now - self.wheel.now > _PAUSE_S and not self._has_waited
-        self._has_waited = was_paused
-        if was_paused:
-            self.wheel.set_time(now)
-        else:
-            self.wheel.advance(now)
+        was_paused = now - self._ticked_at > _PAUSE_S
+        self.wheel.advance(now, self._ticked_at if was_paused else now)
+        self._ticked_at = now
         self._ticking = self.loop.call_later(TICK_S, self._tick)
         was_polling = self.is_polling
         self.is_polling = self.busy_polling and self.reads != self._reads_before

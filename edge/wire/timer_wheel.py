@@ -58,19 +58,16 @@ class TimerWheel:
         if bucket is not None:
             bucket.discard(timer)
 
-    def set_time(self, now: float) -> None:
-        """Update the time without firing timers."""
+    def advance(self, now: float, due_by: float = NEVER) -> None:
+        """Update the time, fire the timers that were due by *due_by*, and reschedule the extended ones."""
         self.now = now + TICK_S
-
-    def advance(self, now: float) -> None:
-        """Update the time, fire the due timers and reschedule the extended ones."""
-        self.now = now + TICK_S
-        last = int(now / TICK_S)
+        due_by = min(now, due_by)
+        last = int(due_by / TICK_S)
         while self._next <= last:
             due = self._buckets.pop(self._next, ())
             self._next += 1  # first, so that timers armed by callbacks land in a later bucket
             for timer in due:
-                self._check(timer, now)
+                self._check(timer, due_by)
 
     def _check(self, timer: Timer, now: float) -> None:
         timer._scheduled_at = NEVER

@@ -11,6 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from edge.wire.dispatcher import Dispatcher
 from edge.wire.timer_wheel import NEVER, TICK_S, Timer, TimerWheel
 from edge.wire.tls_transport import TlsTransport
 
@@ -98,11 +99,30 @@ def test_due_timers_can_be_postponed_after_a_clock_jump() -> None:
     wheel, late, lost = TimerWheel(0.0), Noting(), Noting()
     wheel.arm(late.timer, 1.0)
     wheel.arm(lost.timer, 1.0)
-    wheel.set_time(100.0)
+    wheel.advance(100.0, due_by=0.0)
     wheel.arm(late.timer, 1.0)
     wheel.advance(100.0 + TICK_S)
     assert (late.fired, lost.fired) == (0, 1)
     assert _turn(wheel, 100.0, 2.0, late) is not None
+
+
+async def test_input_is_read_before_a_deadline_also_after_two_pauses_in_a_row() -> None:
+    dispatcher = Dispatcher()
+    noting = await asyncio.to_thread(Noting)
+    clock = [dispatcher.now()]
+    dispatcher.now = lambda: clock[0]
+
+    def tick_after_a_pause():
+        clock[0] += 10
+        dispatcher.start_timers()
+        dispatcher.stop_timers()
+
+    tick_after_a_pause()
+    dispatcher.wheel.arm(noting.timer, 1.0)
+    tick_after_a_pause()
+    assert noting.fired == 0
+    tick_after_a_pause()
+    assert noting.fired == 1
 
 
 def test_a_disarmed_timer_does_not_fire_and_is_dropped_with_its_bucket() -> None:
