@@ -16,6 +16,14 @@ from edge.config.problems import ConfigProblem, ConfigRejected, Path, format_pat
 MAX_BYTES = 4 * 1024 * 1024
 _MAX_VALUES = 200_000  # after alias expansion; ten times the largest realistic file
 _MAX_BRACKETS = 200
+# What a copy from a web page or a chat leaves where YAML's own syntax belongs.
+_PASTE_FAULTS = (
+    (re.compile(r"\ufeff? *(```|~~~)"), "a Markdown fence; delete that line"),
+    (
+        re.compile(r"[ -]*(?:[\w.-]+:? *)?([\u00a0\u2007\u202f])"),
+        "a non-breaking space; replace it with an ordinary one",
+    ),
+)
 
 
 class _Loader(yaml.SafeLoader):
@@ -82,7 +90,19 @@ class YamlDocument:
         while near and near not in self.positions:
             near = near[:-1]
         line, column = self.positions.get(near, (0, 0))
+        if not self.text.isascii():  # a non-breaking space often parses, as part of a key or a value
+            why += _paste_hint(self.text, max(1, line), line + 1)
         return ConfigProblem(self.file, line, column, format_path(path), why)
+
+
+def _paste_hint(text: str, first_line: int, last_line: int) -> str:
+    """Name the first non-breaking space or Markdown fence in these lines, as the end of a message."""
+    lines = text.split("\n", last_line)[first_line - 1 : last_line]
+    for number, line in enumerate(lines, first_line):
+        for pattern, fault in _PASTE_FAULTS:
+            if pattern.match(line):
+                return f" (line {number} has {fault})"
+    return ""
 
 
 def read(file: str, text: str) -> YamlDocument:
@@ -106,7 +126,8 @@ def _compose(file: str, text: str) -> yaml.Node:
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark
         line, column = (mark.line + 1, mark.column + 1) if mark else (0, 0)
-        raise ConfigRejected([ConfigProblem(file, line, column, "", f"not YAML: {error.problem}")]) from None
+        why = f"not YAML: {error.problem}{_paste_hint(text, 1, line)}"
+        raise ConfigRejected([ConfigProblem(file, line, column, "", why)]) from None
     except yaml.YAMLError:
         why = "not YAML: invalid character"
         raise ConfigRejected([ConfigProblem(file, 0, 0, "", why)]) from None
