@@ -6,8 +6,9 @@ import re
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
+from grid.contract.inference import PASTED_ENDPOINT
+
 _PORTS = {"http": 80, "https": 443}
-_ENDPOINT = re.compile(r"/(chat/completions|completions|embeddings|messages|responses)$")
 _VERSION = re.compile(r"/v[0-9]+([a-z]+[0-9]*)?(/|$)")
 _HOST = re.compile(r"[a-z0-9_][a-z0-9_-]*(\.[a-z0-9_][a-z0-9_-]*)*|[0-9a-f:.]*:[0-9a-f:.]*")
 _PATH = re.compile(r"(/[A-Za-z0-9_~:@-][A-Za-z0-9._~:@-]*)*")
@@ -54,7 +55,7 @@ def parse_base_url(url: str) -> BaseUrl:
         raise ValueError(
             "must have no user, password or query but api-version; use api_key_file or api_key_env for a key"
         )
-    path, endpoints = _ENDPOINT.subn("", parts.path.rstrip("/"))
+    path, endpoints = PASTED_ENDPOINT.subn("", parts.path.rstrip("/"))
     host = parts.hostname or ""
     if parts.scheme not in _PORTS or not _HOST.fullmatch(host) or port == 0 or not _PATH.fullmatch(path):
         raise ValueError(_FORM)

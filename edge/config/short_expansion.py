@@ -12,7 +12,9 @@ from dataclasses import dataclass, field
 from pathlib import PurePath
 
 from edge.config.document import YamlDocument
+from edge.config.jwt import Jwt
 from edge.config.problems import ConfigProblem, Path
+from edge.config.proxy_url import FROM_ENVIRONMENT
 from edge.config.short_form import QUOTA_WINDOWS_S, ShortForm, default_usage_file
 from edge.config.short_upstreams import (
     SITE,
@@ -92,12 +94,14 @@ def expand_short_form(short: ShortForm, document: YamlDocument, folder: PurePath
     return ExpandedDocument(document.file, document.text, value, document.positions, sources=sources)
 
 
-def _admission(short: ShortForm) -> Iterator[Plain]:
+def _admission(short: ShortForm) -> Iterator[Plain | Sourced]:
     """Yield the filters that run before routing."""
     yield {"filter": "request_id"}
     yield {"filter": "access_log"}
     if short.allow_origins:
         yield {"filter": "cors", "allow_origins": Sourced(("allow_origins",), short.allow_origins)}
+    if short.jwt:
+        yield Sourced(("jwt",), _jwt_auth(short.jwt, allow_api_keys=bool(short.keys_file)))
     if short.keys_file:
         yield {"filter": "api_key_auth", "file": Sourced(("keys_file",), short.keys_file)}
     served = [{"path": path, "methods": ["POST"]} for path in INFERENCE_PATHS]
@@ -120,6 +124,14 @@ def _admission(short: ShortForm) -> Iterator[Plain]:
             tenants = {tenant: {"tokens": tokens} for tenant, tokens in limits.items()}
             quota = {"filter": "quota", "name": name, "window_secs": window_s, "request_usage": False}
             yield quota | {"default": tenants.pop("default")} | ({"tenants": tenants} if tenants else {})
+
+
+def _jwt_auth(jwt: Jwt, *, allow_api_keys: bool) -> Plain:
+    options = jwt.model_dump(mode="json", exclude_unset=True, exclude_none=True)
+    for issuer in options.get("issuers") or [options]:
+        if "ca_path" not in issuer:
+            issuer.setdefault("proxy", FROM_ENVIRONMENT)
+    return {"filter": "jwt_auth", **options, "allow_api_keys": allow_api_keys}
 
 
 def _route(short: ShortForm, upstreams: list[Upstream], candidates: list[Plain]) -> Plain:

@@ -12,6 +12,7 @@ from pydantic import Field, field_validator, model_validator
 from edge.config.base_url import parse_base_url
 from edge.config.expand import Address, FilePath
 from edge.config.headers import HeaderName
+from edge.config.jwt import Jwt
 from edge.config.model import Admin, ListenerTls, Runtime
 from edge.config.params import DropParams, SetParams
 from edge.config.problems import Path, nearest
@@ -20,13 +21,15 @@ from edge.config.spending import Spending
 from edge.config.store import StoreOptions
 from edge.config.strict import StrictModel, rule
 from edge.config.values import ModelName, TenantName, VariableName, require_ip, split_address
-from grid.contract.inference import MAX_REQUEST_BYTES, TIMEOUT_S
+from grid.contract.inference import MAX_REQUEST_BYTES, STREAM_KEEPALIVE_S, TIMEOUT_S
 from grid.contract.overlay import MAX_CONCURRENCY, MAX_WEIGHT
 
 QUOTA_WINDOWS_S = {"tokens_per_minute": 60, "tokens_per_day": 86_400}
 _MAX_SERVERS = 128  # with a fallback, the most attempts that grid_route makes
 
-TokenLimits = dict[TenantName, Annotated[int, Field(ge=0, le=10**13)] | None]
+# A JWT's claim, such as an email address, can name more tenants than a key can.
+AnyTenant = Annotated[str, Field(pattern=r"^[^\s*]{1,192}$")]
+TokenLimits = dict[AnyTenant, Annotated[int, Field(ge=0, le=10**13)] | None]
 
 
 def _require_value(given: object) -> object:
@@ -152,8 +155,9 @@ class ShortForm(StrictModel):
     models: the models that the gateway serves.
     listen: the literal `ip:port` on which it accepts requests.
     keys_file: the clients' hashed keys, which `praxis-edge key create` writes. Required unless `listen` is
-        loopback.
-    allow_anonymous: serve any address without `keys_file`.
+        loopback or `jwt` is set.
+    jwt: accept the tokens of an identity provider, beside any keys.
+    allow_anonymous: serve any address without `keys_file` or `jwt`.
     tokens_per_minute, tokens_per_day: the input and output tokens that each tenant may use: a number, or
         numbers by tenant with a `default`. Null in that mapping is unlimited.
     fallback_when_busy: also use a fallback while all servers are full, slow to start streams or shed load.
@@ -176,16 +180,17 @@ class ShortForm(StrictModel):
     models: Annotated[list[Model], Field(min_length=1, max_length=1024)]
     listen: Address = "127.0.0.1:4000"
     keys_file: FilePath | None = None
+    jwt: Jwt | None = None
     allow_anonymous: bool = False
     tokens_per_minute: TokenLimits | None = None
     tokens_per_day: TokenLimits | None = None
     fallback_when_busy: bool = False
     prefix_affinity: bool | None = None
-    prefix_scopes: dict[TenantName, TenantName] = Field(default_factory=dict)
+    prefix_scopes: dict[AnyTenant, TenantName] = Field(default_factory=dict)
     timeout_secs: Annotated[int, Field(ge=1, le=3600)] = TIMEOUT_S
     max_request_bytes: Annotated[int, Field(ge=1, le=1 << 30)] = MAX_REQUEST_BYTES
     usage_file: FilePath | None = None
-    stream_keepalive_secs: Annotated[int, Field(ge=1, le=3600)] | None = 15
+    stream_keepalive_secs: Annotated[int, Field(ge=1, le=3600)] | None = STREAM_KEEPALIVE_S
     keepalive_before_headers: bool = False
     allow_origins: list[str] = Field(default_factory=list, max_length=1000)
     tls: ListenerTls | None = None
@@ -198,7 +203,7 @@ class ShortForm(StrictModel):
     def _require_ip(cls, address: str) -> str:
         return require_ip(address)
 
-    _require_values = field_validator("keys_file", "tls", mode="before")(_require_value)
+    _require_values = field_validator("keys_file", "jwt", "tls", mode="before")(_require_value)
 
     @field_validator(*QUOTA_WINDOWS_S, mode="before")
     @classmethod
@@ -227,20 +232,24 @@ def is_short_form(value: object) -> bool:
 def conflicts(short: ShortForm) -> Iterator[tuple[Path, str]]:
     """Yield the problems that span settings, each at the setting to change."""
     is_loopback = ipaddress.ip_address(split_address(short.listen)[0]).is_loopback
-    if not (short.keys_file or short.allow_anonymous or is_loopback):
+    has_tenants = bool(short.keys_file or short.jwt)
+    if not (has_tenants or short.allow_anonymous or is_loopback):
         yield ("listen",), "is open to other machines: set keys_file, or allow_anonymous: true"
-    if short.keys_file and short.allow_anonymous:
-        yield ("allow_anonymous",), "cannot be combined with keys_file"
+    if has_tenants and short.allow_anonymous:
+        yield ("allow_anonymous",), "cannot be combined with keys_file or jwt"
     for name in QUOTA_WINDOWS_S:
         limits = getattr(short, name)
-        if limits is not None and not short.keys_file:
-            yield (name,), "needs keys_file, whose keys identify the tenants"
+        if limits is not None and not has_tenants:
+            yield (name,), "needs keys_file, whose keys identify the tenants, or jwt"
         if limits is not None and "default" not in limits:
             yield (name,), "needs a default for the other tenants; null is unlimited"
     if short.fallback_when_busy and not any(model.fallback for model in short.models):
         yield ("fallback_when_busy",), "needs a model with a fallback"
-    if short.prefix_scopes and (short.prefix_affinity is False or not short.keys_file):
-        yield ("prefix_scopes",), "needs prefix_affinity, and keys_file, whose keys identify the tenants"
+    if short.prefix_scopes and (short.prefix_affinity is False or not has_tenants):
+        yield (
+            ("prefix_scopes",),
+            "needs prefix_affinity, and keys_file, whose keys identify the tenants, or jwt",
+        )
     if short.keepalive_before_headers and short.stream_keepalive_secs is None:
         yield ("keepalive_before_headers",), "needs stream_keepalive_secs"
     has_prices = any(model.has_prices for model in short.models)

@@ -207,6 +207,8 @@ def _chain(listener: Listener, steps: list[Step], context: FilterContext) -> Cha
         for step in steps:
             if isinstance(step.filter, ApiKeyAuth):  # it reads and then strips its own header
                 stripped -= {b"x-api-key" if step.filter.is_bearer else step.filter.header}
+            elif isinstance(step.filter, JwtAuth) and step.filter.followed_by is None:
+                stripped -= {b"x-api-key"}
         if not for_peers and _admits_without_credential(steps):
             steps = [Step("origin_guard", OriginGuard()), *steps]
         steps = [*steps, Step("provider_boundary", ProviderResponseSanitizer())]

@@ -9,10 +9,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from urllib.parse import urlsplit
 
+from edge.config.jwt import secure_url
+from edge.config.proxy_url import choose_proxy
 from edge.filters.context import SecretReader
 from edge.filters.jwt_auth.filter import JwtAuth, read_token
 from edge.filters.jwt_auth.keys import MAX_BYTES, read_key_set
-from edge.filters.jwt_auth.options import secure_url
 from edge.filters.jwt_auth.tokens import Issuer
 from edge.server.runtime_config import RuntimeConfig
 
@@ -84,20 +85,42 @@ async def _fetch(issuer: Issuer) -> bytes:
     found = dict(json.loads(await _get(url, issuer, token)))
     if found.get("issuer") != options.issuer:
         raise ValueError(f"its discovery document names the issuer {found.get('issuer')!r}")
-    jwks_url = secure_url(str(found.get("jwks_uri")))
+    jwks_url = secure_url(str(found.get("jwks_uri")), allow_http=options.allow_http)
     # Kubernetes names its API server's own address, which the cluster's CA vouches for, or a public bucket.
     is_vouched_for = options.ca_path is not None and jwks_url.startswith("https:")
     is_same_origin = urlsplit(jwks_url)[:2] == urlsplit(url)[:2]
     return await _get(jwks_url, issuer, token if is_same_origin or is_vouched_for else None)
 
 
+def _proxy_for(url: str, issuer: Issuer) -> tuple[str | None, dict[str, str] | None]:
+    """Return the URL and the headers of the proxy for *url*. The password stays out of the URL, which errors quote."""
+    parts = urlsplit(url)
+    if parts.scheme != "https":
+        return None, None
+    proxy = choose_proxy(issuer.options.proxy, parts.hostname or "", parts.port or 443, issuer.environ)
+    if proxy is None:
+        return None, None
+    host = f"[{proxy.host}]" if ":" in proxy.host else proxy.host
+    headers = {"Proxy-Authorization": proxy.authorization} if proxy.authorization else None
+    return f"http://{host}:{proxy.port}", headers
+
+
 async def _get(url: str, issuer: Issuer, token: str | None) -> bytes:
     import aiohttp  # only gateways with this filter need an HTTP client
 
-    body, headers = bytearray(), {"authorization": f"Bearer {token}"} if token else None
+    body = bytearray()
+    headers = {"authorization": f"Bearer {token}"} if token else None
+    proxy, proxy_headers = _proxy_for(url, issuer)
     async with (
         aiohttp.ClientSession() as client,
-        client.get(url, headers=headers, ssl=issuer.tls or True, allow_redirects=False) as response,
+        client.get(
+            url,
+            headers=headers,
+            ssl=issuer.tls or True,
+            allow_redirects=False,
+            proxy=proxy,
+            proxy_headers=proxy_headers,
+        ) as response,
     ):
         if response.status != 200:
             raise ValueError(f"HTTP {response.status} from {url}")

@@ -22,3 +22,4 @@ class JwtRefusal(StrEnum):
     TENANT_INVALID = auto()
     TENANT_AMBIGUOUS = auto()
     TENANT_NOT_MAPPED = auto()
+    CLAIM_NOT_MET = auto()

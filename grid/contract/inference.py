@@ -1,8 +1,16 @@
-"""What a gateway serves by default, in the short form and at a site without Kubernetes."""
+"""What a gateway serves by default, in the short form, on a machine and in the chart.
+
+`make docs` copies these values to the chart's inference.yaml.
+"""
 
 from __future__ import annotations
 
+import re
+
+# People paste the URL of one endpoint as often as the base URL.
+PASTED_ENDPOINT = re.compile(r"/(chat/completions|completions|embeddings|messages|responses)$")
 TIMEOUT_S = 600  # as the OpenAI and Anthropic SDKs wait
+STREAM_KEEPALIVE_S = 15
 MAX_REQUEST_BYTES = 50 * 1024 * 1024
 # Other paths would lend the upstream's key for fine-tuning, batches or loading adapters.
 INFERENCE_PATHS = (
@@ -22,3 +30,9 @@ INFERENCE_PATHS = (
     "/v1/images/generations",
     "/v1/images/edits",
 )
+
+
+def without_endpoint(url: str) -> str:
+    """Return the base URL for one such as `http://host/v1/chat/completions`, and any other as it is."""
+    base = PASTED_ENDPOINT.sub("", url.rstrip("/"))
+    return base if base.endswith("/v1") else url

@@ -11,9 +11,10 @@ from functools import partial
 from typing import ClassVar, Final
 
 from edge.chain import WAIT, Exchange, Response, Traits, refuse
+from edge.config.jwt import IssuerOptions
 from edge.filters.context import FilterConfigError, FilterContext, SecretReader
 from edge.filters.jwt_auth.keys import MAX_BYTES, SigningKeys, read_key_set
-from edge.filters.jwt_auth.options import IssuerOptions, Options
+from edge.filters.jwt_auth.options import Options
 from edge.filters.jwt_auth.tokens import Accepted, Issuer, Refused, TokenVerifier
 from edge.telemetry.jwt_refusals import JwtRefusal
 from grid.telemetry.metrics import Counter
@@ -76,8 +77,7 @@ class JwtAuth(_FilterMetadata):
 
     def on_head(self, exchange: Exchange) -> Response | None:
         fields = exchange.request.fields
-        sent = fields.get(b"authorization", b"")
-        token = sent[7:].strip() if sent[:7].lower() == b"bearer " else b""
+        token = _sent_token(fields)
         accepted = self.verified.get(token)
         if accepted is None and not _JWT.fullmatch(token):
             if self.options.allow_api_keys:
@@ -157,6 +157,14 @@ class JwtAuth(_FilterMetadata):
         exchange.record = partial(str, text)
 
 
+def _sent_token(fields: dict[bytes, bytes]) -> bytes:
+    """Return the bearer token, or else `x-api-key`, where the Anthropic SDK puts its `api_key`."""
+    sent = fields.get(b"authorization")
+    if sent is None:
+        return fields.get(b"x-api-key", b"").strip()
+    return sent[7:].strip() if sent[:7].lower() == b"bearer " else b""
+
+
 def read_token(path: str, files: SecretReader) -> str:
     """Read the bearer token for an issuer. Raises FilterConfigError."""
     token = files.read(path, "token_file").strip()
@@ -172,12 +180,12 @@ def _issuer(options: IssuerOptions, context: FilterContext) -> Issuer:
             jwks = read_key_set(context.files.read(options.jwks_file, "jwks_file", limit=MAX_BYTES))
         except ValueError as error:
             raise FilterConfigError(f"{options.jwks_file}: {error}", "jwks_file") from None
-        return Issuer(options, SigningKeys(jwks, context.now()), None)
+        return Issuer(options, SigningKeys(jwks, context.now()), None, context.environ)
     if options.token_file is not None:
         read_token(options.token_file, context.files)
     source = f"{context.filter_id}/{options.issuer} {options.jwks_url} {options.discovery_url}"
     keys = context.state.get_or_create(source, SigningKeys, SigningKeys)
-    return Issuer(options, keys, _tls_context(options.ca_path, context))
+    return Issuer(options, keys, _tls_context(options.ca_path, context), context.environ)
 
 
 def _tls_context(ca_path: str | None, context: FilterContext) -> ssl.SSLContext:

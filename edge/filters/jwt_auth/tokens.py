@@ -2,27 +2,27 @@
 
 from __future__ import annotations
 
-import re
 import ssl
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from edge.config.jwt import IssuerOptions, RequiredClaim, is_tenant_name
 from edge.filters.jwt_auth.keys import Jwk, SigningKeys
-from edge.filters.jwt_auth.options import TENANT_CHARACTER, IssuerOptions
 from edge.telemetry.jwt_refusals import JwtRefusal
 
-_TENANT = re.compile(f"{TENANT_CHARACTER}{{1,128}}")
 _MAX_TRIED_KEYS = 8  # a token without a key ID fits every key
 _BY_CLAIM = {"aud": JwtRefusal.WRONG_AUDIENCE, "exp": JwtRefusal.NO_EXPIRY}
 
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Issuer:
-    """A trusted issuer. tls: None if its keys come from a file."""
+    """A trusted issuer. tls: None if its keys come from a file. environ: may name a proxy."""
 
     options: IssuerOptions
     keys: SigningKeys
     tls: ssl.SSLContext | None
+    environ: Mapping[str, str]
 
     def has_keys(self, now: float) -> bool:
         return now - self.keys.fetched_at < self.options.max_key_age_secs
@@ -74,6 +74,8 @@ class TokenVerifier:
         if not issuer.has_keys(now):
             return Refused(JwtRefusal.KEYS_UNAVAILABLE, issuer)
         reason = self._check(token, header.get("kid"), header["alg"], issuer)
+        if reason is None and not all(_meets(claims, each) for each in options.required_claims):
+            reason = JwtRefusal.CLAIM_NOT_MET
         tenant = reason or _tenant(claims, options)
         if isinstance(tenant, JwtRefusal):
             return Refused(tenant, issuer)
@@ -123,19 +125,31 @@ class TokenVerifier:
         return None
 
 
-def _tenant(claims: dict[str, Any], options: IssuerOptions) -> str | JwtRefusal:
+def _values(claims: dict[str, Any], path: str | list[str]) -> list[Any]:
+    """Return the entries of a list claim, the one value of another, or nothing if it is absent."""
     claim: Any = claims
-    for name in [options.tenant_claim] if isinstance(options.tenant_claim, str) else options.tenant_claim:
+    for name in [path] if isinstance(path, str) else path:
         claim = claim.get(name) if isinstance(claim, dict) else None
-    if claim is None or claim == []:
+    if claim is None:
+        return []
+    return claim if isinstance(claim, list) else [claim]
+
+
+def _meets(claims: dict[str, Any], required: RequiredClaim) -> bool:
+    accepted = [(type(value), value) for value in required.any_of]  # in Python, 1 equals True
+    return any((type(value), value) in accepted for value in _values(claims, required.claim))
+
+
+def _tenant(claims: dict[str, Any], options: IssuerOptions) -> str | JwtRefusal:
+    values = _values(claims, options.tenant_claim)
+    if not values:
         return JwtRefusal.TENANT_MISSING
-    values = claim if isinstance(claim, list) else [claim]
     if options.tenant_map is not None:
         held = {value for value in values if isinstance(value, str)}
         mapped = (each.tenant for each in options.tenant_map if each.value in held)
         return next(mapped, JwtRefusal.TENANT_NOT_MAPPED)
     if len(values) > 1:
         return JwtRefusal.TENANT_AMBIGUOUS
-    if not isinstance(values[0], str) or not _TENANT.fullmatch(values[0]):
+    if not isinstance(values[0], str) or not is_tenant_name(values[0]):
         return JwtRefusal.TENANT_INVALID
     return (options.tenant_prefix or "") + values[0]

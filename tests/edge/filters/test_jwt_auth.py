@@ -354,3 +354,21 @@ async def test_keys_outlast_a_broken_issuer_until_they_expire(gateway, caplog, p
 def test_unsafe_settings_are_refused(tmp_path, issuer, options, message):
     with pytest.raises(ConfigRejected, match=message):
         built(write(tmp_path, config(issuer, options)))
+
+
+async def test_a_token_must_meet_every_required_claim(gateway):
+    required = (
+        "required_claims: [{claim: [realm, roles], any_of: [llm, admin]}, {claim: verified, any_of: [true]}]"
+    )
+    async with gateway(required) as lab:
+        for roles, verified, expected in [
+            (["staff", "llm"], True, 200),
+            ("admin", True, 200),
+            (["staff"], True, "claim_not_met"),
+            ("llm-not", True, "claim_not_met"),
+            ({"llm": 1}, True, "claim_not_met"),
+            (None, True, "claim_not_met"),
+            (["llm"], 1, "claim_not_met"),
+            (["llm"], None, "claim_not_met"),
+        ]:
+            assert await lab.outcome(lab.token(realm={"roles": roles}, verified=verified)) == expected
