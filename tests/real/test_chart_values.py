@@ -5,9 +5,11 @@ from dataclasses import replace
 
 import pytest
 
+from edge.config.document import read
 from edge.config.expand import LoadContext
 from edge.config.load import parse
 from edge.config.values import split_address
+from grid.contract import inference
 from grid.reconcile.settings import read_settings
 from tests.kit.charts import of_kind, pod_environment, rendered
 from tests.kit.guides import ROOT
@@ -241,3 +243,15 @@ def test_values_that_cannot_work_are_refused(chart, values, message):
 
 def test_the_charts_have_the_same_helpers():
     assert len({(ROOT / chart / "deploy/templates/_common.tpl").read_text() for chart in OWN}) == 1
+
+
+@pytest.mark.parametrize("limit", [None, 200_000_000])
+def test_a_gateway_has_the_paths_and_the_size_limit_of_the_short_form(limit):
+    values = {**PROVIDER, "config": {"body_limits": {"max_request_bytes": limit}} if limit else {}}
+    text = of_kind(rendered("edge", values), "ConfigMap")["data"]["praxis.yaml"]
+    config = read("praxis.yaml", text).value
+    filters = {each["filter"]: each for each in config["filter_chains"][0]["filters"]}
+    assert tuple(filters["provider_route"]["topology_paths"]) == inference.INFERENCE_PATHS
+    assert config["topology"]["cluster_defaults"]["read_timeout_ms"] == inference.TIMEOUT_S * 1000
+    for found in (filters["json_body_field"]["max_body_bytes"], config["body_limits"]["max_request_bytes"]):
+        assert repr(found) == repr(limit or inference.MAX_REQUEST_BYTES)  # helm may print a float

@@ -16,6 +16,9 @@ client_cert_mode: require
 {{- end }}
 
 {{- define "gateway.config" }}
+{{- $inference := .Files.Get "inference.yaml" | fromYaml }}
+{{- /* A limit in `config` applies to the filter too. */}}
+{{- $maxBytes := ((.Values.config).body_limits).max_request_bytes | default $inference.maxRequestBytes | int }}
 {{- $edge := eq .Values.profile "edge" }}
 {{- $provider := eq .Values.profile "provider" }}
 {{- /* Loopback serves `kubectl port-forward`. POD_IP is only the first address of a dual-stack pod. */}}
@@ -58,12 +61,14 @@ filter_chains:
       {{- if $edge }}
       - {filter: api_key_auth, file: /etc/praxis/keys/api-keys.json}
       {{- end }}
-      - {filter: json_body_field, field: model, header: X-Model}
+      - {filter: json_body_field, field: model, header: X-Model, max_body_bytes: {{ $maxBytes }}}
       {{- range .Values.filters }}
       - {{ toJson . }}
       {{- end }}
       {{- if $provider }}
-      - {filter: provider_route, provider_id: {{ include "gateway.name" . | quote }}}
+      - filter: provider_route
+        provider_id: {{ include "gateway.name" . | quote }}
+        topology_paths: {{ toJson $inference.paths }}
       {{- else }}
       - filter: grid_route
         overlay_file: /etc/grid/grid-config.json
@@ -92,7 +97,11 @@ topology:
     {{- end }}
   certs_dir: /etc/praxis/tls
   credentials_dir: /etc/praxis/credentials
-  cluster_defaults: {connection_timeout_ms: 3000, first_byte_timeout_ms: 600000, read_timeout_ms: 600000}
+  cluster_defaults:
+    connection_timeout_ms: 3000
+    first_byte_timeout_ms: {{ int $inference.timeoutMs }}
+    read_timeout_ms: {{ int $inference.timeoutMs }}
+body_limits: {max_request_bytes: {{ $maxBytes }}}
 admin:
   address: "${ADMIN_IP}:9901"
   readiness_address: "${POD_IP}:9903"
