@@ -1,16 +1,20 @@
 """Sites without Kubernetes: their folders, and their processes on loopback addresses."""
 
+import io
 import json
+import re
 import ssl
 import subprocess
 import sys
 import time
+from contextlib import redirect_stderr, redirect_stdout
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import httpx
 import yaml
 
+from grid.admin.main import main as grid_admin
 from tests.kit.sites import ask
 
 BUDGET = {"mode": "enforce", "tenants": [{"tenantId": "admin", "capUsd": 100}]}
@@ -109,3 +113,22 @@ class HostSite:
             base_url=url, verify=context, headers=[header], trust_env=False, timeout=60
         ) as client:
             return ask(client, model)
+
+
+def status(*flags):
+    """Run `grid-admin status`. Return its exit code, and its output with single spaces."""
+    output = io.StringIO()
+    with redirect_stdout(output), redirect_stderr(output):
+        code = grid_admin(["status", *map(str, flags)])
+    return code, re.sub(" +", " ", output.getvalue())
+
+
+def await_status(flags, code, *phrases):
+    """Wait until `grid-admin status` has this exit code and all the *phrases*. Return its output."""
+    deadline = time.monotonic() + _DEADLINE_S
+    while True:
+        found, output = status(*flags)
+        if found == code and all(phrase in output for phrase in phrases):
+            return output
+        assert time.monotonic() < deadline, f"exit code {found}:\n{output}"
+        time.sleep(0.3)

@@ -1,0 +1,104 @@
+"""A usage file and a site's folder that 0.4.0 wrote, by running, open whole."""
+
+import json
+import os
+import subprocess
+import sys
+from contextlib import contextmanager, suppress
+
+import httpx
+import pytest
+
+from tests.kit import release
+from tests.kit.host_sites import HostSite, await_status, wait_for
+from tests.kit.ports import dead_port, free_port
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def released(tmp_path_factory):
+    """The release's tree. `python -m` imports from the working directory first."""
+    return release.unpack(tmp_path_factory.mktemp("release"), "0.4.0")
+
+
+@contextmanager
+def serving(tree, *arguments):
+    with subprocess.Popen([sys.executable, "-m", *arguments], cwd=tree, stdout=subprocess.DEVNULL) as process:
+        try:
+            yield
+        finally:
+            process.terminate()
+
+
+def output(tree, *arguments):
+    return subprocess.check_output([sys.executable, "-m", *arguments], cwd=tree, text=True)
+
+
+def is_up(url):
+    with suppress(httpx.TransportError):
+        return httpx.get(f"{url}/v1/models", trust_env=False).is_success
+    return False
+
+
+@pytest.fixture(scope="module")
+def model_url():
+    port = free_port()
+    flags = f"--host 127.0.0.1 --port {port} --admin-port {free_port()} --models m"
+    with serving(release.ROOT, "edge.simulator", *flags.split()):
+        wait_for(lambda: is_up(f"http://127.0.0.1:{port}"), True)
+        yield f"http://127.0.0.1:{port}"
+
+
+def test_a_usage_file_keeps_its_rows_and_counts_towards_the_cap(released, model_url, tmp_path):
+    listen = f"127.0.0.1:{free_port()}"
+    dollar_a_token = {"input_price": 0, "output_price": 1_000_000, "usd_per_month": 3}
+    fallback = {"url": model_url, "spending": dollar_a_token}
+    model = {"name": "m", "servers": [f"http://127.0.0.1:{dead_port()}"], "fallback": fallback}
+    config = tmp_path / "praxis.yaml"
+    config.write_text(json.dumps({"listen": listen, "models": [model]}))
+
+    def ask_twice(tree):
+        body = {"model": "m", "max_tokens": 1, "messages": [{"role": "user", "content": "Hi"}]}
+        with serving(tree, "edge", "-c", config), httpx.Client(trust_env=False, timeout=60) as client:
+            wait_for(lambda: is_up(f"http://{listen}"), True)
+            return [
+                client.post(f"http://{listen}/v1/chat/completions", json=body).status_code for _ in range(2)
+            ]
+
+    def row(tree):
+        (only,) = json.loads(output(tree, "edge", "usage", "--json", "-c", config))["usage"]
+        return only
+
+    assert ask_twice(released) == [200, 200]
+    assert row(released).items() <= row(release.ROOT).items()
+    assert ask_twice(release.ROOT) == [200, 503]
+    assert row(release.ROOT)["usd"] == 3
+
+
+def test_a_sites_folder_goes_on_serving_with_its_spend(released, model_url, tmp_path, monkeypatch):
+    address = f"127.246.{os.getpid() % 250}.1"
+    output(
+        released,
+        "grid.admin.main",
+        "init",
+        "east",
+        "--dir",
+        tmp_path,
+        "--host",
+        address,
+        f"--model=m={model_url}",
+    )
+    site = HostSite(tmp_path / "east", address)
+    site.set_budget()
+    site.edit_network(metricsRefreshInterval="1s")
+    try:
+        for cents, tree in enumerate((released, release.ROOT), 1):
+            site.kill()
+            monkeypatch.chdir(tree)
+            site.start()
+            wait_for(lambda: site.ask("m"), "ok")
+            wait_for(site.cents, cents)
+        await_status(["--dir", site.folder], 0, "m east ok")
+    finally:
+        site.kill()
