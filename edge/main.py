@@ -247,6 +247,7 @@ async def _run(
             time.time,
             loaded_at=time.time(),
         )
+        process.metrics.is_config_rejected = reloader.is_rejected
         if worker is None:
             _on_signals(stop, server.cut_drain_short, reloader.request_reload)
         else:

@@ -72,6 +72,10 @@ class ConfigReloader:
     _has_revoked: bool = False  # then even the original files need a rebuild, to restore their keys
     _deleted: frozenset[Path] = frozenset()
 
+    def is_rejected(self) -> bool:
+        """Return whether the files are not in force, because they were rejected."""
+        return bool(self._rejected.problems)
+
     def request_reload(self) -> None:
         """Reload now and report any problems again (SIGHUP)."""
         self._rejected = RejectedReload()

@@ -93,7 +93,7 @@ async def _fetch(issuer: Issuer) -> bytes:
 
 
 def _proxy_for(url: str, issuer: Issuer) -> tuple[str | None, dict[str, str] | None]:
-    """Return the URL and the headers of the proxy for *url*. The password stays out of the URL, which errors quote."""
+    """Return the proxy's URL and headers. The password stays out of the URL, which errors quote."""
     parts = urlsplit(url)
     if parts.scheme != "https":
         return None, None

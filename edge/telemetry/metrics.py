@@ -241,6 +241,12 @@ class EdgeMetrics:
             "Configuration reloads by outcome.",
             Label("outcome", {"applied", "unchanged", "rejected"}),
         )
+        self.is_config_rejected: Callable[[], bool] = bool
+        registry.gauge(
+            "praxis_config_rejected",
+            "1 while the files hold a configuration that the gateway has rejected.",
+            read=lambda: {(): float(self.is_config_rejected())},
+        )
         self.store_up: dict[tuple[str, ...], float] = {}
         registry.gauge(
             "praxis_store_up", "1 if the shared store is up; absent without one.", read=lambda: self.store_up

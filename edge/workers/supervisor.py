@@ -42,7 +42,12 @@ from grid.telemetry.metrics import Metrics
 log = logging.getLogger("edge.workers")
 
 _RESTART_S = 1.0  # the shortest time between two starts of one worker
-_COUNTED_HERE = ("praxis_config_reloads", "praxis_overlay_reloads", "praxis_overlay_rejections")
+_COUNTED_HERE = (
+    "praxis_config_reloads",
+    "praxis_config_rejected",
+    "praxis_overlay_reloads",
+    "praxis_overlay_rejections",
+)
 
 
 @dataclass(slots=True)
@@ -78,6 +83,7 @@ class Supervisor:
         reloader = ConfigReloader(
             self.config, self._build, self._apply, reloads, time.time, time.time(), on_revoke=self._revoke
         )
+        self.process.metrics.is_config_rejected = reloader.is_rejected
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self._stop)
         loop.add_signal_handler(signal.SIGHUP, reloader.request_reload)

@@ -8,7 +8,7 @@ A site renews its certificate with its own CA, so renewal needs nobody else and 
 from __future__ import annotations
 
 from datetime import datetime, timedelta
-from ipaddress import ip_network
+from ipaddress import ip_address, ip_network
 
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -83,15 +83,31 @@ def site_ca(
     return _as_ca(builder, path_length=0).add_extension(constraints, critical=True).sign(issuer[1], SHA256())
 
 
-def leaf(key: Key, dns_name: str, issuer: Issuer | None, now: datetime) -> x509.Certificate:
+def leaf(key: Key, host: str, issuer: Issuer | None, now: datetime) -> x509.Certificate:
     """Issue a server and client certificate that lasts as long as *issuer*; self-signed without one."""
     usage = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
     return (
-        _builder(common_name(dns_name.partition(".")[0]), key.public_key(), issuer, now)
-        .add_extension(x509.SubjectAlternativeName([x509.DNSName(dns_name)]), critical=False)
+        _builder(common_name(host.partition(".")[0]), key.public_key(), issuer, now)
+        .add_extension(x509.SubjectAlternativeName([_general_name(host)]), critical=False)
         .add_extension(usage, critical=False)
         .sign(issuer[1] if issuer else key, SHA256())
     )
+
+
+def is_for(certificate: x509.Certificate, host: str) -> bool:
+    """Return whether a certificate names *host*, itself or by a wildcard."""
+    try:
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except x509.ExtensionNotFound:
+        return False
+    return _general_name(host) in names or x509.DNSName(f"*.{host.partition('.')[2]}") in names
+
+
+def _general_name(host: str) -> x509.GeneralName:
+    try:
+        return x509.IPAddress(ip_address(host))
+    except ValueError:
+        return x509.DNSName(host)
 
 
 def _as_ca(builder: x509.CertificateBuilder, path_length: int) -> x509.CertificateBuilder:

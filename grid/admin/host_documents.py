@@ -12,7 +12,7 @@ from typing import Any, Final
 import yaml
 
 from grid.admin.documents import NAMESPACE, HostOptions, SiteOptions, dump, provider_spec
-from grid.contract.inference import INFERENCE_PATHS, MAX_REQUEST_BYTES, TIMEOUT_S
+from grid.contract.inference import INFERENCE_PATHS, MAX_REQUEST_BYTES, STREAM_KEEPALIVE_S, TIMEOUT_S
 from grid.contract.names import LABEL_AUTO_DISCOVER, OVERLAY_KEY, overlay_configmap
 from grid.contract.topology import TOPOLOGY_KEY
 from grid.crd.network import NetworkTrust
@@ -32,6 +32,7 @@ _OPERATOR_ADMIN_PORT: Final = 9900
 _EDGE_ADMIN_PORT: Final = 9901
 _EDGE_STATUS_PORT: Final = 9902
 _PROVIDER_ADMIN_PORT: Final = 9911
+_LOOPBACK_OF_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 (binds nothing)
 
 _NETWORK_NAME: Final = "production"
 _EDGE_TOPOLOGY: Final = "grid-topology-edge"
@@ -87,13 +88,18 @@ def _local_address(host: HostOptions, port: int) -> str:
 
 
 def _operator_settings(site: str, host: HostOptions) -> bytes:
-    return f"""\
+    settings = f"""\
 # Read by `grid-operator --dir` when it starts.
 GRID_SITE={site}
 GRID_SWIM_BIND={join(host.listen, GOSSIP_PORT)}
 GRID_SWIM_ADVERTISE={join(host.address, GOSSIP_PORT)}
 GRID_ADMIN_ADDR={_local_address(host, _OPERATOR_ADMIN_PORT)}
-""".encode()
+"""
+    if host.has_provider and host.listen != host.address:
+        # Many NAT routers do not let a machine reach its own public address.
+        local = _LOOPBACK_OF_WILDCARD.get(host.listen, host.listen)
+        settings += f"GRID_GATEWAY_LOCAL={join(local, PROVIDER_PORT)}\n"
+    return settings.encode()
 
 
 def _resource(kind: ResourceKind, name: str, labels: dict[str, str], spec: Document) -> Document:
@@ -148,6 +154,7 @@ listeners:
   - name: edge
     address: "{join(host.listen, EDGE_PORT)}"
     filter_chains: [main]
+    stream_keepalive_ms: {STREAM_KEEPALIVE_S * 1000}
     tls:
       certificates: [{{cert_path: public.crt, key_path: secrets/public.key}}]
 filter_chains:
@@ -167,6 +174,10 @@ filter_chains:
         affinity: {{session_header: X-Praxis-Session-ID, secret_file: secrets/affinity-key}}
       - filter: circuit_breaker
         clusters: [{{name: "*", consecutive_failures: 10, recovery_window_secs: 2}}]
+      - filter: usage  # for `praxis-edge usage`
+        file: {layout.STATE}/edge.usage.db
+        request_usage: ["*"]
+        request_external_usage: false
       - filter: credential_inject
       - filter: load_balancer
 {_topology(_EDGE_TOPOLOGY_FOLDER)}

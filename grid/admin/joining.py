@@ -6,6 +6,8 @@ import secrets
 from contextlib import suppress
 from datetime import datetime
 
+from cryptography import x509
+
 from grid.admin import certificates, documents, grants, host, host_documents, site_secrets
 from grid.admin.certificates import Issuer, new_key, pem
 from grid.admin.documents import SiteOptions
@@ -120,6 +122,12 @@ def _edge_files(
     key = folder.read(f"{private}/public.key", parse_key, AT_THE_SITE)
     folder.create(f"{site}/public.crt", pem(certificates.leaf(key, options.hostname, None, now)))
     public = folder.read(f"{site}/public.crt", bytes, "delete it")
+    with suppress(ValueError):  # the edge reports a file that is no certificate
+        if not certificates.is_for(x509.load_pem_x509_certificate(public), options.hostname):
+            folder.report(
+                f"{folder.root / site}/public.crt differs from these options: it is not for "
+                f"{options.hostname}; replace it, or delete it and run this again"
+            )
     return {
         "edge-keys": {
             "api-keys.json": documents.api_keys(api_key),

@@ -1,9 +1,10 @@
-"""Entry point of `grid-admin`. Exit codes: 0 on success, 1 for an unusable file, 2 for invalid flags."""
+"""Entry point of `grid-admin`. Exit codes: 0 on success, 1 for a fault that it found, 2 for invalid flags."""
 
 from __future__ import annotations
 
 import argparse
 import ipaddress
+import os
 import re
 import sys
 from collections.abc import Sequence
@@ -11,8 +12,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from grid.admin import commands, grants
-from grid.admin.documents import HostOptions, SiteOptions
+from grid.admin.documents import NAMESPACE, HostOptions, SiteOptions
 from grid.admin.folder import AdminError, GridFolder
+from grid.admin.status.command import StatusOptions, status
 from grid.contract.overlay import is_identifier
 from grid.mesh.addresses import is_numeric, split
 from grid.mesh.site_trust import SITE_NAME
@@ -33,9 +35,14 @@ _COMMANDS = {
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command and return its exit code."""
-    args, lines, warnings = parser().parse_args(argv), list[str](), list[str]()
+    args = parser().parse_args(argv)
+    lines: list[str] = []
+    warnings: list[str] = []
+    folder = GridFolder(args.dir, lines.append, warnings.append)
     try:
-        _run(args, GridFolder(args.dir, lines.append, warnings.append), datetime.now(UTC))
+        if args.command == "status":
+            return 0 if status(folder, _status_options(args), datetime.now(UTC)) else 1
+        _run(args, folder, datetime.now(UTC))
     except AdminError as error:
         sys.stderr.write(f"grid-admin: {error}\n")
         return 1
@@ -73,8 +80,8 @@ def _run(args: argparse.Namespace, folder: GridFolder, now: datetime) -> None:
 def parser() -> argparse.ArgumentParser:
     cli = argparse.ArgumentParser(
         "grid-admin",
-        description="Write the keys, Secrets and chart values of a grid's sites. It contacts no cluster, and "
-        "never replaces a CA's key or a values file.",
+        description="Write the keys, Secrets and chart values of a grid's sites. It never replaces a "
+        "CA's key or a values file, and only `status` contacts a cluster.",
     )
     cli.add_argument("--version", action="version", version=f"%(prog)s {version()}")
     subparsers = cli.add_subparsers(dest="command", required=True)
@@ -96,10 +103,35 @@ def parser() -> argparse.ArgumentParser:
         if name in {"init", "join"}:
             add("--region", type=_place, help="the site's region, for locality and tenant regions")
             add("--model", action="append", type=_model, help="NAME=URL of a model server; repeatable")
-            add("--hostname", type=_hostname, default="api.example.com", help="the edge's name (%(default)s)")
+            add(
+                "--hostname",
+                type=_hostname,
+                default="api.example.com",
+                help="the edge's name or IP (%(default)s)",
+            )
             add("--cert-manager", action="store_true", help="let cert-manager issue the site's certificate")
             _add_host_flags(command)
+    purpose = "each site and model, with the first cause of any fault; exit 1 if anything is wrong"
+    _add_status_flags(subparsers.add_parser("status", help=f"show {purpose}", description=f"Show {purpose}."))
     return cli
+
+
+def _add_status_flags(command: argparse.ArgumentParser) -> None:
+    add = command.add_argument
+    add("site", nargs="?", type=_site, help="one site of this machine (default: all, or else the cluster)")
+    add("--dir", type=Path, default=_DEFAULT_DIR, help="the grid's or a site's folder (sites, . or ~/sites)")
+    add("--context", default="", help="read the cluster of this kubeconfig context")
+    add("--kubeconfig", default="", help="read a cluster of this file (default: as kubectl does)")
+    add("--namespace", default=NAMESPACE, help="the operator's namespace in a cluster (%(default)s)")
+
+
+def _status_options(args: argparse.Namespace) -> StatusOptions:
+    folders = [args.dir]
+    if args.dir is _DEFAULT_DIR:
+        folders += [Path(), Path(os.environ.get("HOME", "/"), _DEFAULT_DIR)]
+    elif not args.dir.is_dir():
+        raise AdminError(f"{args.dir} is not a folder; --dir takes the grid's folder, such as sites")
+    return StatusOptions(tuple(folders), args.site, args.context, args.kubeconfig, args.namespace)
 
 
 def _add_host_flags(command: argparse.ArgumentParser) -> None:
@@ -191,8 +223,10 @@ def _site(text: str) -> str:
 
 
 def _hostname(text: str) -> str:
+    if is_numeric(text) and "%" not in text:
+        return _ip(text)
     if len(text) > 253 or not all(map(SITE_NAME.fullmatch, text.split("."))):
-        raise argparse.ArgumentTypeError("must be a DNS name in lower case")
+        raise argparse.ArgumentTypeError("must be a DNS name in lower case, or an IP address")
     return text
 
 

@@ -27,6 +27,8 @@ ANNOTATION_REVISION = f"{GROUP}/overlay-revision"
 ANNOTATION_CONFIG_VERSION = f"{GROUP}/config-version"
 ANNOTATION_DIGEST = f"{GROUP}/overlay-content-digest"
 
+OPERATOR_LEASE = "grid-operator"
+
 # The Secrets that the operator reads as files: the site's certificate, and credentials for probing providers.
 SITE_SECRET = "site-tls"  # noqa: S105 (a name)
 PROBE_SECRET = "grid-probe-credentials"  # noqa: S105 (a name)

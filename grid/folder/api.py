@@ -15,7 +15,16 @@ from msgspec.structs import replace
 from grid.folder import state
 from grid.folder.layout import STATE
 from grid.folder.objects import ObjectKey, StoredObject, copied, key_of, written_fields
-from grid.kube.api import EVENT, GRID_NETWORK, Document, KubeError, ObjectList, ResourceKind, WatchEvent
+from grid.kube.api import (
+    EVENT,
+    GRID_NETWORK,
+    SECRET,
+    Document,
+    KubeError,
+    ObjectList,
+    ResourceKind,
+    WatchEvent,
+)
 
 # A watch that falls further behind gets 410, and its reflector lists again.
 _HISTORY: Final = 128
@@ -48,6 +57,7 @@ class FolderApi:
 
     def __init__(self, root: Path) -> None:
         """Claim the folder and load its state. Blocks; raises OSError, FolderError."""
+        self.write_error = ""  # that of the latest write
         self._root = root
         self._lock_file = state.lock(root)
         try:
@@ -80,6 +90,13 @@ class FolderApi:
             for key, stored in list(self._stored.items()):
                 if stored.declared is not None and key not in documents:
                     await self._remove(key)
+
+    async def declare_secrets(self, documents: Mapping[ObjectKey, Document]) -> None:
+        """Serve the Secrets among *documents*. That needs no disk, so gossip gets its key on a full one."""
+        async with self._writing:
+            for key, document in documents.items():
+                if key.plural == SECRET.plural:
+                    await self._put(key, replace(self._current(key), declared=document))
 
     async def get(self, kind: ResourceKind, name: str, namespace: str = "") -> Document:
         return copied(self._existing(ObjectKey(kind.plural, namespace, name)))
@@ -207,8 +224,9 @@ class FolderApi:
         try:
             await asyncio.get_running_loop().run_in_executor(self._disk, change)
         except OSError as error:
-            why = f"cannot write to {self._root / STATE}: {error.strerror}"
-            raise KubeError(500, "InternalError", message=why) from None
+            self.write_error = f"cannot write to {self._root / STATE}: {error.strerror}"
+            raise KubeError(500, "InternalError", message=self.write_error) from None
+        self.write_error = ""
 
     def _announce(self, verb: str, key: ObjectKey, stored: StoredObject) -> Document:
         """Give a change the next version, and wake the watches."""

@@ -59,12 +59,21 @@ class FolderFollower:
         for problem in problems:
             if problem not in self.problems:
                 log.error("edit refused, the resources in use stay", extra={"error": problem})
+        if self.problems and not problems:
+            log.info("all files are in force again")
         self.problems = problems
+
+    def not_ready(self) -> tuple[str, ...]:
+        """Return `problems`, and why the operator's own writes fail."""
+        if self.api.write_error in ("", *self.problems):
+            return self.problems
+        return (*self.problems, self.api.write_error)
 
     async def publish(self) -> None:
         """Put the declared resources in force. Raises FolderError."""
         documents = self.declared.documents
         try:
+            await self.api.declare_secrets(documents)
             await asyncio.to_thread(mount_secrets, self.root, documents.values(), self.declared.namespace)
             await self.api.declare(documents)
         except OSError as error:

@@ -7,6 +7,7 @@ state/                               what the operator writes; it holds keys, an
   configmaps/NAMESPACE/NAME/KEY      overlays and topologies, for the gateways
   tls/                               the Secret site-tls, with the networks' CAs
   credentials/NAME/KEY               the Secrets that providers and probes name
+  edge.usage.db                      the edge's usage, which the edge writes
 """
 
 from __future__ import annotations

@@ -9,9 +9,10 @@ from dataclasses import dataclass
 
 import aiohttp
 
+from grid.contract.names import OPERATOR_LEASE
 from grid.kube.api import LEASE, POD, KubeApi, KubeError
 
-LEASE_NAME = "grid-operator"
+LEASE_NAME = OPERATOR_LEASE
 _ADMIN_PORT = 9090
 _TIMEOUT_S = 10.0
 

@@ -71,6 +71,7 @@ environment:
   GRID_SWIM_ADVERTISE   gossip host:port advertised to other sites (the bind address)
   GRID_SWIM_SERVICE     Service whose load balancer address is the default of GRID_SWIM_ADVERTISE
   GRID_GATEWAY_SERVICE  namespace/name:port of the local gateway's Service
+  GRID_GATEWAY_LOCAL    host:port at which this site reaches its own provider gateway (its gatewayEndpoint)
   GRID_TEST_FAULTS      1 enables gossip fault injection on the admin port, for tests only
   POD_IP                default address for gossip and the admin port (127.0.0.1)
   POD_NAME              name of this replica's Pod (the host name)
@@ -201,8 +202,8 @@ async def _run_in_folder(settings: OperatorSettings, root: Path, declared: Decla
         follower.report(declared.problems)
         try:
             await follower.publish()
-        except FolderError as error:
-            return _fail(str(error))
+        except FolderError as error:  # such as a full disk; the follower tries again
+            follower.report(declared.problems + error.problems)
         async with session() as http:
             return await _operate(settings, api, http, follower)
 
@@ -301,6 +302,7 @@ def assemble(
         now=monotonic_now,
         random=random.random,
         gateway=settings.mesh.gateway,
+        local_gateway=settings.local_gateway,
         clock_offset=clock_offset,
     )
     applier = ActionApplier(
@@ -321,7 +323,7 @@ def _admin_routes(
     def not_ready() -> Iterator[str]:
         yield from loop.not_ready()
         if follower is not None:
-            yield from follower.problems
+            yield from follower.not_ready()
 
     return [
         admin.livez(),

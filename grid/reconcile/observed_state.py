@@ -156,6 +156,10 @@ class ObservedState:
     clock_offset_s: wall-clock minus monotonic time. Ages use the latter, published timestamps the former.
     reported: each (network, site) whose provider list has arrived, even if it is empty.
     spend: the gossiped spend and when it was published, by (network, site).
+    health_errors: the URL and the result of each provider's last failed health check.
+    served_models: the names in each provider's model list, where that is known.
+    local_gateway: the `host:port` at which this site reaches its own gateway, or "" for its gatewayEndpoint.
+    own_certificate: the PEM that this site gossips.
     """
 
     site: str
@@ -187,6 +191,10 @@ class ObservedState:
     reported: frozenset[tuple[str, str]] = frozenset()
     spend: Mapping[tuple[str, str], tuple[SpendGossip, float]] = field(default_factory=dict)
     expiries: tuple[Expiry, ...] = ()
+    health_errors: Mapping[str, str] = field(default_factory=dict)
+    served_models: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    local_gateway: str = ""
+    own_certificate: bytes = b""
 
     def sites_of(self, network: str) -> tuple[GridSite, ...]:
         """Return a network's sites. The operator's own site belongs to every network."""

@@ -9,19 +9,12 @@ from pathlib import Path
 from grid.contract.names import PROBE_SECRET
 from grid.contract.overlay import is_identifier
 from grid.folder import layout
+from grid.folder.settings_file import read_variables
 from grid.kube.leader_election import LeaseTiming
 from grid.mesh.addresses import is_numeric, split
 from grid.mesh.settings import GatewayService, MeshSettings
 from grid.reconcile.observe.probe_credentials import DEFAULT_FOLDER
 from grid.telemetry.admin import may_bind
-
-_FOLDER_VARIABLES = (
-    "GRID_SITE",
-    "GRID_ADMIN_ADDR",
-    "GRID_SWIM_BIND",
-    "GRID_SWIM_ADVERTISE",
-    "GRID_PROBE_EVERY_S",
-)
 
 
 class SettingsInvalid(Exception):
@@ -35,6 +28,7 @@ class OperatorSettings:
     site: GRID_SITE, which is also the certificate's common name.
     tls: the directory with tls.crt, tls.key and ca.crt.
     lease: derived from GRID_LEASE_S.
+    local_gateway: GRID_GATEWAY_LOCAL, or "".
     """
 
     site: str
@@ -47,6 +41,7 @@ class OperatorSettings:
     probe_every_s: float
     mesh: MeshSettings = field(default_factory=MeshSettings)
     probe_credentials: Path = DEFAULT_FOLDER
+    local_gateway: str = ""
 
 
 def read_settings(env: Mapping[str, str], instance: str) -> OperatorSettings:
@@ -58,6 +53,9 @@ def read_settings(env: Mapping[str, str], instance: str) -> OperatorSettings:
     if admin is None or not may_bind(admin[0], env.get("POD_IP", "")):
         raise SettingsInvalid("GRID_ADMIN_ADDR must be a loopback or private address, or POD_IP, with a port")
     lease_s = _seconds(env, "GRID_LEASE_S", 15.0)
+    local_gateway = env.get("GRID_GATEWAY_LOCAL", "")
+    if local_gateway and split(local_gateway) is None:
+        raise SettingsInvalid("GRID_GATEWAY_LOCAL must be a host with a port")
     return OperatorSettings(
         site=site,
         namespace=env.get("GRID_NAMESPACE", "grid-system"),
@@ -69,6 +67,7 @@ def read_settings(env: Mapping[str, str], instance: str) -> OperatorSettings:
         probe_every_s=_seconds(env, "GRID_PROBE_EVERY_S", 2.0),
         mesh=_mesh(env),
         probe_credentials=Path(env.get("GRID_PROBE_AUTH_DIR") or DEFAULT_FOLDER),
+        local_gateway=local_gateway,
     )
 
 
@@ -80,22 +79,15 @@ def folder_environment(root: Path, env: Mapping[str, str]) -> dict[str, str]:
     }
     path = root / layout.SETTINGS
     try:
-        lines = path.read_text("utf-8-sig", "replace").splitlines()
+        variables |= read_variables(root)
+    except layout.FolderError as error:
+        raise SettingsInvalid(str(error)) from None
     except OSError as error:
         if not (isinstance(error, FileNotFoundError) and "GRID_SITE" in env):
             raise SettingsInvalid(
                 f"cannot read {path}: {error.strerror}; --dir takes a site's folder, such as sites/east, as "
                 "`grid-admin join --host` writes it"
             ) from None
-        lines = []
-    for number, line in enumerate(lines, 1):
-        setting = line.partition("#")[0].strip()
-        if not setting:
-            continue
-        name, equals, value = map(str.strip, setting.partition("="))
-        if not equals or name not in _FOLDER_VARIABLES:
-            raise SettingsInvalid(f"{path}:{number}: expected NAME=VALUE with {', '.join(_FOLDER_VARIABLES)}")
-        variables[name] = value.strip("\"'")
     # There is no Pod to label, also if this machine is a container.
     return variables | dict(env) | {"POD_NAME": ""}
 

@@ -119,10 +119,11 @@ async def _round(scene: Scene, seed: int, routers: Sequence[str]) -> dict[str, O
                 await wait_until_serving(http, port, router)
             plays[router] = partial(play, http, scene, seed, ports, servers)
         tasks = {}
-        for router, start in plays.items():
-            await asyncio.sleep(_OFFSET_S)
-            tasks[router] = asyncio.create_task(start())
-        return {router: await task for router, task in tasks.items()}
+        async with asyncio.TaskGroup() as group:
+            for router, start in plays.items():
+                await asyncio.sleep(_OFFSET_S)
+                tasks[router] = group.create_task(start())
+        return {router: task.result() for router, task in tasks.items()}
 
 
 def _contenders(outcomes: dict[str, Outcome]) -> list[str]:

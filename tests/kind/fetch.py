@@ -35,6 +35,7 @@ VALKEY = "9.1"
 PATRONI = "4.1.0"
 PODMAN = "5.8.2"
 LLAMA_CPP = "9222"
+OLLAMA = "0.24.0"
 MCP_SDK = ("client@2.6.0", "server@2.6.0", "sdk@1.32.3")
 """The official TypeScript SDK's packages under @modelcontextprotocol: version 2, and version 1."""
 MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
@@ -195,6 +196,11 @@ def llama_server() -> Path:
     return prefix / "bin" / "llama-server"
 
 
+def ollama() -> Path:
+    """Raises CannotFetch."""
+    return _from_conda(_caches() / "ollama" / OLLAMA, f"ollama={OLLAMA}=cpu*") / "bin" / "ollama"
+
+
 def mcp_sdk() -> Path:
     """Return a prefix with `bin/node`, and MCP_SDK in `node_modules`. Raises CannotFetch."""
     prefix = _from_conda(_caches() / "mcp" / "-".join(MCP_SDK), "nodejs=22")
@@ -351,6 +357,7 @@ def main() -> int:
         sys.stdout.write(f"patroni: {unsupported() or patroni()}\n")
         sys.stdout.write(f"actionlint: {unsupported() or actionlint()}\n")
         sys.stdout.write(f"llama.cpp: {unsupported() or llama_server()}\n")
+        sys.stdout.write(f"ollama: {unsupported() or ollama()}\n")
         sys.stdout.write(f"MCP SDK: {unsupported() or mcp_sdk()}\n")
         sys.stdout.write(f"model: {unsupported() or model()}\n")
     except CannotFetch as reason:

@@ -107,6 +107,8 @@ class Usage(_FilterMetadata):
         """Ask the upstream for an answer whose usage can be read."""
         request = exchange.request
         request.fields.pop(b"accept-encoding", None)
+        if exchange.is_external and not self.options.request_external_usage:
+            return
         if meter.can_ask and ("*" in self._asked or exchange.cluster in self._asked):
             body = with_usage(request.body)
             if body is not None:

@@ -37,6 +37,7 @@ class Options(StrictModel):
     file: the SQLite file that keeps usage by day, key and model across restarts, for `praxis-edge usage`.
     request_usage: the clusters that are asked for the usage of streams, or `*` for all. Where a stream
         reports none, its tokens are estimated.
+    request_external_usage: false exempts `external` candidates from `request_usage`, which some APIs refuse.
     upstreams: the prices and the caps of models at single clusters.
     wait_secs: seconds that a request may wait while running requests have reserved the rest of a cap.
     paid: by model, the price and the caps of its other `external` candidates together.
@@ -45,6 +46,7 @@ class Options(StrictModel):
 
     file: FilePath | None = None
     request_usage: list[Text] = Field(default_factory=list, max_length=10_000)
+    request_external_usage: bool = True
     upstreams: list[PaidUpstream] = Field(default_factory=list, max_length=10_000)
     wait_secs: Annotated[int, Field(ge=0, le=3600)] = 600
     paid: dict[Text, Spending] = Field(default_factory=dict, max_length=1024)

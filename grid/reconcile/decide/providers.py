@@ -41,6 +41,7 @@ class ProviderState:
     scrape_error: why scrapes fail.
     warnings: spec problems that depend on its network.
     scrape_note: what its last sample lacks.
+    served_models: the names that its server lists; None if they are unknown.
     """
 
     provider: InferenceProvider
@@ -53,6 +54,7 @@ class ProviderState:
     scrape_error: str = ""
     warnings: tuple[str, ...] = ()
     scrape_note: str = ""
+    served_models: frozenset[str] | None = None
 
 
 def evaluate_providers(observed: ObservedState) -> list[ProviderState]:
@@ -107,6 +109,7 @@ def evaluate_provider(
         scrape_error,
         warnings,
         note,
+        observed.served_models.get(name),
     )
 
 
@@ -300,6 +303,9 @@ def _health_phase(provider: InferenceProvider, observed: ObservedState) -> tuple
     if health is not None and health.phase is not ProviderPhase.PENDING:
         phase, reason, message = phases[health.phase]
         unproved = phase is ProviderPhase.UNAVAILABLE and health.last is ProbeResult.UNTRUSTED
+        failed_check = observed.health_errors.get(provider.metadata.name)
+        if message and failed_check:
+            message += f": {failed_check}"
         return phase, reason, NO_TLS if unproved else message
     if before is not None and before.observed_generation == provider.metadata.generation:
         return phases[ProviderPhase(before.phase)]

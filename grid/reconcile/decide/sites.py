@@ -113,7 +113,7 @@ def evaluate_site(site: GridSite, observed: ObservedState) -> SiteState:
     if site.metadata.name == observed.site:
         state = _local_state(site, before, observed.identity)
         if state.verified and _is_local_gateway_down(site, observed.site_probes.get(observed.site)):
-            why = "cannot connect to gatewayEndpoint, so only gateways at this site use its providers"
+            why = "cannot connect to gatewayEndpoint, so no gateway can use this site's providers through it"
             return SiteState(ACTIVE, GATEWAY_UNREACHABLE, why)
         return state
     blocked = _check_endpoint(site, member) or (None if ca else _check_pins(site))

@@ -45,6 +45,7 @@ class NetworkSpend:
     exhausted: the tenants that gateways must refuse, as far as their names fit in an overlay.
     asks_until: how long a site with a new ledger asks its peers what it had spent. None: it is not asking.
         Infinite: it is asking, and has heard no peer yet. Otherwise the monotonic time at which it gives up.
+    recovered_micro_usd: this site's own spend that peers returned in this reconcile.
     """
 
     ledger: SpendLedger | None = None
@@ -53,6 +54,7 @@ class NetworkSpend:
     exhausted: frozenset[str] = frozenset()
     periods: Mapping[str, Period] = field(default_factory=dict)
     asks_until: float | None = None
+    recovered_micro_usd: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,8 +118,8 @@ def network_spend(
     peers = _merge_peers(network, observed, ledger)
 
     was_asking = asks_until is not None
-    answers = usable_answers(observed.site, peers.values(), leader_since, unix_now, asks=was_asking)
-    take_back(table, ledger.sources, ledger.history, answers, asks=was_asking)
+    answers = usable_answers(observed.site, peers.values(), leader_since, unix_now, is_recovering=was_asking)
+    recovered = take_back(table, ledger.sources, ledger.history, answers, is_recovering=was_asking)
     if ledger.sources.forgotten_before > stored.forgotten_before:
         # From now on, the first report of a gateway that the ledger does not list only sets its baseline.
         # Idle gateways are not listed, so read them again while they still report zero.
@@ -146,6 +148,7 @@ def network_spend(
         exhausted=_exhausted_tenants(policy, totals),
         periods=budgets.periods,
         asks_until=asks_until,
+        recovered_micro_usd=recovered,
     )
 
 

@@ -68,7 +68,7 @@ TargetKey = tuple[str, tuple[str, str]]
 
 
 def probe_targets(
-    sites: Iterable[GridSite], networks: Iterable[GridNetwork], own: str
+    sites: Iterable[GridSite], networks: Iterable[GridNetwork], own: str, local_gateway: str = ""
 ) -> dict[TargetKey, ProbeTarget]:
     """List the gateway endpoints of all sites and the status endpoints of all gateways.
 
@@ -89,7 +89,8 @@ def probe_targets(
         server_name = ca.dns_name if ca else endpoint.tls.server_name or ""
         # The local gateway is probed only for reachability, which needs no server name.
         wanted = site.spec.role != "edge" if name == own else bool(server_name)
-        if wanted and (place := split(endpoint.address)) is not None:
+        place = split(local_gateway if name == own and local_gateway else endpoint.address)
+        if wanted and place is not None:
             found[name, ("", "")] = ProbeTarget(name, *place, server_name, pins, ca=ca)
     proved = {own, *(name for name, _ in found)}
     for network in networks:

@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 
 import aiohttp
 
+from grid.contract.inference import without_endpoint
 from grid.crd.base import EndpointTls
 from grid.crd.durations import MIN_INTERVAL_S, seconds
 from grid.crd.network import SCRAPE_EVERY_S, GridNetwork
@@ -124,7 +125,13 @@ def _verdict(error: Exception) -> ProbeResult:
 
 
 def _url(base: str, path: str) -> str:
-    return base.rstrip("/") + "/" + path.lstrip("/")
+    return without_endpoint(base).rstrip("/") + "/" + path.lstrip("/")
+
+
+def _without_secrets(url: str) -> str:
+    """Drop a URL's user, password and query."""
+    scheme, _, rest = url.partition("://")
+    return f"{scheme}://{rest.partition('?')[0].rpartition('@')[2]}"
 
 
 def _urls_to_try(url: str) -> list[str]:
@@ -149,6 +156,7 @@ class ProviderScraper:
     credentials: without them, probes that need a token or TLS material fail.
     replicas: without it, a Service is scraped like a single server.
     failing: each provider's last scrape error and consecutive failure count.
+    health_errors: each provider's last failed health check, in words.
     """
 
     http: aiohttp.ClientSession
@@ -162,6 +170,7 @@ class ProviderScraper:
     failing: dict[str, tuple[str, int]] = field(default_factory=dict)
     health: dict[str, HealthState] = field(default_factory=dict)
     readings: dict[str, MetricsSample] = field(default_factory=dict)
+    health_errors: dict[str, str] = field(default_factory=dict, kw_only=True)
     _histories: dict[str, dict[str, ReplicaHistory]] = field(default_factory=dict)
     _reported: dict[str, HealthState] = field(default_factory=dict)
     _tasks: PeriodicTasks[tuple[str, str], ProviderProbe] = field(init=False)
@@ -177,7 +186,7 @@ class ProviderScraper:
 
     @property
     def prefix_hits(self) -> dict[str, HitRatioWindow]:
-        """The cache hit windows of the same providers."""
+        """The cache hit windows of the same providers. Only programs written for 0.2.0 read them."""
         return {name: each[""].hits for name, each in self._histories.items() if "" in each}
 
     def sync(self, group: asyncio.TaskGroup, wanted: Mapping[tuple[str, str], ProviderProbe]) -> None:
@@ -198,6 +207,7 @@ class ProviderScraper:
         self._completed.discard(key)
         if probe.sets_health:
             self.health.pop(name, None)
+            self.health_errors.pop(name, None)
         if probe.config is not None:
             if self.replicas is not None:
                 self.replicas.forget(probe.url)
@@ -221,7 +231,7 @@ class ProviderScraper:
         name = key[0]
         before = self._summary(name), key in self._completed
         if probe.config is None:
-            self._update_health(name, await self._check_health(probe), probe)
+            self._update_health(name, await self._check_health(name, probe), probe)
         else:
             await self._scrape(name, probe, probe.config)
         self._completed.add(key)
@@ -238,14 +248,20 @@ class ProviderScraper:
         failed = self.failing.get(name, ("", 0))[1] >= _FAILURE_THRESHOLD
         return health.phase if health else None, reading.number if reading else 0, failed
 
-    async def _check_health(self, probe: ProviderProbe) -> ProbeResult:
+    async def _check_health(self, name: str, probe: ProviderProbe) -> ProbeResult:
         try:
             async with asyncio.timeout(probe.timeout_s), self._get(probe) as response:
-                return ProbeResult.OK if response.status < _REDIRECTS else ProbeResult.ERROR
+                status = response.status
         except ScrapeRejected:
+            self.health_errors[name] = "a Secret key that healthCheck.tls references is missing or invalid"
             return ProbeResult.NO_ANSWER
         except _CONNECTION_ERRORS as error:
+            self.health_errors[name] = f"GET {_without_secrets(probe.url)}"
             return _verdict(error)
+        if status < _REDIRECTS:
+            return ProbeResult.OK
+        self.health_errors[name] = f"GET {_without_secrets(probe.url)} returned {status}"
+        return ProbeResult.ERROR
 
     async def _scrape(self, name: str, probe: ProviderProbe, config: MetricsConfig) -> None:
         finder = None if config.per_replica is False else self.replicas

@@ -33,6 +33,7 @@ from grid.mesh.site_trust import ca_identity
 from grid.reconcile.observe.gateway_probe import GatewayProber, probe_targets
 from grid.reconcile.observe.identity import SiteIdentity
 from grid.reconcile.observe.metrics_scraper import ProviderScraper, provider_probes
+from grid.reconcile.observe.model_lists import ModelLister
 from grid.reconcile.observe.stored_overlays import StoredOverlayReader
 from grid.reconcile.observe.stored_topologies import read_topologies
 from grid.reconcile.observed_state import IdentityCheck, ObservedState, StoredTopology
@@ -93,6 +94,7 @@ class Observer:
     gateway: GatewayService | None = None
     clock_offset: Callable[[], float] = lambda: 0.0
     started_at: float = 0.0
+    local_gateway: str = field(default="", kw_only=True)
     configmaps: dict[str, Reflector] = field(default_factory=dict)
     _watch_tasks: dict[str, asyncio.Task[None]] = field(default_factory=dict)
     _networks: ResourceCache = field(init=False)
@@ -103,12 +105,14 @@ class Observer:
     _services: Reflector | None = None
     _probed: tuple[tuple[GridSite, ...], tuple[GridNetwork, ...]] | None = None
     _certificate: CertificateFile = field(init=False)
+    _models: ModelLister = field(init=False)
 
     def __post_init__(self) -> None:
         def cache(kind: Any, read: Callable[[Mapping[str, Any]], Any]) -> ResourceCache:
             return ResourceCache(Reflector(self.kube, kind, self.wake, self.random), read)
 
         self._certificate = CertificateFile(self.identity.folder)
+        self._models = ModelLister(self.scraper.http, self.random)
         if self.gateway is not None:
             self._services = Reflector(self.kube, SERVICE, self.wake, self.random, self.gateway.namespace)
         self._networks = cache(GRID_NETWORK, read_network)
@@ -155,13 +159,17 @@ class Observer:
             self._watch_tasks[namespace] = group.create_task(reflector.run())
         networks = {network.metadata.name: network for network in self.networks}
         self.scraper.sync(group, provider_probes(self.providers, networks))
+        self._models.sync(group, self.providers, self.scraper.health)
         if self._probed != (self.sites, self.networks):
             self._probed = self.sites, self.networks
-            self.gateway_prober.sync(group, probe_targets(self.sites, self.networks, self.site))
+            self.gateway_prober.sync(
+                group, probe_targets(self.sites, self.networks, self.site, self.local_gateway)
+            )
 
     def stop(self) -> None:
         """Stop probes and gossip while another replica is the leader."""
         self.scraper.stop()
+        self._models.stop()
         self.gateway_prober.stop()
         self._probed = None
         self.mesh.stop()
@@ -188,7 +196,7 @@ class Observer:
         readable = [reflector for reflector in self.configmaps.values() if not reflector.forbidden]
         configmaps = [document for reflector in readable for document in reflector.objects.values()]
         self._topologies = read_topologies(configmaps, self._topologies)
-        self._certificate.pem()  # updates server_name
+        own_certificate = self._certificate.pem()  # updates server_name
         return ObservedState(
             site=self.site,
             namespace=self.namespace,
@@ -200,6 +208,10 @@ class Observer:
             reported_unhealthy=self.scraper.reported_unhealthy(),
             readings=dict(self.scraper.readings),
             scrape_errors=self.scraper.scrape_errors(),
+            health_errors=dict(self.scraper.health_errors),
+            served_models=dict(self._models.served),
+            local_gateway=self.local_gateway,
+            own_certificate=own_certificate,
             capacities=self.mesh.capacities(),
             members=self.mesh.members(),
             reported=self.mesh.reported_sites(),

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from grid.mesh.spend_codec import Amounts, Receipt, SpendGossip, Stamp
+from grid.mesh.spend_codec import ALL_TIME, Amounts, Receipt, SpendGossip, Stamp
 from grid.reconcile.decide.budgets.history import SpendHistory
 from grid.reconcile.decide.budgets.periods import LAG_S
 from grid.reconcile.decide.budgets.slots import SlotTable
@@ -26,19 +26,19 @@ class Answers:
 
 
 def usable_answers(
-    site: str, peers: Iterable[SpendGossip], leader_since: int, unix_now: float, *, asks: bool
+    site: str, peers: Iterable[SpendGossip], leader_since: int, unix_now: float, *, is_recovering: bool
 ) -> Answers:
     """Collect what *peers* return to *site*, except from those that have just heard a second leader here.
 
     A leader that is cut off from the API goes on counting until it notices its successor. Its total may
     include spend that our next read of a gateway will add. We therefore ignore such a peer for LAG_S, by when
-    we have read that spend ourselves. A site that *asks* cannot wait, because it gives up after that time.
+    we have read that spend ourselves. A recovering site cannot wait, because it gives up after that time.
     """
     answers = Answers([], [])
     for gossip in peers:
         receipts = gossip.receipts.get(site, ())
         has_heard_rival = any(_is_from_recent_rival(each.stamp, leader_since, unix_now) for each in receipts)
-        if has_heard_rival and not asks:
+        if has_heard_rival and not is_recovering:
             continue
         answers.receipts.extend(receipts)
         if site in gossip.held:
@@ -51,13 +51,18 @@ def _is_from_recent_rival(stamp: Stamp, leader_since: int, unix_now: float) -> b
 
 
 def take_back(
-    table: SlotTable, sources: SourceTable, history: SpendHistory, answers: Answers, *, asks: bool
-) -> None:
-    """Raise this site's slots to what *answers* prove. *asks*: this leader has gossiped no spend yet."""
+    table: SlotTable, sources: SourceTable, history: SpendHistory, answers: Answers, *, is_recovering: bool
+) -> int:
+    """Raise this site's slots to what *answers* prove, and return the micro-dollars that this added.
+
+    is_recovering: this leader has gossiped no spend yet.
+    """
     before = dict(table.slots[table.site])
     # Echoes come first: a slot that a receipt has raised could hide that an echo is not our own.
     if answers.echoes:
-        _take_echoes(table, answers.echoes, history.spent_since(history.leader_since), asks=asks)
+        _take_echoes(
+            table, answers.echoes, history.spent_since(history.leader_since), is_recovering=is_recovering
+        )
     for receipt in answers.receipts:
         # Times are whole seconds, and spend in the receipt's own second may be part of it.
         spent_later = history.spent_since(receipt.stamp.counted_at + 1)
@@ -65,18 +70,25 @@ def take_back(
             table.raise_to(table.site, key, total + spent_later[key])
     if table.slots[table.site] != before:
         _forget_unread_sources(sources, history)
+    return _all_time_total(table.slots[table.site]) - _all_time_total(before)
 
 
-def _take_echoes(table: SlotTable, echoes: list[Amounts], spent_under_leader: Amounts, *, asks: bool) -> None:
+def _all_time_total(slots: Amounts) -> int:
+    return sum(amount for (period, _), amount in slots.items() if period == ALL_TIME)
+
+
+def _take_echoes(
+    table: SlotTable, echoes: list[Amounts], spent_under_leader: Amounts, *, is_recovering: bool
+) -> None:
     """Add this leader's spend to each echo that is certainly from an earlier leader.
 
-    That is certain if we have gossiped nothing yet (*asks*), or if the echo exceeds our own slot. Any other
-    echo may be our own gossip, and is ignored.
+    That is certain if we have gossiped nothing yet (*is_recovering*), or if the echo exceeds our own slot.
+    Any other echo may be our own gossip, and is ignored.
     """
     before = dict(table.slots[table.site])
     for cents in echoes:
         for key, echo in table.in_use(cents):
-            is_from_earlier_leader = asks or echo > before.get(key, 0)
+            is_from_earlier_leader = is_recovering or echo > before.get(key, 0)
             if is_from_earlier_leader:
                 table.raise_to(table.site, key, echo + spent_under_leader.get(key, 0))
 

@@ -19,7 +19,7 @@ from grid.reconcile.decide.gateways import Gateway
 from grid.reconcile.decide.networks import NetworkContext
 from grid.reconcile.decide.overlays import OverlayResult
 from grid.reconcile.decide.sites import SiteState
-from grid.reconcile.decide.spend import NetworkSpend, budget_statuses
+from grid.reconcile.decide.spend import MICRO_PER_USD, NetworkSpend, budget_statuses
 from grid.reconcile.decide.statuses.reporting import carry_over, event, join_names
 
 _MESH_TYPES = frozenset({"MeshRunning", "SiteNameUnique", "StateFetchable"})
@@ -97,6 +97,10 @@ def network_status(
         if before.phase != phase:
             note = f"{before.phase} to {phase}"
             yield event(network, "GridNetwork", phase, note, warning=phase == "Degraded")
+    if summary.spend.recovered_micro_usd:
+        usd = summary.spend.recovered_micro_usd / MICRO_PER_USD
+        note = f"peers returned {usd:.2f} USD that this site's ledger lacked"
+        yield event(network, "GridNetwork", "SpendRecovered", note, warning=False)
     for outcome in outcomes:
         if outcome.write is not None and outcome.write.restored:
             note = f"restored {outcome.write.namespace}/{outcome.write.name} after an external change"

@@ -48,6 +48,7 @@ def provider_status(
             "SpecHonoured", not problems, "SpecInvalid" if problems else "AllHonoured", join_names(problems)
         )
     )
+    updates += _unlisted_models(state)
     if provider.spec.metrics_config is not None and state.capacities:
         updates.append(_metrics_read(state, before))
     if admitted is not None:
@@ -77,6 +78,18 @@ def provider_status(
         warning = bool(state.reason) and not is_pending(state.reason)
         note = state.message or f"{before.phase} to {state.phase}"
         yield event(provider, "InferenceProvider", state.reason or "Available", note, warning=warning)
+
+
+def _unlisted_models(state: ProviderState) -> Iterator[ConditionUpdate]:
+    """Yield a condition while the server lacks a model. It closes nothing, since a server may have aliases."""
+    served = state.served_models
+    if served is None:
+        return
+    missing = [model.name for model in state.provider.spec.models if model.name not in served]
+    if missing:
+        listed = join_names(sorted(served)) or "none"
+        why = f"the server has no model {join_names(missing)}; it lists {listed}"
+        yield ConditionUpdate("ModelsListed", holds=False, reason="ModelNotListed", message=why)
 
 
 def _metrics_read(state: ProviderState, before: ProviderStatus) -> ConditionUpdate:

@@ -16,6 +16,7 @@ from grid.reconcile.actions import Emit, WriteStatus
 from grid.reconcile.decide import messages, site_fields
 from grid.reconcile.decide.sites import REGION_CONDITION, SiteState
 from grid.reconcile.decide.statuses.reporting import carry_over, event, is_pending
+from grid.reconcile.decide.statuses.site_faults import site_faults
 from grid.reconcile.observed_state import ObservedState
 from grid.seal.expiry import CA, SITE, Expiry
 
@@ -37,6 +38,7 @@ class SiteGossip:
     offers, tools, agents: the site offers models, MCP tools, agents. `offers=None` keeps the stored values.
     by_ca: its network's CA vouches for the site.
     expiring: for the local site, a warning that its certificate or CA soon expires; or "".
+    faults: false conditions that explain missing traffic, and do not affect the phase.
     """
 
     member: SiteMember | None = None
@@ -47,6 +49,7 @@ class SiteGossip:
     agents: bool = False
     by_ca: bool = False
     expiring: str = ""
+    faults: tuple[ConditionUpdate, ...] = ()
 
 
 # The inputs for which each site's stored status is known to be current.
@@ -64,16 +67,25 @@ def site_statuses(
     actions: list[WriteStatus | Emit] = []
     current = {}
     offering = _offered_kinds((*local, *observed.capacities))
+    faults = site_faults(observed)
     refresh_before = write_instant(int(now) - _PROBE_TIME_REFRESH_S)
     for site in observed.sites:
         name = site.metadata.name
         key = observed.mesh_key(site)
         offers = offering.get(name, (False if observed.settled else None, False, False))
-        certificate = observed.certificates.get(key, b"")
+        certificate = observed.certificates.get(
+            key, observed.own_certificate if name == observed.site else b""
+        )
         by_ca = ca_identity(site, observed.networks) is not None
         expiring = _expiry_warning(observed.expiries, now) if name == observed.site else ""
         gossip = SiteGossip(
-            observed.members.get(key), observed.settled, certificate, *offers, by_ca, expiring
+            observed.members.get(key),
+            observed.settled,
+            certificate,
+            *offers,
+            by_ca,
+            expiring,
+            faults.get(name, ()),
         )
         inputs, cached = (site, states[name], gossip), cache.get(name)
         unchanged = cached is not None and cached[0] is site and cached[1:] == inputs[1:]
@@ -133,6 +145,7 @@ def site_status(
         updates += _region(site, gossip.member, before)
     if gossip.expiring:
         updates.append(ConditionUpdate(_CURRENT, holds=False, reason="ExpiresSoon", message=gossip.expiring))
+    updates += gossip.faults
     shown = (
         before.capabilities.inference,
         before.capabilities.agent_tools,

@@ -79,21 +79,25 @@ def consumer_clusters(
         if site not in claimants:
             continue
         if context.site_states[site].verified:
-            _add_site(draft, name, site, context)
+            is_within_site = site == context.observed.site == result.gateway.target.site
+            _add_site(draft, name, site, context, context.observed.local_gateway if is_within_site else "")
         elif before and before.site == site:
             # The overlay retains a site that cannot be probed, so keep its last verified address.
             draft.clusters[name] = before
     return draft
 
 
-def _add_site(draft: TopologyDraft, name: str, site: str, context: NetworkContext) -> None:
+def _add_site(
+    draft: TopologyDraft, name: str, site: str, context: NetworkContext, local_address: str
+) -> None:
     endpoint, observed = context.sites[site].endpoint, context.observed
     identity = ca_identity(context.sites[site], observed.networks)
     own_name = observed.server_name if site == observed.site else ""
     if endpoint is None:
         draft.reject(name, "MissingClusterEndpoint", f"GridSite {site} has no gatewayEndpoint")
     elif sni := identity.dns_name if identity else endpoint.tls.server_name or own_name:
-        place = split(endpoint.address)  # the probe also accepts an IPv6 address without brackets
+        # The probe also accepts an IPv6 address without brackets.
+        place = split(local_address or endpoint.address)
         draft.add(
             name,
             address=join(*place) if place else endpoint.address,

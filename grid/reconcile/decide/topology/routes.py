@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
+from grid.contract.inference import without_endpoint
 from grid.contract.topology import ProviderRoute
 from grid.crd.provider import InferenceProvider
 from grid.mesh.addresses import join
@@ -81,6 +82,6 @@ def _add_provider(
         transport=tls if is_https else "plaintext",
         sni=host if is_https else None,
         # Request paths begin with /v1, and so do the base URLs that API providers publish.
-        base_path=url.path.rstrip("/").removesuffix("/v1"),
+        base_path=without_endpoint(url.path).rstrip("/").removesuffix("/v1"),
         allowed_sites=allowed,
     )

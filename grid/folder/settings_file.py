@@ -1,0 +1,31 @@
+"""Read a site's operator.env."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from grid.folder.layout import SETTINGS, FolderError
+
+_VARIABLES = (
+    "GRID_SITE",
+    "GRID_ADMIN_ADDR",
+    "GRID_SWIM_BIND",
+    "GRID_SWIM_ADVERTISE",
+    "GRID_PROBE_EVERY_S",
+    "GRID_GATEWAY_LOCAL",
+)
+
+
+def read_variables(root: Path) -> dict[str, str]:
+    """Blocks; raises OSError, FolderError."""
+    path = root / SETTINGS
+    variables = {}
+    for number, line in enumerate(path.read_text("utf-8-sig", "replace").splitlines(), 1):
+        setting = line.partition("#")[0].strip()
+        if not setting:
+            continue
+        name, equals, value = map(str.strip, setting.partition("="))
+        if not equals or name not in _VARIABLES:
+            raise FolderError(f"{path}:{number}: expected NAME=VALUE with {', '.join(_VARIABLES)}")
+        variables[name] = value.strip("\"'")
+    return variables
