@@ -25,8 +25,9 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from edge.exchange import Attempt, Exchange, Hooks, NextUpstream, refuse
+from edge.exchange import Exchange, Hooks, refuse
 from edge.filter_traits import Filter, Traits
+from edge.request_state import Attempt, NextUpstream
 from edge.routing.mcp_message import McpMessage
 from edge.wire.handler import WAIT
 from edge.wire.messages import Reply, Request, Response

@@ -16,9 +16,9 @@ from edge.key_store import (
     list_keys,
     revoke_keys,
 )
+from edge.money.usage_file import UsageFileError, read_totals
 from edge.output import print_text
 from edge.reports import configured_usage_file, key_report, usage_report
-from edge.telemetry.usage_file import UsageFileError, read_totals
 
 
 def edit_keys(args: argparse.Namespace, config: Path) -> int:

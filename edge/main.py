@@ -35,6 +35,7 @@ from edge.config.load import load, load_partial
 from edge.config.problems import ConfigRejected
 from edge.key_commands import edit_keys, show_usage
 from edge.key_store import KeysUnchanged
+from edge.money.usage_file import UsageFileError
 from edge.output import print_text
 from edge.overlay_reload import count_reload, watch_overlays
 from edge.server.build import build
@@ -49,7 +50,6 @@ from edge.shared_memory import SharedMemory
 from edge.telemetry.log_writer import LogWriter
 from edge.telemetry.metrics import EdgeMetrics
 from edge.telemetry.request_ids import RequestIdGenerator
-from edge.telemetry.usage_file import UsageFileError
 from edge.tls import ListenerTls
 from edge.version import BUILD, EXTENSION, HOW_TO_COMPILE, version, why_interpreted
 from edge.wire.engine import Engine

@@ -13,7 +13,7 @@ from edge.config.expand import FilePath, LoadContext
 from edge.config.load import load_partial, read_text
 from edge.config.short_form import default_usage_file, is_short_form
 from edge.filters.api_key_auth.options import ApiKey
-from edge.telemetry.usage_file import Account, Amounts, UsageFileError
+from edge.money.usage_file import Account, Amounts, UsageFileError
 
 _USAGE_COLUMNS = {
     "tenant": "TENANT",

@@ -1,6 +1,6 @@
 """What each attempt's outcome shows about its server. docs/reference/gateway.md has the same table.
 
-`edge.routing.health` and the circuit breaker both read these signs. The failed request itself moves to
+`edge.routing.health` and the circuit breaker both read these results. The failed request itself moves to
 another candidate only if no backend has worked on it (`RemoteFault.unsent`).
 """
 
@@ -11,8 +11,8 @@ from email.utils import mktime_tz, parsedate_tz
 from typing import Final, Literal
 
 from edge.chain import Exchange, Reply
-from edge.routing.error_text import error_event, event_sign, status_sign
-from edge.routing.health import BRIEFLY_S, Sign
+from edge.routing.error_text import error_event, event_result, status_result
+from edge.routing.health import BRIEFLY_S, Result
 from edge.wire.errors import LONGEST_RETRY_S
 from edge.wire.faults import Cause, End
 
@@ -23,25 +23,25 @@ _MAX_RETRY_AFTER_S: Final = 300.0
 class FailurePolicy:
     """The reaction to one kind of failure.
 
-    sign: what it shows about the server, if anything.
+    result: what it shows about the server, if anything.
     breaker: whose circuit the failure counts towards. It is the tenant's if a request could have caused it.
     is_local: no upstream was contacted, so failing over costs no retry budget.
     """
 
-    sign: Sign | None = None
+    result: Result | None = None
     breaker: Literal["cluster", "tenant"] | None = None
     is_local: bool = False
 
 
-_UNREACHABLE: Final = FailurePolicy(Sign.UNREACHABLE, "cluster")
-_SILENCE: Final = FailurePolicy(Sign.SILENCE, "tenant")
-_ERROR: Final = FailurePolicy(Sign.ERROR, "tenant")
+_UNREACHABLE: Final = FailurePolicy(Result.UNREACHABLE, "cluster")
+_SILENCE: Final = FailurePolicy(Result.SILENCE, "tenant")
+_ERROR: Final = FailurePolicy(Result.ERROR, "tenant")
 
 BY_CAUSE: Final = {
     Cause.REFUSED: _UNREACHABLE,
     Cause.CONNECT_TIMEOUT: _UNREACHABLE,
     Cause.TLS: _UNREACHABLE,
-    Cause.NO_ENDPOINT: FailurePolicy(Sign.UNREACHABLE, "cluster", is_local=True),
+    Cause.NO_ENDPOINT: FailurePolicy(Result.UNREACHABLE, "cluster", is_local=True),
     Cause.FULL: FailurePolicy(is_local=True),
     Cause.BUSY: FailurePolicy(is_local=True),
     Cause.DECLINED: FailurePolicy(),  # judged by the refusal itself
@@ -49,7 +49,7 @@ BY_CAUSE: Final = {
     Cause.SPENDING_UNSAVED: FailurePolicy(is_local=True),
     Cause.TENANT_CIRCUIT_OPEN: FailurePolicy(is_local=True),
     Cause.UNSENT: FailurePolicy(breaker="cluster"),
-    Cause.REJECTED: FailurePolicy(Sign.NOT_READY),
+    Cause.REJECTED: FailurePolicy(Result.NOT_READY),
     Cause.FIRST_BYTE_TIMEOUT: _SILENCE,
     Cause.TOTAL_TIMEOUT: _SILENCE,
     Cause.IDLE_TIMEOUT: _SILENCE,
@@ -59,25 +59,25 @@ BY_CAUSE: Final = {
 }
 
 
-def final_sign(exchange: Exchange) -> Sign | None:
+def final_result(exchange: Exchange) -> Result | None:
     """Return what the request's last attempt shows, or None if it shows nothing."""
     fault, status = exchange.fault, exchange.status
     has_begun = exchange.sent_bytes > 0 and status is not None and status < 300
     if fault is not None:
-        sign = BY_CAUSE[fault.cause].sign
-        if sign is Sign.SILENCE and has_begun:
-            return None if fault.cause is Cause.TOTAL_TIMEOUT else Sign.ERROR
-        return sign
+        result = BY_CAUSE[fault.cause].result
+        if result is Result.SILENCE and has_begun:
+            return None if fault.cause is Cause.TOTAL_TIMEOUT else Result.ERROR
+        return result
     if exchange.refusal is not None:
         return None
     if status is not None and status >= 300:
-        return status_sign(status, exchange.excerpt)
+        return status_result(status, exchange.excerpt)
     event = error_event(exchange.excerpt)
     if event:
-        return event_sign(event)
+        return event_result(event)
     if exchange.end is End.CLIENT_GONE and not has_begun:
-        return Sign.ABANDONED if exchange.is_forwarded else None
-    return None if status is None else Sign.SUCCESS
+        return Result.ABANDONED if exchange.is_forwarded else None
+    return None if status is None else Result.SUCCESS
 
 
 def parse_retry_after(value: bytes, now: float) -> float | None:

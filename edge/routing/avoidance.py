@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from edge.routing.gates import open_to_new, resident
+from edge.routing.eligibility import open_to_new, resident
 from edge.routing.health import State
 from edge.routing.health_board import HealthBoard
 from edge.routing.select import RouteQuery, SelectionPolicy, has_own
@@ -27,15 +27,15 @@ class _Troubles:
     unable: failing or down.
     failing_own: of those, the own servers that fail although they are up.
     busy: has lately refused requests for its load.
-    doubted: this tenant met a failure there that nothing has confirmed, and the request could still go there.
-    unproven: may have failed. It is doubted, awaiting a probe, or behind a circuit that requests opened.
+    unconfirmed: this tenant met such a failure there, and the request could still go there.
+    unproven: may have failed. It is unconfirmed, awaiting a probe, or behind a circuit that requests opened.
     shedding: has declined this request, or is busy and has not been tried for it.
     """
 
     unable: StableIds = ()
     busy: StableIds = ()
     failing_own: StableIds = ()
-    doubted: StableIds = ()
+    unconfirmed: StableIds = ()
     unproven: StableIds = ()
     shedding: StableIds = ()
 
@@ -72,7 +72,7 @@ def exclusions(
        selectable, so that the request queues for them.
     3. Nothing needs protecting. Avoid all troubled servers, then fewer, then none.
 
-    Each case starts with stricter sets, which also avoid the servers that this tenant doubts.
+    Each case starts with stricter sets, which also avoid the servers with this tenant's unconfirmed failures.
     """
     troubles = _find_troubles(route, query, board, now)
     unable = troubles.unable
@@ -96,8 +96,8 @@ def exclusions(
         # are not probed, so one that is marked unable may have recovered.
         last_resorts = [troubles.failing_own, ()]
 
-    avoiding_doubted_too = [each + troubles.doubted for each in preferred] if troubles.doubted else []
-    return avoiding_doubted_too + preferred + last_resorts
+    avoiding_unconfirmed = [each + troubles.unconfirmed for each in preferred] if troubles.unconfirmed else []
+    return avoiding_unconfirmed + preferred + last_resorts
 
 
 def _may_still_work(troubles: _Troubles, query: RouteQuery, policy: SelectionPolicy) -> StableIds:
@@ -123,8 +123,8 @@ def _find_troubles(route: Route, query: RouteQuery, board: HealthBoard, now: flo
         state = board.avoided_as(candidate.cluster, now)
         if state is State.SERVING:
             state = board.avoided_as(key, now)
-        doubt = board.doubt_of(key, query.tenant, now)
-        if doubt is not None and doubt.is_final and state is not State.DOWN:
+        failure = board.unconfirmed_failure(key, query.tenant, now)
+        if failure is not None and failure.is_final and state is not State.DOWN:
             state = State.FAILING
         if state is State.FAILING or state is State.DOWN:
             troubles.unable += (key,)
@@ -142,9 +142,9 @@ def _find_troubles(route: Route, query: RouteQuery, board: HealthBoard, now: flo
             continue
         elif _is_least_request(query) and board.holds_requests(key):  # it waits for the probe
             troubles.unproven += (key,)
-        elif doubt is not None:
+        elif failure is not None:
             troubles.unproven += (key,)
-            troubles.doubted += (key,)
+            troubles.unconfirmed += (key,)
     return troubles
 
 

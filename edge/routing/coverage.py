@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Container
 
-from edge.routing.gates import open_to_new, resident
+from edge.routing.eligibility import open_to_new, resident
 from edge.routing.select import ANYWHERE, SelectionPolicy
 from edge.routing.snapshot import Capability, Route, Snapshot
 from grid.contract.names import INFERENCE_MODEL

@@ -13,7 +13,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from edge.routing.health import Sign
+from edge.routing.health import Result
 
 _LOAD: Final = re.compile(
     rb"queue.{0,40}(?:full|exceed|limit)|busy|overloaded|backlog|too many|pending requests|no slot"
@@ -38,22 +38,22 @@ _CODE: Final = re.compile(rb'"code"\s*:\s*"?([45][0-9][0-9])\b')
 _CLIENTS_FAULT: Final = re.compile(rb"invalid_request|BadRequest")
 
 
-def status_sign(status: int, text: bytes) -> Sign | None:
+def status_result(status: int, text: bytes) -> Result | None:
     """Classify an error response by its status and the start of its body; None if it is the client's."""
     if status == 402 or (status in (400, 403, 429) and _NO_CREDIT.search(text)):
-        return Sign.NO_CREDIT
+        return Result.NO_CREDIT
     if status in (429, 529):
-        return Sign.SHED
+        return Result.SHED
     if status == 503:
         if _LOADING.search(text):
-            return Sign.NOT_READY
-        return Sign.SHED if _LOAD.search(text) else Sign.UNAVAILABLE
+            return Result.NOT_READY
+        return Result.SHED if _LOAD.search(text) else Result.UNAVAILABLE
     if status == 401 or (status == 400 and _BAD_KEY.search(text)):
-        return Sign.UNAUTHORIZED
+        return Result.UNAUTHORIZED
     if status == 504:
-        return Sign.SILENCE
+        return Result.SILENCE
     if status >= 500 or (status == 404 and b"model" in text.lower()):
-        return Sign.ERROR
+        return Result.ERROR
     return None
 
 
@@ -65,13 +65,13 @@ def error_event(piece: bytes) -> bytes:
     return b"" if found is None else piece[found.start() :]
 
 
-def event_sign(event: bytes) -> Sign | None:
+def event_result(event: bytes) -> Result | None:
     """Classify an error event; None if it is the client's fault."""
     code = _CODE.search(event)
     if code is not None:
-        return status_sign(int(code[1]), event)
+        return status_result(int(code[1]), event)
     if _NO_CREDIT.search(event):
-        return Sign.NO_CREDIT
+        return Result.NO_CREDIT
     if _CLIENTS_FAULT.search(event):
         return None
-    return Sign.SHED if _LOAD.search(event) else Sign.ERROR
+    return Result.SHED if _LOAD.search(event) else Result.ERROR

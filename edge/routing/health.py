@@ -39,7 +39,7 @@ class State(StrEnum):
     DOWN = "down"
 
 
-class Sign(StrEnum):
+class Result(StrEnum):
     """What one attempt shows about its server."""
 
     SUCCESS = "success"  # a whole answer
@@ -60,24 +60,24 @@ class Evidence:
     """The outcome of one attempt.
 
     cause: a few words for the log.
-    has_company: other requests are open at the server.
+    has_other_requests: other requests are open at the server.
     can_probe: the gateway can test the server with a request of its own.
     retry_after_s: the wait that the server asked for; 0 if none.
     is_only_tenant: the gateway has seen no other tenant.
     """
 
-    sign: Sign
+    result: Result
     cause: str
     sent_at: float
     tenant: str | None = None
-    has_company: bool = False
+    has_other_requests: bool = False
     can_probe: bool = False
     retry_after_s: float = 0.0
     is_only_tenant: bool = False
 
 
 @dataclass(slots=True)
-class Doubt:
+class UnconfirmedFailure:
     """One tenant's reason to prefer other servers: it met a failure that nothing has confirmed yet.
 
     is_final: no probe and no other tenant could confirm it, so for this tenant the server is failing.
@@ -93,7 +93,7 @@ class ServerHealth:
     """The state of one model at one cluster, or of a whole cluster if `model` is empty.
 
     suspicion: the evidence that a probe has yet to confirm or refute.
-    doubts: the unconfirmed failures, by the tenant that met them.
+    unconfirmed: the failures that nothing has confirmed, by the tenant that met them.
     is_cut_off: an open circuit keeps requests away, so only a probe can notice that it is unreachable.
     good_path: the path at which it last succeeded, and so where a probe goes.
     avoid_until: when it may be tried again.
@@ -106,8 +106,8 @@ class ServerHealth:
         self.model = model
         self.state = State.SERVING
         self.cause = ""
-        self.suspicion: Sign | None = None
-        self.doubts: dict[str | None, Doubt] = {}
+        self.suspicion: Result | None = None
+        self.unconfirmed: dict[str | None, UnconfirmedFailure] = {}
         self.is_cut_off = False
         self.good_path = b""
         self.avoid_until = 0.0
@@ -124,40 +124,40 @@ class ServerHealth:
 
     @property
     def is_troubled(self) -> bool:
-        return self.state is not State.SERVING or self.suspicion is not None or bool(self.doubts)
+        return self.state is not State.SERVING or self.suspicion is not None or bool(self.unconfirmed)
 
     @property
     def holds_requests(self) -> bool:
         """Whether requests should wait for the probe. Impatient clients or an old error are too weak."""
         if self.suspicion is None:
             return False
-        return self.suspicion is not Sign.ABANDONED and self.suspicion is not Sign.CIRCUIT_OPEN
+        return self.suspicion is not Result.ABANDONED and self.suspicion is not Result.CIRCUIT_OPEN
 
-    def doubt_of(self, tenant: str | None, now: float) -> Doubt | None:
-        doubt = self.doubts.get(tenant)
-        if doubt is None or now >= doubt.until:
+    def unconfirmed_failure(self, tenant: str | None, now: float) -> UnconfirmedFailure | None:
+        failure = self.unconfirmed.get(tenant)
+        if failure is None or now >= failure.until:
             return None
-        return doubt
+        return failure
 
     def observe(self, evidence: Evidence, now: float) -> None:
         """Take the outcome of a client's request."""
-        sign = evidence.sign
-        self.is_cut_off = sign is Sign.CIRCUIT_OPEN
-        if sign is Sign.SUCCESS:
+        result = evidence.result
+        self.is_cut_off = result is Result.CIRCUIT_OPEN
+        if result is Result.SUCCESS:
             self.progress(evidence.sent_at, now, is_complete=True)
-        elif sign is Sign.UNREACHABLE:
+        elif result is Result.UNREACHABLE:
             self._avoid(State.DOWN, evidence, now, BRIEFLY_S)
-        elif sign is Sign.SHED:
+        elif result is Result.SHED:
             self._avoid(State.BUSY, evidence, now, BRIEFLY_S)
-        elif sign is Sign.NOT_READY:
+        elif result is Result.NOT_READY:
             self._avoid(State.FAILING, evidence, now, BRIEFLY_S)
-        elif sign is Sign.UNAUTHORIZED or sign is Sign.NO_CREDIT:
+        elif result is Result.UNAUTHORIZED or result is Result.NO_CREDIT:
             self._observe_refused_account(evidence, now)
-        elif sign is Sign.UNAVAILABLE:
+        elif result is Result.UNAVAILABLE:
             self._observe_unavailable(evidence, now)
-        elif sign is Sign.ERROR:
+        elif result is Result.ERROR:
             self._observe_error(evidence, now)
-        elif sign is Sign.CIRCUIT_OPEN:
+        elif result is Result.CIRCUIT_OPEN:
             self._observe_open_circuit(evidence, now)
         elif self.progress_at <= evidence.sent_at:  # otherwise only this request was slow
             self._observe_no_answer(evidence, now)
@@ -170,8 +170,8 @@ class ServerHealth:
         if is_complete:
             self._errors = 0
             self.suspicion = None
-        if self.doubts:
-            self.drop_doubts(sent_at)
+        if self.unconfirmed:
+            self.drop_unconfirmed(sent_at)
         if self.state is State.SERVING:
             return
         is_newer = sent_at >= self._failed_at
@@ -192,31 +192,33 @@ class ServerHealth:
         if self.state is State.FAILING:
             self.restore(cause)
 
-    def convict(self, failure: Evidence, now: float) -> None:
+    def probe_failed(self, failure: Evidence, now: float) -> None:
         """Take the failure of the gateway's own probe, which no client can have caused."""
         self._end_suspicion()
         self.avoid_until = now
-        if failure.sign is Sign.SHED:
+        if failure.result is Result.SHED:
             self._avoid(State.BUSY, failure, now, BRIEFLY_S)
         else:
             self._avoid(State.FAILING, failure, now, _AFTER_ERRORS_S)
 
-    def drop_doubts(self, until: float) -> None:
-        """Forget the doubts that arose up to the time *until*."""
-        self.doubts = {tenant: doubt for tenant, doubt in self.doubts.items() if doubt.since > until}
+    def drop_unconfirmed(self, until: float) -> None:
+        """Forget the unconfirmed failures that arose up to the time *until*."""
+        self.unconfirmed = {
+            tenant: failure for tenant, failure in self.unconfirmed.items() if failure.since > until
+        }
 
     def start_trial(self, now: float, tenant: str | None = None) -> None:
         """Hold other requests back while one tries an avoided server."""
-        doubt = self.doubts.get(tenant)
-        if doubt is not None:
-            doubt.until = max(doubt.until, now + min(doubt.avoid_s, _MAX_TRIAL_S))
+        failure = self.unconfirmed.get(tenant)
+        if failure is not None:
+            failure.until = max(failure.until, now + min(failure.avoid_s, _MAX_TRIAL_S))
         if self.state is State.SERVING or (self.state is State.BUSY and not self._asked_for_time):
             return
         self.avoid_until = max(self.avoid_until, now + min(self._avoid_s, _MAX_TRIAL_S))
 
     def mark_down(self, cause: str, now: float) -> None:
         """Avoid a cluster whose health checks fail, until `restore`."""
-        self._avoid(State.DOWN, Evidence(Sign.UNREACHABLE, cause, now), now, math.inf)
+        self._avoid(State.DOWN, Evidence(Result.UNREACHABLE, cause, now), now, math.inf)
 
     def restore(self, cause: str) -> None:
         self.state = State.SERVING
@@ -225,7 +227,7 @@ class ServerHealth:
 
     def _end_suspicion(self) -> None:
         self.suspicion = None
-        self.doubts.clear()
+        self.unconfirmed.clear()
         self._errors = 0
         self._abandoned = 0
 
@@ -237,7 +239,7 @@ class ServerHealth:
             self._avoid(State.FAILING, evidence, now, _AFTER_SILENCE_S)
 
     def _observe_unavailable(self, evidence: Evidence, now: float) -> None:
-        works_for_others = evidence.has_company or self.progress_at > evidence.sent_at
+        works_for_others = evidence.has_other_requests or self.progress_at > evidence.sent_at
         if works_for_others and self.state is not State.FAILING:
             self._avoid(State.BUSY, evidence, now, BRIEFLY_S)
         else:
@@ -249,9 +251,9 @@ class ServerHealth:
             return
         has_recent_news = now - max(self.progress_at, self._probed_at) < _AFTER_ERRORS_S
         if self._errors > 0:
-            self.suspicion = Sign.ERROR
+            self.suspicion = Result.ERROR
         elif not has_recent_news:
-            self.suspicion = Sign.CIRCUIT_OPEN
+            self.suspicion = Result.CIRCUIT_OPEN
         else:
             return
         self._probed_at = now
@@ -272,27 +274,27 @@ class ServerHealth:
             self._avoid(State.FAILING, evidence, now, _AFTER_ERRORS_S)
 
     def _observe_no_answer(self, evidence: Evidence, now: float) -> None:
-        if evidence.sign is Sign.SILENCE:
+        if evidence.result is Result.SILENCE:
             self._suspect(evidence, now, _AFTER_SILENCE_S)
             return
         self._abandoned += 1
         if evidence.can_probe and self._abandoned >= _ABANDONED_IN_A_ROW and self.suspicion is None:
-            self.suspicion = Sign.ABANDONED
+            self.suspicion = Result.ABANDONED
 
     def _suspect(self, evidence: Evidence, now: float, avoid_s: float) -> None:
         """Take a failure that the request itself may have caused."""
-        has_other_witness = any(tenant != evidence.tenant for tenant in self.doubts)
+        has_other_witness = any(tenant != evidence.tenant for tenant in self.unconfirmed)
         is_final = evidence.is_only_tenant and not evidence.can_probe
         is_everyone = is_final and evidence.tenant is None  # without keys, all clients are one tenant
         is_confirmed = has_other_witness or is_everyone or self.state is State.FAILING
         if is_confirmed and not evidence.can_probe:
-            self.doubts.clear()
+            self.unconfirmed.clear()
             self._avoid(State.FAILING, evidence, now, avoid_s)
             return
         avoid_s = evidence.retry_after_s or avoid_s
-        self.doubts[evidence.tenant] = Doubt(now, now + avoid_s, avoid_s, is_final)
-        if evidence.can_probe and self.suspicion is not Sign.SILENCE:
-            self.suspicion = evidence.sign
+        self.unconfirmed[evidence.tenant] = UnconfirmedFailure(now, now + avoid_s, avoid_s, is_final)
+        if evidence.can_probe and self.suspicion is not Result.SILENCE:
+            self.suspicion = evidence.result
 
     def _avoid(self, state: State, evidence: Evidence, now: float, default_s: float) -> None:
         self._asked_for_time = evidence.retry_after_s > 0

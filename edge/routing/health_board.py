@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from edge.routing.health import Doubt, ServerHealth, State
+from edge.routing.health import ServerHealth, State, UnconfirmedFailure
 from grid.contract.overlay import MAX_ALL_CANDIDATES
 
 _FORGET_S: Final = 60.0  # a server that no request tries has probably left the overlay
@@ -75,8 +75,10 @@ class HealthBoard:
                 self.restore(key, "listed again by Grid")
             elif server.state is not State.SERVING and now > server.avoid_until + _FORGET_S:
                 self.restore(key, "no recent failure")
-            elif server.doubts and all(now > doubt.until + _FORGET_S for doubt in server.doubts.values()):
-                server.drop_doubts(now)
+            elif server.unconfirmed and all(
+                now > failure.until + _FORGET_S for failure in server.unconfirmed.values()
+            ):
+                server.drop_unconfirmed(now)
                 self.publish(key, server)
 
     def avoided_as(self, key: str, now: float) -> State:
@@ -86,9 +88,9 @@ class HealthBoard:
             return State.SERVING
         return server.state
 
-    def doubt_of(self, key: str, tenant: str | None, now: float) -> Doubt | None:
+    def unconfirmed_failure(self, key: str, tenant: str | None, now: float) -> UnconfirmedFailure | None:
         server = self.troubled.get(key)
-        return None if server is None else server.doubt_of(tenant, now)
+        return None if server is None else server.unconfirmed_failure(tenant, now)
 
     def holds_requests(self, key: str) -> bool:
         server = self.troubled.get(key)

@@ -20,7 +20,7 @@ from typing import Final
 
 from edge.routing.affinity import lp, weighted_rendezvous
 from edge.routing.decision import Decision, Reason
-from edge.routing.gates import Groups
+from edge.routing.eligibility import Groups
 from edge.routing.load_view import LoadView
 from edge.routing.token_cost import token_costs
 from grid.contract.overlay import Admission, Candidate

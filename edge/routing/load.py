@@ -194,7 +194,7 @@ class ActiveAttempt:
         if self._prefill is not None:
             self._backend.profile.learn(self._prefill, prompt_tokens, cached_tokens, now)
 
-    def has_company(self) -> bool:
+    def has_other_requests(self) -> bool:
         """Return whether other requests are open at the backend."""
         return self._load.in_flight(self._backend) > 1
 

@@ -24,11 +24,11 @@ class Line(NamedTuple):
 
 
 class Waiter(Protocol):
-    """A queued request. Waiters with an equal `lane` have the same candidates."""
+    """A queued request. Waiters with an equal `candidate_set` have the same candidates."""
 
     arrived_at: float
     deadline: float
-    lane: Hashable
+    candidate_set: Hashable
 
     def is_gone(self) -> bool: ...
 
@@ -119,10 +119,10 @@ class FairQueue:
     @staticmethod
     def _claim(waiters: list[Waiter], blocked: set[Hashable], now: float) -> Waiter | None:
         for waiter in waiters:
-            if waiter.lane not in blocked:
+            if waiter.candidate_set not in blocked:
                 if waiter.claim(now):
                     return waiter
-                blocked.add(waiter.lane)
+                blocked.add(waiter.candidate_set)
         return None
 
     def _remove(self, line: Line, waiter: Waiter) -> None:

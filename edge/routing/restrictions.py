@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from edge.routing.decision import Reason
-from edge.routing.gates import Candidates
+from edge.routing.eligibility import Candidates
 from edge.routing.snapshot import Capability, Route, Snapshot, build_route
 from grid.contract.names import INFERENCE_MODEL
 from grid.contract.overlay import TIER_ORDER, Candidate, Tier
@@ -51,9 +51,9 @@ class LogicalModel:
 
 @dataclass(slots=True)
 class Restrictions:
-    """The tenants' gates and the logical models, with the snapshots derived from the current one.
+    """The tenants' restrictions and the logical models, with the snapshots derived from the current one.
 
-    default: the gates of all other tenants; None if they have none.
+    default: the restrictions of all other tenants; None if they have none.
     """
 
     tenants: Mapping[str, RouteClass]
@@ -69,7 +69,7 @@ class Restrictions:
             return snapshot
         if self._source is not snapshot:
             self._source, self._derived = snapshot, {}
-        key = id(allowed)  # tenants with equal gates share one object, and hashing it would be slower
+        key = id(allowed)  # tenants with equal restrictions share one object, and hashing it would be slower
         if key not in self._derived:
             self._derived[key] = restrict(snapshot, allowed, self.logical_models)
         return self._derived[key]

@@ -2,11 +2,11 @@
 
     1  tenant and model authorization    is_authorized
     2  capability and trust              capability: in the snapshot, with a configured cluster
-    3  residency                         gates.resident; the tenant's regions, in restrictions
-    4  health, freshness, admission      gates.untried, open_to_existing, open_to_new, fresh_first
+    3  residency                         eligibility.resident; the tenant's regions, in restrictions
+    4  health, freshness, admission      eligibility.untried, open_to_existing, open_to_new, fresh_first
     5  route class                       restrictions, for logical models
     6  established binding               bound_decision
-    7  best tier                         gates.ramped, best_tier
+    7  best tier                         eligibility.ramped, best_tier
     8  rank                              Grid's order, preserved by every step
     9  choice among equals               prefer; or least_request, which may go on to further tiers
 
@@ -26,7 +26,7 @@ from typing import Final
 
 from edge.routing.affinity import rendezvous, weighted_rendezvous
 from edge.routing.decision import Decision, Reason
-from edge.routing.gates import Choices, choices, ramped, resident, untried
+from edge.routing.eligibility import Choices, choices, ramped, resident, untried
 from edge.routing.least_request import least_request
 from edge.routing.load_view import LoadView
 from edge.routing.snapshot import Route, Snapshot
@@ -193,7 +193,7 @@ def _hashed(key: bytes, open_: Choices) -> Candidate:
 
 
 def _refusal(route: Route, asked: RouteQuery, policy: SelectionPolicy) -> Reason:
-    """Return the reason of the first gate that left no candidate."""
+    """Return the reason of the first filter that left no candidate."""
     if not route.candidates:
         return route.if_empty
     allowed = resident(route.candidates, policy.sites)

@@ -16,9 +16,9 @@ _MIN_SAMPLE_TOKENS: Final = 1000
 # A server that was found slow gets few long prompts, which could show that it no longer is.
 _SPEED_VALID_S: Final = 60.0
 # Without reports, a prefill that takes less than this share of the usual time was probably a hit.
-_DOUBTFUL_SHARE: Final = 0.5
-_DOUBTFUL_STEP: Final = 0.97
-_FIRST_DOUBTFUL_STEP: Final = 0.8  # while the usual time is only a guess
+_LIKELY_HIT_SHARE: Final = 0.5
+_SPEED_UP_STEP: Final = 0.97
+_FIRST_SPEED_UP_STEP: Final = 0.8  # while the usual time is only a guess
 # A hit on this share of a prompt, beyond what this worker had sent, shows that others send there too.
 _FOREIGN_HIT_SHARE: Final = 0.25
 _FOREIGN_HIT_VALID_S: Final = 3600.0
@@ -118,7 +118,7 @@ class ServerProfile:
         """Return whether *tokens* that this worker never sent there must have been cached."""
         if tokens < _MIN_SAMPLE_TOKENS or not self._was_measured():
             return False
-        return 0 < took_s < tokens * self.token_s * _DOUBTFUL_SHARE
+        return 0 < took_s < tokens * self.token_s * _LIKELY_HIT_SHARE
 
     def _was_measured(self) -> bool:
         return self._measured_at > -math.inf
@@ -137,9 +137,9 @@ class ServerProfile:
         if tokens < _MIN_SAMPLE_TOKENS or took_s <= 0:
             return
         sample = took_s / tokens
-        if not self.reports_cache and sample < self.token_s * _DOUBTFUL_SHARE:
+        if not self.reports_cache and sample < self.token_s * _LIKELY_HIT_SHARE:
             # Probably a hit on what another edge sent. If the server has become faster, more will follow.
-            self.token_s *= _DOUBTFUL_STEP if self._was_measured() else _FIRST_DOUBTFUL_STEP
+            self.token_s *= _SPEED_UP_STEP if self._was_measured() else _FIRST_SPEED_UP_STEP
             return
         share = _NEW_SAMPLE_SHARE if self.has_recent_speed(now) else 1.0
         self.token_s += share * (sample - self.token_s)

@@ -15,7 +15,7 @@ from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass
 
 from edge.routing.decision import Reason
-from edge.routing.gates import Candidates, Choices, choices
+from edge.routing.eligibility import Candidates, Choices, choices
 from grid.contract.overlay import FULL_PERCENT, TIER_ORDER, Candidate, Overlay
 
 Capability = tuple[str, str]

@@ -57,7 +57,7 @@ class HealthReport:
         healthy = sum(each.healthy for each in cluster.endpoints)
         _log_endpoint(cluster, endpoint, healthy)
         if not endpoint.healthy:
-            self._connector.doubt(endpoint)
+            self._connector.check_connections(endpoint)
         if healthy:
             self._board.restore(cluster.name, "passed a health check")
         elif not cluster.panicking:

@@ -62,7 +62,7 @@ class Server:
     process: ProcessContext
     config: RuntimeConfig | None = None
     draining: bool = False
-    gate: OverloadState = field(default_factory=OverloadState)
+    overload_state: OverloadState = field(default_factory=OverloadState)
     open: dict[str, ActiveListener] = field(default_factory=dict)
     inherited: dict[str, socket.socket] = field(default_factory=dict)
     _checks: dict[str, asyncio.Task[None]] = field(default_factory=dict)
@@ -175,7 +175,7 @@ class Server:
     @property
     def overload_reason(self) -> str | None:
         """The resource limit that is shedding new requests, or None."""
-        return self.gate.overload_reason
+        return self.overload_state.overload_reason
 
     def connections(self) -> dict[str, int]:
         """Return the number of open connections per listener."""
@@ -207,7 +207,7 @@ class Server:
         host, port = split_address(model.address)
         process = self.process
         service = ChainService(
-            config.chains[model.name], self.engine.now, self.gate, process.metrics, model.name
+            config.chains[model.name], self.engine.now, self.overload_state, process.metrics, model.name
         )
         tls = config.tls.get(model.name)
         if tls is not None:
@@ -314,9 +314,9 @@ class Server:
                 overload_reason = overload.exceeded_limit(load, limits)
                 if overload_reason == "file_descriptors":
                     self._close_idle(load.descriptors - (limits.descriptors or 0))
-                if overload_reason != self.gate.overload_reason:
+                if overload_reason != self.overload_state.overload_reason:
                     log.warning("overload", extra={"state": overload_reason or "over"})
-                self.gate.overload_reason = overload_reason
+                self.overload_state.overload_reason = overload_reason
             if self.process.now() - self._trust_checked_at >= _TRUST_CHECK_S:
                 self.retire_untrusted(self.process.wall())
             await asyncio.sleep(_MEASURE_S)

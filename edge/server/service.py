@@ -38,7 +38,7 @@ class OverloadedExchange(Exchange):
 class ChainService:
     chain: Chain
     now: Callable[[], float]
-    gate: OverloadState
+    overload_state: OverloadState
     metrics: EdgeMetrics
     listener: str
     active: Cell = field(init=False)
@@ -48,8 +48,8 @@ class ChainService:
 
     def open(self, request: Request, peer: Peer) -> Handler:
         self.active.value += 1
-        if self.gate.overload_reason is not None:
-            self.metrics.overload.add(self.gate.overload_reason)
+        if self.overload_state.overload_reason is not None:
+            self.metrics.overload.add(self.overload_state.overload_reason)
             return OverloadedExchange(self.chain, request, peer, self.now)
         return Exchange(self.chain, request, peer, self.now)
 

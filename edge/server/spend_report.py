@@ -5,10 +5,10 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator, Sequence
 
-from edge.filters.usage.books import Statement
-from edge.filters.usage.caps import heirs
 from edge.filters.usage.journal import Journal
-from edge.filters.usage.tariffs import UNPRICED, Payee, Tariff
+from edge.money.books import Statement
+from edge.money.caps import heirs
+from edge.money.tariffs import UNPRICED, Payee, Tariff
 from edge.telemetry.metrics import EdgeMetrics
 
 log = logging.getLogger("edge.usage")

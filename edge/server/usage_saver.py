@@ -10,14 +10,14 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from edge.filters.usage.books import commit
 from edge.filters.usage.filter import Usage
 from edge.filters.usage.journal import Journal
-from edge.filters.usage.presence import Presence
+from edge.money.books import commit
+from edge.money.presence import Presence
+from edge.money.usage_file import UsageFileError, read_totals
 from edge.server.runtime_config import RuntimeConfig
 from edge.server.spend_report import SpendReporter
 from edge.telemetry.metrics import EdgeMetrics
-from edge.telemetry.usage_file import UsageFileError, read_totals
 from edge.telemetry.usage_ledger import UsageLedger
 
 log = logging.getLogger("edge.usage")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from edge.money.usage_file import Account, Amounts
 from edge.telemetry.token_usage import UsageReader
-from edge.telemetry.usage_file import Account, Amounts
 
 OTHER: Final = "*"
 MAX_ROWS: Final = 100_000

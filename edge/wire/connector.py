@@ -62,11 +62,11 @@ class Connector:
         for dial in self._dials:
             dial.cancel()
 
-    def doubt(self, endpoint: Endpoint) -> None:
+    def check_connections(self, endpoint: Endpoint) -> None:
         """Find out soon whether the connections to an unhealthy endpoint are still alive."""
         for upstream in self.upstreams:
             if upstream.endpoint is endpoint and upstream.transport is not None:
-                notice_vanished_peer(upstream.transport, is_doubted=True)
+                notice_vanished_peer(upstream.transport, is_urgent=True)
 
     def dial(self, cluster: Cluster, endpoint: Endpoint, callbacks: ConnectCallbacks) -> asyncio.Task[None]:
         """Start connecting. *callbacks* receives the outcome unless the task is cancelled."""

@@ -17,7 +17,7 @@ from edge.wire.handler import Peer
 _MAX_BACKLOG: Final = 4096
 # Seconds of silence before the first keep-alive packet, seconds between them, and how many may go unanswered.
 _KEEPALIVE: Final = (("TCP_KEEPIDLE", 10), ("TCP_KEEPINTVL", 5), ("TCP_KEEPCNT", 4))
-_DOUBTED: Final = (("TCP_KEEPIDLE", 1), ("TCP_KEEPINTVL", 1), ("TCP_USER_TIMEOUT", 5000))
+_URGENT_KEEPALIVE: Final = (("TCP_KEEPIDLE", 1), ("TCP_KEEPINTVL", 1), ("TCP_USER_TIMEOUT", 5000))
 
 
 class BufferedConnection(Protocol):
@@ -66,17 +66,17 @@ def reset_on_close(transport: asyncio.Transport) -> None:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
 
-def notice_vanished_peer(transport: asyncio.Transport, *, is_doubted: bool = False) -> None:
+def notice_vanished_peer(transport: asyncio.Transport, *, is_urgent: bool = False) -> None:
     """Have the kernel end the connection if its host stops acknowledging, as after a loss of power.
 
-    That takes 30 s, or 5 s if *is_doubted*. A server that is only slow still acknowledges.
+    That takes 30 s, or 5 s if *is_urgent*. A server that is only slow still acknowledges.
     """
     with suppress(OSError):
         sock = transport.get_extra_info("socket")
         if sock is None:
             return
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        for name, value in _DOUBTED if is_doubted else _KEEPALIVE:
+        for name, value in _URGENT_KEEPALIVE if is_urgent else _KEEPALIVE:
             if hasattr(socket, name):
                 sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 

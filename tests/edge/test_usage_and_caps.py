@@ -10,13 +10,13 @@ import pytest
 
 from edge.config.problems import ConfigRejected
 from edge.config.spending import Spending
-from edge.filters.usage.books import Batch, commit
-from edge.filters.usage.caps import Claim, Verdict
-from edge.filters.usage.presence import Presence
-from edge.filters.usage.tariffs import Payee, Tariff
 from edge.key_store import create_key, list_keys, revoke_keys
 from edge.main import main
-from edge.telemetry.usage_file import Account, Amounts, add_usage, read_totals
+from edge.money.books import Batch, commit
+from edge.money.caps import Claim, Verdict
+from edge.money.presence import Presence
+from edge.money.tariffs import Payee, Tariff
+from edge.money.usage_file import Account, Amounts, add_usage, read_totals
 from tests.kit.backends import backend
 from tests.kit.edges import built, write
 from tests.kit.model_servers import ModelServer

@@ -8,7 +8,7 @@ import anthropic
 import openai
 import pytest
 
-from edge.telemetry.usage_file import read_totals
+from edge.money.usage_file import read_totals
 from tests.kit.backends import backend
 from tests.kit.edges import write
 from tests.kit.ports import free_port

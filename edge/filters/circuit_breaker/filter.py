@@ -15,8 +15,8 @@ from edge.chain import Exchange, Reply, Response, Traits, refuse
 from edge.filters.circuit_breaker.options import Options
 from edge.filters.circuit_breaker.state import BreakerSettings, BreakerState, admit, forget_probe, record
 from edge.filters.context import FilterConfigError, FilterContext
-from edge.filters.failure_policy import BY_CAUSE, final_sign
-from edge.routing.health import Sign
+from edge.filters.failure_policy import BY_CAUSE, final_result
+from edge.routing.health import Result
 from edge.wire.faults import Cause
 from edge.wire.sse import is_event_stream
 from grid.telemetry.metrics import Counter
@@ -24,7 +24,7 @@ from grid.telemetry.metrics import Counter
 log = logging.getLogger("edge.circuit_breaker")
 
 _STATE: Final = ((b"x-circuit-state", b"open"),)
-_FAILURES: Final = (Sign.ERROR, Sign.SILENCE, Sign.UNAVAILABLE, Sign.NOT_READY)
+_FAILURES: Final = (Result.ERROR, Result.SILENCE, Result.UNAVAILABLE, Result.NOT_READY)
 _IDLE_WINDOWS: Final = 3  # recovery windows without a request, after which an open circuit is out of date
 
 
@@ -195,7 +195,7 @@ def _outcome(exchange: Exchange, attempt: int) -> str | None:
         return BY_CAUSE[exchange.fault.cause].breaker
     if exchange.refusal is not None or exchange.status is None or exchange.was_shed:
         return None
-    sign = final_sign(exchange)
-    if sign is Sign.ABANDONED or (sign is Sign.SHED and exchange.status != 429):
+    result = final_result(exchange)
+    if result is Result.ABANDONED or (result is Result.SHED and exchange.status != 429):
         return None
-    return "tenant" if sign in _FAILURES else "ok"
+    return "tenant" if result in _FAILURES else "ok"

@@ -63,7 +63,7 @@ class BalancedFailover(RequestFailover):
         self._balancing = balancing
         self.arrived_at = self._began_at
         self.deadline = self._began_at + balancing.timeout_s
-        self.lane: Hashable = None
+        self.candidate_set: Hashable = None
         self._demand = Demand(len(exchange.request.body))
         self._refused: tuple[str, ...] = ()
         self._reason: Reason | None = None
@@ -123,7 +123,7 @@ class BalancedFailover(RequestFailover):
             self._error = error
             return True
         if self._reason is _FULL:
-            self._join_lane(now)
+            self._update_candidate_set(now)
         return self._reason is not _FULL
 
     def leave(self, now: float, *, claimed: bool) -> None:
@@ -188,7 +188,7 @@ class BalancedFailover(RequestFailover):
         routing, exchange, scheduler = self._routing, self._exchange, self._balancing.scheduler
         self._target = exchange.cluster = exchange.candidate = exchange.upstream = None
         exchange.is_external = exchange.is_unjudged = False
-        line = Line(exchange.tenant or "", self._model, self._join_lane(now))
+        line = Line(exchange.tenant or "", self._model, self._update_candidate_set(now))
         if self._queued_s >= 0:
             scheduler.queue.put(line, self)
         elif scheduler.queue.admit(line, self, self._balancing.max_queued, now):
@@ -200,11 +200,11 @@ class BalancedFailover(RequestFailover):
         exchange.decision = Reason.QUEUED
         return Reason.QUEUED
 
-    def _join_lane(self, now: float) -> str:
-        """Set `lane` by the current snapshot, and return the stable ID that the session is bound to."""
+    def _update_candidate_set(self, now: float) -> str:
+        """Set `candidate_set` by the snapshot, and return the stable ID that the session is bound to."""
         query = self._query()
         bound = self._bound_to(query.kind, now)
-        self.lane = (id(self._snapshot), query.kind, self._model, bound, tuple(query.tried))
+        self.candidate_set = (id(self._snapshot), query.kind, self._model, bound, tuple(query.tried))
         return bound
 
     def _shed(self) -> Reason:

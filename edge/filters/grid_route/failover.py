@@ -23,7 +23,7 @@ from edge.filters.model_field import replace_model
 from edge.routing.attempts import AttemptBudget
 from edge.routing.bindings import BindingOutcome
 from edge.routing.decision import Reason
-from edge.routing.health import Sign
+from edge.routing.health import Result
 from edge.routing.placement import Session
 from edge.routing.select import RouteQuery
 from edge.routing.snapshot import Snapshot
@@ -146,7 +146,7 @@ class RequestFailover:
             self._circuit_open += (failed.stable_id,)
         elif fault.cause is Cause.DECLINED or fault.cause is Cause.FULL or fault.is_limited:
             self._declined += (failed.stable_id,)
-        elif policy.sign is Sign.UNREACHABLE:
+        elif policy.result is Result.UNREACHABLE:
             self._unreached += (failed.stable_id,)
         before = self._attempts or AttemptBudget(
             max_attempts=routing.max_attempts, until=self._began_at + routing.within_s

@@ -6,12 +6,12 @@ from collections.abc import Callable
 from typing import Final
 
 from edge.chain import Chain, Exchange, Reply
-from edge.filters.failure_policy import BY_CAUSE, final_sign, parse_retry_after
+from edge.filters.failure_policy import BY_CAUSE, final_result, parse_retry_after
 from edge.filters.grid_route.probe_request import ProbeTarget, api_of
 from edge.filters.grid_route.prober import Prober
 from edge.routing.avoidance import is_own
-from edge.routing.error_text import error_event, event_sign, status_sign
-from edge.routing.health import Evidence, Sign, State
+from edge.routing.error_text import error_event, event_result, status_result
+from edge.routing.health import Evidence, Result, State
 from edge.routing.health_board import HealthBoard
 from edge.routing.load import Load
 from edge.routing.overlay_store import OverlayStore, OverlayView
@@ -21,7 +21,7 @@ from edge.wire.own_request import Outbound
 from edge.wire.sse import is_event_stream
 from grid.contract.names import INFERENCE_MODEL
 
-_SUCCESS: Final = Sign.SUCCESS  # on Python 3.11 an Enum member lookup costs as much as a call
+_SUCCESS: Final = Result.SUCCESS  # on Python 3.11 an Enum member lookup costs as much as a call
 
 
 class ProbeMemory:
@@ -62,12 +62,12 @@ class Judge:
         self._wall = wall
 
     def on_unsent(self, exchange: Exchange, fault: RemoteFault) -> None:
-        sign = BY_CAUSE[fault.cause].sign
+        result = BY_CAUSE[fault.cause].result
         if fault.is_limited:
-            sign = Sign.SHED
+            result = Result.SHED
         elif self.awaits_proof(exchange, fault):
-            sign = Sign.CIRCUIT_OPEN
-        self._record(exchange, sign, fault.cause.value)
+            result = Result.CIRCUIT_OPEN
+        self._record(exchange, result, fault.cause.value)
 
     def awaits_proof(self, exchange: Exchange, fault: RemoteFault) -> bool:
         """Return whether *fault* is an open circuit that a probe or another tenant may yet refute."""
@@ -87,7 +87,7 @@ class Judge:
         if self.board.troubled:
             self.board.restore(exchange.cluster or "", "answered")
         if reply.status >= 300:
-            self._record_refusal(exchange, reply, status_sign(reply.status, exchange.excerpt))
+            self._record_refusal(exchange, reply, status_result(reply.status, exchange.excerpt))
         elif self.board.troubled and not is_event_stream(reply.get(b"content-type")):
             self._note_progress(exchange, is_complete=False)
 
@@ -105,36 +105,36 @@ class Judge:
             self._memory.streams.pop(exchange, None)
         if not exchange.is_unjudged:
             return
-        sign = final_sign(exchange)
-        if sign is _SUCCESS:
+        result = final_result(exchange)
+        if result is _SUCCESS:
             self._note_progress(exchange, is_complete=True)
         elif exchange.fault is not None:
-            self._record(exchange, sign, exchange.fault.cause.value)
+            self._record(exchange, result, exchange.fault.cause.value)
         else:
-            self._record(exchange, sign, "error event")
+            self._record(exchange, result, "error event")
 
     def did_no_work(self, exchange: Exchange, reply: Reply) -> bool:
         """Return whether the response proves that the server did not start on the request, and judge it."""
         if reply.status >= 300:
-            sign = status_sign(reply.status, exchange.excerpt)
+            result = status_result(reply.status, exchange.excerpt)
         else:
             first = exchange.excerpt.lstrip()
-            sign = event_sign(first) if first and error_event(first) == first else None
-        if sign not in (Sign.SHED, Sign.NOT_READY, Sign.NO_CREDIT):
+            result = event_result(first) if first and error_event(first) == first else None
+        if result not in (Result.SHED, Result.NOT_READY, Result.NO_CREDIT):
             return False
-        self._record_refusal(exchange, reply, sign)
+        self._record_refusal(exchange, reply, result)
         return True
 
-    def _record_refusal(self, exchange: Exchange, reply: Reply, sign: Sign | None) -> None:
+    def _record_refusal(self, exchange: Exchange, reply: Reply, result: Result | None) -> None:
         if reply.status == 404:
             # A probe can tell a wrong URL from a client's wrong ID. An MCP server's 404 is about a session.
-            sign = Sign.ERROR if self._probe_path(exchange) else sign
-            sign = sign if exchange.mcp is None else None
-        elif reply.status == 403 and sign is None and self._probe_path(exchange):
-            sign = Sign.ERROR  # a probe can tell a refused prompt from a server that refuses everything
+            result = Result.ERROR if self._probe_path(exchange) else result
+            result = result if exchange.mcp is None else None
+        elif reply.status == 403 and result is None and self._probe_path(exchange):
+            result = Result.ERROR  # a probe can tell a refused prompt from a server that refuses everything
         retry_after_s = parse_retry_after(reply.get(b"retry-after") or b"", self._wall())
         cause = f"status {reply.status}" if reply.status >= 300 else "error event"
-        self._record(exchange, sign, cause, retry_after_s or 0.0)
+        self._record(exchange, result, cause, retry_after_s or 0.0)
 
     def _note_progress(self, exchange: Exchange, *, is_complete: bool) -> None:
         key = exchange.candidate
@@ -148,21 +148,23 @@ class Judge:
         if is_complete:
             server.good_path = exchange.probe_path
 
-    def _record(self, exchange: Exchange, sign: Sign | None, cause: str, retry_after_s: float = 0.0) -> None:
+    def _record(
+        self, exchange: Exchange, result: Result | None, cause: str, retry_after_s: float = 0.0
+    ) -> None:
         cluster, key = exchange.cluster, exchange.candidate
         is_unjudged, exchange.is_unjudged = exchange.is_unjudged, False
-        if sign is None or not is_unjudged or cluster is None or key is None:
+        if result is None or not is_unjudged or cluster is None or key is None:
             return
         model, path = exchange.model or "", self._probe_path(exchange)
-        if sign is Sign.UNREACHABLE:
+        if result is Result.UNREACHABLE:
             key, model, path = cluster, "", b""
         self.board.note_tenant(exchange.tenant)
         evidence = Evidence(
-            sign,
+            result,
             cause,
             exchange.sent_at,
             exchange.tenant,
-            has_company=sign is Sign.UNAVAILABLE and self._has_company(exchange),
+            has_other_requests=result is Result.UNAVAILABLE and self._has_other_requests(exchange),
             can_probe=bool(path),
             retry_after_s=retry_after_s,
             is_only_tenant=len(self.board.tenants) == 1,
@@ -170,16 +172,16 @@ class Judge:
         server = self.board.server(key, cluster, model)
         server.observe(evidence, self._now())
         server.listed_at = self._overlays.listed_at.get(key, 0.0)
-        exchange.was_shed = sign is Sign.UNAVAILABLE and server.state is State.BUSY
+        exchange.was_shed = result is Result.UNAVAILABLE and server.state is State.BUSY
         self.board.publish(key, server)
         chain = exchange.configuration
         if path and isinstance(chain, Chain):
             self._probe(key, ProbeTarget(chain, key, cluster, model, path))
 
-    def _has_company(self, exchange: Exchange) -> bool:
+    def _has_other_requests(self, exchange: Exchange) -> bool:
         """Return whether other requests are known to be open at the attempt's server."""
         if exchange.active_attempt is not None:
-            return exchange.active_attempt.has_company()
+            return exchange.active_attempt.has_other_requests()
         return exchange.candidate in self._memory.streams.values()
 
     def _probe_path(self, exchange: Exchange) -> bytes:

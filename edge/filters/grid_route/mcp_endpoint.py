@@ -19,7 +19,7 @@ from edge.filters.grid_route.state import RoutingState
 from edge.filters.grid_route.targets import CANDIDATE, GRID, REQUEST_ID, REVISION
 from edge.routing.coverage import routable
 from edge.routing.decision import Reason
-from edge.routing.gates import open_to_existing, resident
+from edge.routing.eligibility import open_to_existing, resident
 from edge.routing.mcp_message import KNOWN_VERSIONS
 from edge.routing.mcp_response import Json
 from edge.routing.placement import Session

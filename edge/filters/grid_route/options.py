@@ -286,16 +286,18 @@ class Options(StrictModel):
     route_classes: dict[Text, RouteClassOptions] = Field(default_factory=dict)
 
     def restrictions(self) -> Restrictions | None:
-        """Build the tenants' gates and the logical models; None if neither is configured."""
+        """Build the tenants' restrictions and the logical models; None if neither is configured."""
         shared = cache(RouteClass)
 
-        def gates(tenant: str) -> RouteClass:
+        def route_class(tenant: str) -> RouteClass:
             regions = _as_set(self.tenant_regions.get(tenant, self.default_regions))
             egress = self.tenant_external_egress.get(tenant, self.default_external_egress)
             return shared(regions, external_egress=egress == "allow")
 
-        tenants = {tenant: gates(tenant) for tenant in (*self.tenant_regions, *self.tenant_external_egress)}
-        default = None if gates("") == RouteClass() else gates("")
+        tenants = {
+            tenant: route_class(tenant) for tenant in (*self.tenant_regions, *self.tenant_external_egress)
+        }
+        default = None if route_class("") == RouteClass() else route_class("")
         if not tenants and default is None and not self.logical_models:
             return None
         classes = {name: given.route_class for name, given in self.route_classes.items()}

@@ -11,8 +11,8 @@ from typing import Final
 from edge.chain import Chain
 from edge.filters.failure_policy import BY_CAUSE
 from edge.filters.grid_route.probe_request import ProbeTarget, build_probe
-from edge.routing.error_text import error_event, event_sign, status_sign
-from edge.routing.health import BRIEFLY_S, Evidence, ServerHealth, Sign, State
+from edge.routing.error_text import error_event, event_result, status_result
+from edge.routing.health import BRIEFLY_S, Evidence, Result, ServerHealth, State
 from edge.routing.health_board import HealthBoard
 from edge.routing.load import Load
 from edge.wire.faults import Cause
@@ -86,7 +86,7 @@ class Prober:
         if chain is None or self.target.find() is None:
             self._conclude(None, "reconfigured")
             return
-        patience_s = _PATIENCE_AFTER_ABANDONED_S if server.suspicion is Sign.ABANDONED else _PATIENCE_S
+        patience_s = _PATIENCE_AFTER_ABANDONED_S if server.suspicion is Result.ABANDONED else _PATIENCE_S
         self._sent_at = self._now()
         self._count += 1
         if server.state is State.FAILING:
@@ -127,24 +127,24 @@ class Prober:
         elif isinstance(outcome, Cause):
             self._on_fault(outcome)
         elif outcome in _NO_SUCH_PATH or first_failure is not None:
-            failure = first_failure or self._failure(Sign.ERROR, f"status {outcome}")
+            failure = first_failure or self._failure(Result.ERROR, f"status {outcome}")
             if other_paths:
                 self._send(other_paths, failure)
             else:
                 self._conclude(failure)
         elif outcome == _FORBIDDEN:
-            self._conclude(self._failure(Sign.NOT_READY, f"status {outcome}"))
+            self._conclude(self._failure(Result.NOT_READY, f"status {outcome}"))
         else:
-            sign = event_sign(event) if event else status_sign(outcome, body)
+            result = event_result(event) if event else status_result(outcome, body)
             cause = "error event" if event else f"status {outcome}"
-            self._conclude(None if sign is None else self._failure(sign, cause))
+            self._conclude(None if result is None else self._failure(result, cause))
 
     def _on_fault(self, cause: Cause) -> None:
-        sign = BY_CAUSE[cause].sign
-        if sign is Sign.SILENCE:
+        result = BY_CAUSE[cause].result
+        if result is Result.SILENCE:
             self._conclude_silence()
-        elif sign is Sign.ERROR or (sign is Sign.UNREACHABLE and self._server.is_cut_off):
-            self._conclude(self._failure(sign, cause.value))
+        elif result is Result.ERROR or (result is Result.UNREACHABLE and self._server.is_cut_off):
+            self._conclude(self._failure(result, cause.value))
         else:  # a client's request finds out without harm whether the server can be reached
             self._conclude(None, "could not be probed")
 
@@ -159,12 +159,12 @@ class Prober:
         if self._may_be_working(server) or server.progress_at > self._sent_at:
             self._conclude(None)
         else:
-            self._conclude(self._failure(Sign.SILENCE, "no answer"))
+            self._conclude(self._failure(Result.SILENCE, "no answer"))
 
     def _may_be_working(self, server: ServerHealth) -> bool:
         if server.state is State.FAILING:
             return False
-        has_timed_out = server.suspicion is Sign.SILENCE  # a silent stream would have timed out as well
+        has_timed_out = server.suspicion is Result.SILENCE  # a silent stream would have timed out as well
         if self.load is None:  # older requests are not tracked, so only a timeout rules them out
             return self._key in self._streams or not has_timed_out
         backend = self.load.backend(self._key if self.target.is_behind_gateway() else server.cluster)
@@ -172,8 +172,8 @@ class Prober:
             return backend.is_streaming(self._key)
         return self.load.has_work_from_before(backend, self._sent_at)
 
-    def _failure(self, sign: Sign, cause: str) -> Evidence:
-        return Evidence(sign, f"{cause} to a probe", self._sent_at)
+    def _failure(self, result: Result, cause: str) -> Evidence:
+        return Evidence(result, f"{cause} to a probe", self._sent_at)
 
     def _conclude(self, failure: Evidence | None, cause: str = "passed a probe") -> None:
         self._count += 1
@@ -190,6 +190,6 @@ class Prober:
         if failure is None:
             server.clear(cause)
         else:
-            server.convict(failure, self._now())
+            server.probe_failed(failure, self._now())
         self._board.publish(self._key, server)
         self.wake()

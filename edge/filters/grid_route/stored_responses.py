@@ -18,7 +18,7 @@ from edge.filters.grid_route.state import RoutingState
 from edge.filters.grid_route.stored_items import NamedItems, NotFound, resolve_items
 from edge.filters.json_object import encoded, read_members, read_value
 from edge.routing.decision import Reason
-from edge.routing.gates import open_to_existing, resident
+from edge.routing.eligibility import open_to_existing, resident
 from edge.routing.placement import Session
 from edge.routing.response_ids import PREFIX, ResponseIdCodec, StoredResponse, match_path, provider_tag
 from edge.routing.snapshot import Snapshot

@@ -19,10 +19,10 @@ from edge.filters.metering.fields import with_usage
 from edge.filters.metering.meter import TokenMeter
 from edge.filters.metering.usage_event import UsageEventRemover
 from edge.filters.quota.options import Limits, Options
-from edge.filters.quota.spend import SpendCounter
 from edge.filters.quota.state import UNLIMITED, Allowance, Usage, WindowCounts
 from edge.filters.quota.sync import QuotaSync, probe
 from edge.filters.quota.worker_counts import WorkerCounts
+from edge.money.tenant_spend import SpendCounter
 from edge.telemetry.metrics import EdgeMetrics
 from edge.telemetry.model_calls import is_free, runs_model
 from edge.telemetry.token_usage import Tokens

@@ -20,13 +20,13 @@ from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.metering.fields import with_usage
 from edge.filters.metering.meter import TokenMeter
 from edge.filters.metering.usage_event import UsageEventRemover
-from edge.filters.usage.caps import Claim, Verdict
 from edge.filters.usage.journal import Journal, day_of, first_of_month
-from edge.filters.usage.options import Options
-from edge.filters.usage.tariffs import ANY_EXTERNAL, UNPRICED, Tariff, read_tariffs
+from edge.filters.usage.options import Options, read_tariffs
+from edge.money.caps import Claim, Verdict
+from edge.money.tariffs import ANY_EXTERNAL, UNPRICED, Tariff
+from edge.money.usage_file import Account, Amounts, UsageFileError, is_writable, read_spent
 from edge.routing.decision import Reason
 from edge.telemetry.model_calls import runs_model
-from edge.telemetry.usage_file import Account, Amounts, UsageFileError, is_writable, read_spent
 from edge.wire.errors import SPENDING_RETRY_S
 from edge.wire.faults import Cause
 

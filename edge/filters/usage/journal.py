@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from edge.chain import Exchange
-from edge.filters.usage.books import Batch, Statement
-from edge.filters.usage.caps import Claim, Costs, Spend, Verdict
-from edge.filters.usage.tariffs import Payee, Tariff
-from edge.telemetry.usage_file import Account, Amounts
+from edge.money.books import Batch, Statement
+from edge.money.caps import Claim, Costs, Spend, Verdict
+from edge.money.tariffs import Payee, Tariff
+from edge.money.usage_file import Account, Amounts
 
 _MAX_UNSAVED_ROWS: Final = 100_000
 _OTHER: Final = "*"

@@ -9,6 +9,7 @@ from pydantic import Field
 from edge.config.expand import FilePath
 from edge.config.spending import Spending
 from edge.config.strict import StrictModel, rule
+from edge.money.tariffs import ANY_EXTERNAL, Payee, Tariff
 
 Text = Annotated[str, Field(min_length=1, max_length=256)]
 
@@ -62,3 +63,16 @@ class Options(StrictModel):
     def _check_repeats(self) -> None:
         if len({(each.cluster, each.model) for each in self.upstreams}) < len(self.upstreams):
             raise ValueError("upstreams lists a model twice for one cluster")
+
+
+def read_tariffs(options: Options) -> dict[tuple[str, str], Tariff]:
+    """Return the tariffs by cluster and model."""
+    tariffs = []
+    for model, spending in options.paid.items():
+        payee = Payee(model, ANY_EXTERNAL)
+        limit = options.output_limits.get(model)
+        tariffs.append(Tariff(ANY_EXTERNAL, payee, spending, spending.price, limit))
+    for each in options.upstreams:
+        payee = Payee(each.model, each.billed_as or f"{each.cluster} {each.model}")
+        tariffs.append(Tariff(each.cluster, payee, each.spending, each.spending.price, each.output_limit))
+    return {(tariff.cluster, tariff.payee.model): tariff for tariff in tariffs}

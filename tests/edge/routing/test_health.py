@@ -2,46 +2,46 @@
 
 import pytest
 
-from edge.routing.error_text import error_event, event_sign, status_sign
-from edge.routing.health import BRIEFLY_S, Evidence, ServerHealth, Sign, State
+from edge.routing.error_text import error_event, event_result, status_result
+from edge.routing.health import BRIEFLY_S, Evidence, Result, ServerHealth, State
 from edge.routing.health_board import HealthBoard
 
 
-def seen(sign, **more):
-    return Evidence(sign, sign.value, **{"sent_at": 0.0, "tenant": "acme", **more})
+def seen(result, **more):
+    return Evidence(result, result.value, **{"sent_at": 0.0, "tenant": "acme", **more})
 
 
 KEYLESS = {"tenant": None, "is_only_tenant": True}
-ERROR = seen(Sign.ERROR)
-PROBED_ERROR = seen(Sign.ERROR, can_probe=True)
+ERROR = seen(Result.ERROR)
+PROBED_ERROR = seen(Result.ERROR, can_probe=True)
 
 
 @pytest.mark.parametrize(
     ("evidence", "state", "is_suspect"),
     [
-        pytest.param([seen(Sign.UNREACHABLE)], State.DOWN, False, id="no connection"),
-        pytest.param([seen(Sign.SHED)], State.BUSY, False, id="queue full"),
-        pytest.param([seen(Sign.UNAVAILABLE, has_company=True)], State.BUSY, False, id="503 beside running work"),
-        pytest.param([seen(Sign.SUCCESS), seen(Sign.UNAVAILABLE)], State.BUSY, False, id="503 beside a success"),
-        pytest.param([seen(Sign.UNAVAILABLE)] * 50, State.SERVING, False, id="one tenant's 503 from an idle server"),
-        pytest.param([seen(Sign.UNAVAILABLE), seen(Sign.UNAVAILABLE, tenant="other")], State.FAILING, False, id="two tenants' 503"),
-        pytest.param([seen(Sign.UNAUTHORIZED, can_probe=True)], State.SERVING, True, id="a header can cause a 401"),
-        pytest.param([seen(Sign.SILENCE)] * 50, State.SERVING, False, id="one tenant's timeouts, without probes"),
-        pytest.param([seen(Sign.SILENCE), seen(Sign.SILENCE, tenant="other")], State.FAILING, False, id="two tenants' timeouts"),
-        pytest.param([PROBED_ERROR, seen(Sign.CIRCUIT_OPEN, can_probe=True)], State.SERVING, True, id="an error opened a circuit"),
-        pytest.param([seen(Sign.CIRCUIT_OPEN, can_probe=True)], State.SERVING, True, id="an open circuit, and no news"),
-        pytest.param([seen(Sign.SUCCESS), seen(Sign.CIRCUIT_OPEN, can_probe=True)], State.SERVING, False, id="an open circuit beside a success"),
-        pytest.param([seen(Sign.UNAVAILABLE, **KEYLESS)], State.FAILING, False, id="503 from an idle server, without keys"),
-        pytest.param([seen(Sign.SILENCE, **KEYLESS)], State.FAILING, False, id="a timeout, without keys or probes"),
-        pytest.param([seen(Sign.ERROR, **KEYLESS)] * 5, State.FAILING, False, id="errors, without keys or probes"),
-        pytest.param([seen(Sign.SILENCE, can_probe=True)], State.SERVING, True, id="a timeout"),
-        pytest.param([seen(Sign.SUCCESS), seen(Sign.SILENCE)], State.SERVING, False, id="one slow request"),
+        pytest.param([seen(Result.UNREACHABLE)], State.DOWN, False, id="no connection"),
+        pytest.param([seen(Result.SHED)], State.BUSY, False, id="queue full"),
+        pytest.param([seen(Result.UNAVAILABLE, has_other_requests=True)], State.BUSY, False, id="503 beside running work"),
+        pytest.param([seen(Result.SUCCESS), seen(Result.UNAVAILABLE)], State.BUSY, False, id="503 beside a success"),
+        pytest.param([seen(Result.UNAVAILABLE)] * 50, State.SERVING, False, id="one tenant's 503 from an idle server"),
+        pytest.param([seen(Result.UNAVAILABLE), seen(Result.UNAVAILABLE, tenant="other")], State.FAILING, False, id="two tenants' 503"),
+        pytest.param([seen(Result.UNAUTHORIZED, can_probe=True)], State.SERVING, True, id="a header can cause a 401"),
+        pytest.param([seen(Result.SILENCE)] * 50, State.SERVING, False, id="one tenant's timeouts, without probes"),
+        pytest.param([seen(Result.SILENCE), seen(Result.SILENCE, tenant="other")], State.FAILING, False, id="two tenants' timeouts"),
+        pytest.param([PROBED_ERROR, seen(Result.CIRCUIT_OPEN, can_probe=True)], State.SERVING, True, id="an error opened a circuit"),
+        pytest.param([seen(Result.CIRCUIT_OPEN, can_probe=True)], State.SERVING, True, id="an open circuit, and no news"),
+        pytest.param([seen(Result.SUCCESS), seen(Result.CIRCUIT_OPEN, can_probe=True)], State.SERVING, False, id="an open circuit beside a success"),
+        pytest.param([seen(Result.UNAVAILABLE, **KEYLESS)], State.FAILING, False, id="503 from an idle server, without keys"),
+        pytest.param([seen(Result.SILENCE, **KEYLESS)], State.FAILING, False, id="a timeout, without keys or probes"),
+        pytest.param([seen(Result.ERROR, **KEYLESS)] * 5, State.FAILING, False, id="errors, without keys or probes"),
+        pytest.param([seen(Result.SILENCE, can_probe=True)], State.SERVING, True, id="a timeout"),
+        pytest.param([seen(Result.SUCCESS), seen(Result.SILENCE)], State.SERVING, False, id="one slow request"),
         pytest.param([PROBED_ERROR] * 5, State.SERVING, True, id="errors in a row"),
-        pytest.param([*[PROBED_ERROR] * 4, seen(Sign.SUCCESS), PROBED_ERROR], State.SERVING, False, id="a success between"),
-        pytest.param([*[PROBED_ERROR] * 4, seen(Sign.ABANDONED), PROBED_ERROR], State.SERVING, True, id="a hang-up between"),
+        pytest.param([*[PROBED_ERROR] * 4, seen(Result.SUCCESS), PROBED_ERROR], State.SERVING, False, id="a success between"),
+        pytest.param([*[PROBED_ERROR] * 4, seen(Result.ABANDONED), PROBED_ERROR], State.SERVING, True, id="a hang-up between"),
         pytest.param([ERROR] * 50, State.SERVING, False, id="one tenant's errors, without probes"),
-        pytest.param([*[ERROR] * 4, seen(Sign.ERROR, tenant="other")], State.FAILING, False, id="two tenants' errors"),
-        pytest.param([seen(Sign.ABANDONED)] * 50, State.SERVING, False, id="hang-ups, without probes"),
+        pytest.param([*[ERROR] * 4, seen(Result.ERROR, tenant="other")], State.FAILING, False, id="two tenants' errors"),
+        pytest.param([seen(Result.ABANDONED)] * 50, State.SERVING, False, id="hang-ups, without probes"),
     ],
 )  # fmt: skip
 def test_what_the_evidence_amounts_to(evidence, state, is_suspect):
@@ -53,10 +53,10 @@ def test_what_the_evidence_amounts_to(evidence, state, is_suspect):
 
 def test_an_answer_that_was_asked_for_before_the_failure_does_not_undo_it():
     server = ServerHealth("own", "llama")
-    server.observe(seen(Sign.NOT_READY), 5.0)
-    server.observe(seen(Sign.SUCCESS, sent_at=4.0), 6.0)
+    server.observe(seen(Result.NOT_READY), 5.0)
+    server.observe(seen(Result.SUCCESS, sent_at=4.0), 6.0)
     assert server.state is State.FAILING
-    server.observe(seen(Sign.SUCCESS, sent_at=7.0), 8.0)
+    server.observe(seen(Result.SUCCESS, sent_at=7.0), 8.0)
     assert server.state is State.SERVING
 
 
@@ -64,8 +64,8 @@ def test_refusals_and_answers_in_turn_are_one_busy_spell():
     board, changes = HealthBoard(), []
     board.on_change = lambda server, _: changes.append(server.state)
     server = board.server("id", "own", "llama")
-    for tenth, sign in enumerate([Sign.SHED, Sign.SUCCESS] * 50 + [Sign.SUCCESS] * 20):
-        server.observe(seen(sign, sent_at=tenth / 10), tenth / 10)
+    for tenth, result in enumerate([Result.SHED, Result.SUCCESS] * 50 + [Result.SUCCESS] * 20):
+        server.observe(seen(result, sent_at=tenth / 10), tenth / 10)
         board.publish("id", server)
     assert changes == [State.BUSY, State.SERVING]
     assert not board.troubled
@@ -74,7 +74,7 @@ def test_refusals_and_answers_in_turn_are_one_busy_spell():
 def test_one_request_at_a_time_tries_a_server_that_was_down():
     board = HealthBoard()
     server = board.server("own", "own")
-    server.observe(seen(Sign.UNREACHABLE), 0.0)
+    server.observe(seen(Result.UNREACHABLE), 0.0)
     board.publish("own", server)
     assert [board.avoided_as("own", at) for at in (0.0, BRIEFLY_S)] == [State.DOWN, State.SERVING]
     board.start_trial("own", BRIEFLY_S)
@@ -82,34 +82,34 @@ def test_one_request_at_a_time_tries_a_server_that_was_down():
 
 
 @pytest.mark.parametrize(
-    ("status", "text", "sign"),
+    ("status", "text", "result"),
     [
-        (503, b'{"error":{"message":"The request queue is full."}}', Sign.SHED),
-        (503, b'{"error":"server busy, please try again.  maximum pending requests exceeded"}', Sign.SHED),
-        (503, b'{"error":{"code":503,"message":"Loading model"}}', Sign.NOT_READY),
-        (503, b"upstream connect error", Sign.UNAVAILABLE),
-        (529, b"", Sign.SHED),
-        (404, b'{"error":{"message":"The model `llama` does not exist."}}', Sign.ERROR),
+        (503, b'{"error":{"message":"The request queue is full."}}', Result.SHED),
+        (503, b'{"error":"server busy, please try again.  maximum pending requests exceeded"}', Result.SHED),
+        (503, b'{"error":{"code":503,"message":"Loading model"}}', Result.NOT_READY),
+        (503, b"upstream connect error", Result.UNAVAILABLE),
+        (529, b"", Result.SHED),
+        (404, b'{"error":{"message":"The model `llama` does not exist."}}', Result.ERROR),
         (404, b'{"error":{"code":"previous_response_not_found"}}', None),
         (400, b"the queue is full", None),
     ],
 )
-def test_what_an_error_response_says(status, text, sign):
-    assert status_sign(status, text) is sign
+def test_what_an_error_response_says(status, text, result):
+    assert status_result(status, text) is result
 
 
 @pytest.mark.parametrize(
-    ("piece", "sign"),
+    ("piece", "result"),
     [
-        (b'data: {"error": {"message": "dead", "code": 500}}\n\ndata: [DONE]\n\n', Sign.ERROR),
-        (b'data: {"error": {"message": "The request queue is full.", "code": 503}}\n\n', Sign.SHED),
-        (b'event: error\ndata: {"type":"error","error":{"type":"overloaded_error"}}\n\n', Sign.SHED),
-        (b'error: {"code":500,"message":"dead"}\n\n', Sign.ERROR),
+        (b'data: {"error": {"message": "dead", "code": 500}}\n\ndata: [DONE]\n\n', Result.ERROR),
+        (b'data: {"error": {"message": "The request queue is full.", "code": 503}}\n\n', Result.SHED),
+        (b'event: error\ndata: {"type":"error","error":{"type":"overloaded_error"}}\n\n', Result.SHED),
+        (b'error: {"code":500,"message":"dead"}\n\n', Result.ERROR),
         (b'data: {"error": {"message": "too long", "code": 400}}\n\n', None),
     ],
 )
-def test_what_an_error_event_says(piece, sign):
-    assert event_sign(error_event(b'data: {"choices":[]}\n\n' + piece)) is sign
+def test_what_an_error_event_says(piece, result):
+    assert event_result(error_event(b'data: {"choices":[]}\n\n' + piece)) is result
 
 
 def test_generated_text_is_no_error_event():

@@ -14,7 +14,7 @@ class Request:
     line: Line
     arrived_at: float
     deadline: float = 1e9
-    lane: str = ""
+    candidate_set: str = ""
     is_refused: bool = False
 
     def leave(self, now, *, claimed):

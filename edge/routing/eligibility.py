@@ -41,7 +41,7 @@ class Choices:
 
 
 def choices(candidates: Candidates, *, tiered: bool, grouped: bool = True) -> Choices:
-    """Apply the snapshot-only gates. Without tiers, only the top-ranked candidate gets new work.
+    """Apply the snapshot-only filters. Without tiers, only the top-ranked candidate gets new work.
 
     grouped: also compute the groups, which only least-request reads.
     """

@@ -11,10 +11,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from edge.filters.usage.caps import Claim, Costs, Reservation, Spend, Verdict, decide, settled, spend_by_payee
-from edge.filters.usage.presence import Presence
-from edge.filters.usage.tariffs import ANY_EXTERNAL, Payee
-from edge.telemetry.usage_file import (
+from edge.money.caps import Claim, Costs, Reservation, Spend, Verdict, decide, settled, spend_by_payee
+from edge.money.presence import Presence
+from edge.money.tariffs import ANY_EXTERNAL, Payee
+from edge.money.usage_file import (
     ROUNDING_USD,
     Account,
     Amounts,

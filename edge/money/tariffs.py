@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from edge.config.spending import Price, Spending
-from edge.filters.usage.options import Options
 
 ANY_EXTERNAL: Final = ""
 """In place of a cluster or `billed_as`: a model's external candidates together."""
@@ -30,16 +29,3 @@ class Tariff:
     spending: Spending
     price: Price
     output_limit: int | None
-
-
-def read_tariffs(options: Options) -> dict[tuple[str, str], Tariff]:
-    """Return the tariffs by cluster and model."""
-    tariffs = []
-    for model, spending in options.paid.items():
-        payee = Payee(model, ANY_EXTERNAL)
-        limit = options.output_limits.get(model)
-        tariffs.append(Tariff(ANY_EXTERNAL, payee, spending, spending.price, limit))
-    for each in options.upstreams:
-        payee = Payee(each.model, each.billed_as or f"{each.cluster} {each.model}")
-        tariffs.append(Tariff(each.cluster, payee, each.spending, each.spending.price, each.output_limit))
-    return {(tariff.cluster, tariff.payee.model): tariff for tariff in tariffs}

@@ -13,8 +13,8 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from edge.config.spending import Spending
-from edge.filters.usage.tariffs import UNPRICED, Payee, Tariff
-from edge.telemetry.usage_file import ROUNDING_USD, Account
+from edge.money.tariffs import UNPRICED, Payee, Tariff
+from edge.money.usage_file import ROUNDING_USD, Account
 
 Costs = dict[tuple[str, Payee], float]
 """USD by day and payee."""
