@@ -10,7 +10,8 @@ from typing import Annotated, Any, Final
 import yaml
 from pydantic import BaseModel, Field, ValidationError
 
-from grid.crd.network import NetworkSpec, PressurePolicy, ScoringPolicy
+from grid.crd.network import NetworkSpec
+from grid.crd.network_policies import PressurePolicy, ScoringPolicy
 from grid.crd.provider import ProviderSpec
 from grid.crd.site import SiteSpec
 from grid.folder.layout import KEY_PATTERN, NAME_PATTERN, FolderError

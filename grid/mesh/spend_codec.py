@@ -53,7 +53,7 @@ class SpendGossip:
 
     cents: what was spent at the site.
     held: what it knows was spent at other sites, where someone may have lost that.
-    asks: it has a new ledger, and withholds `cents` until a peer answers in `held`.
+    is_recovering: it has a new ledger, and withholds `cents` until a peer answers in `held`.
     extended: False for an operator that knows only all-time `cents`, or tracks no spend.
     stamp: the version of `cents`. None for an operator of 0.3.0 or earlier.
     receipts: by site, what that site's earlier leaders last said.
@@ -62,7 +62,7 @@ class SpendGossip:
 
     cents: Amounts = field(default_factory=dict)
     held: Mapping[str, Amounts] = field(default_factory=dict)
-    asks: bool = False
+    is_recovering: bool = False
     extended: bool = False
     stamp: Stamp | None = None
     receipts: Mapping[str, tuple[Receipt, ...]] = field(default_factory=dict)
@@ -96,7 +96,9 @@ def with_spend(state: bytes, spend: SpendGossip) -> bytes:
         receipts = {}
         for site, offered in sorted(spend.receipts.items()):
             receipts[site] = [(each.stamp, by_period(each.cents)) for each in offered]
-        fields.append(_Extension(periods, held, spend.asks, spend.stamp, receipts, sorted(spend.taken)))
+        fields.append(
+            _Extension(periods, held, spend.is_recovering, spend.stamp, receipts, sorted(spend.taken))
+        )
     return msgpack.encode(fields)
 
 
@@ -120,7 +122,7 @@ def _extended(extension: _Extension, all_time: _ByPeriod) -> SpendGossip:
     return SpendGossip(
         cents=by_key(extension.periods | all_time),
         held={site: by_key(amounts) for site, amounts in extension.held.items()},
-        asks=extension.asks,
+        is_recovering=extension.asks,
         extended=True,
         stamp=extension.stamp,
         receipts=receipts,

@@ -91,7 +91,7 @@ def test_a_sites_folder_goes_on_serving_with_its_spend(released, model_url, tmp_
     )
     site = HostSite(tmp_path / "east", address)
     site.set_budget()
-    site.edit_network(metricsRefreshInterval="1s")
+    site.edit_network(metricsRefreshInterval="1s", admissionPolicy={"pressure": {"recoveryHoldDown": "1s"}})
     try:
         for cents, tree in enumerate((released, release.ROOT), 1):
             site.kill()

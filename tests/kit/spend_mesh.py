@@ -3,8 +3,10 @@
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from grid.crd.network import NetworkStatus, SpendLedger, read_network
+from grid.crd.network import read_network
+from grid.crd.network_status import NetworkStatus
 from grid.crd.site import read_site
+from grid.crd.spend import SpendLedger
 from grid.mesh.gossip import GossipPublisher, GossipReceiver, LocalSiteInfo
 from grid.mesh.spend_codec import ALL_TIME, SpendGossip
 from grid.reconcile.decide.spend import network_spend
@@ -55,7 +57,7 @@ class Site:
     def state(self, now):
         gossip = self.memory.gossip
         if self.unstamped:
-            gossip = SpendGossip(gossip.cents, gossip.held, gossip.asks, extended=True)
+            gossip = SpendGossip(gossip.cents, gossip.held, gossip.is_recovering, extended=True)
         if self.old:
             gossip = SpendGossip({key: n for key, n in gossip.cents.items() if key[0] == ALL_TIME})
         return dict(GossipPublisher(self.name, spend=gossip).due([], LocalSiteInfo(), 1, now))[Lane.STATE]

@@ -9,7 +9,8 @@ import dataclasses
 from collections.abc import Iterable
 from typing import Any
 
-from grid.crd.network import NetworkStatus, read_network
+from grid.crd.network import read_network
+from grid.crd.network_status import NetworkStatus
 from grid.crd.provider import ProviderStatus, read_provider
 from grid.crd.site import SiteStatus, read_site
 from grid.mesh.model import Membership, ProviderCapacity, SiteMember

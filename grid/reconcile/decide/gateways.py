@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 from grid.contract.names import LABEL_AUTO_DISCOVERED, label_value, overlay_configmap
 from grid.contract.overlay import Overlay, Scope, is_identifier
 from grid.crd.durations import seconds
-from grid.crd.network import GatewayRef, GridNetwork
+from grid.crd.network import GridNetwork
+from grid.crd.network_gateways import GatewayRef
 from grid.crd.site import GridSite
 from grid.overlay.render import RenderCache
 from grid.overlay.target import DEFAULT_MAX_AGE_S, SHORTEST_MAX_AGE_S, OverlayTarget

@@ -6,7 +6,8 @@ from collections.abc import Iterator
 
 from grid.contract.overlay import Admission, is_identifier
 from grid.crd.durations import MIN_INTERVAL_S, is_duration, seconds
-from grid.crd.network import AdmissionPolicy, GridNetwork
+from grid.crd.network import GridNetwork
+from grid.crd.network_policies import AdmissionPolicy
 from grid.crdt.snapshot import MAX_TENANTS
 from grid.mesh.addresses import split_url
 from grid.mesh.site_trust import revocation_warnings

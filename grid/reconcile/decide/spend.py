@@ -19,7 +19,8 @@ from typing import Any, Final
 from grid.contract.instants import write_instant
 from grid.contract.overlay import is_identifier
 from grid.contract.status import SpendReport
-from grid.crd.network import BudgetPeriod, BudgetPolicy, GridNetwork
+from grid.crd.network import GridNetwork
+from grid.crd.network_policies import BudgetPeriod, BudgetPolicy
 from grid.crd.spend import SpendLedger, SpendRecovery
 from grid.crdt.gcounter import LIMIT, GCounter
 from grid.crdt.snapshot import MAX_TENANTS
@@ -43,8 +44,8 @@ class NetworkSpend:
     ledger: None if spend was never tracked.
     micro_usd: the lower bound by tenant, over all sites, in its current period if it has `periods`.
     exhausted: the tenants that gateways must refuse, as far as their names fit in an overlay.
-    asks_until: how long a site with a new ledger asks its peers what it had spent. None: it is not asking.
-        Infinite: it is asking, and has heard no peer yet. Otherwise the monotonic time at which it gives up.
+    recovering_until: the monotonic time until which a site with a new ledger asks its peers what it had
+        spent. Infinite until it hears a peer, and None if it is not recovering.
     recovered_micro_usd: this site's own spend that peers returned in this reconcile.
     """
 
@@ -53,7 +54,7 @@ class NetworkSpend:
     gossip: SpendGossip = NO_SPEND
     exhausted: frozenset[str] = frozenset()
     periods: Mapping[str, Period] = field(default_factory=dict)
-    asks_until: float | None = None
+    recovering_until: float | None = None
     recovered_micro_usd: int = 0
 
 
@@ -101,12 +102,12 @@ def network_spend(
     policy = network.spec.budget_policy
     if policy is None or not policy.tracks_spend:
         return NetworkSpend(stored)
-    asks_until = previous.asks_until
+    recovering_until = previous.recovering_until
     if stored is None:
         stored = SpendLedger(recovery=SpendRecovery(asks=True))
     is_new_leader = previous.gossip.stamp is None
     if is_new_leader and stored.recovery is not None and stored.recovery.asks:
-        asks_until = math.inf
+        recovering_until = math.inf
 
     unix_now = now + observed.clock_offset_s
     budgets = _tracked_budgets(policy, unix_now)
@@ -117,24 +118,26 @@ def network_spend(
     _count_local_spend(ledger, reports, unix_now)
     peers = _merge_peers(network, observed, ledger)
 
-    was_asking = asks_until is not None
-    answers = usable_answers(observed.site, peers.values(), leader_since, unix_now, is_recovering=was_asking)
-    recovered = take_back(table, ledger.sources, ledger.history, answers, is_recovering=was_asking)
+    was_recovering = recovering_until is not None
+    answers = usable_answers(
+        observed.site, peers.values(), leader_since, unix_now, is_recovering=was_recovering
+    )
+    recovered = take_back(table, ledger.sources, ledger.history, answers, is_recovering=was_recovering)
     if ledger.sources.forgotten_before > stored.forgotten_before:
         # From now on, the first report of a gateway that the ledger does not list only sets its baseline.
         # Idle gateways are not listed, so read them again while they still report zero.
         _count_local_spend(ledger, reports, unix_now)
-    if asks_until is not None and peers:
-        asks_until = _next_asks_until(asks_until, now, is_answered=bool(answers.echoes))
+    if recovering_until is not None and peers:
+        recovering_until = _next_recovering_until(recovering_until, now, is_answered=bool(answers.echoes))
     table.drop_old_periods()
 
-    is_asking = asks_until is not None
+    is_recovering = recovering_until is not None
     # While it asks, a site gossips no spend, so whatever its peers hold is from earlier leaders.
-    cents = {} if is_asking else _whole_cents(table.slots[table.site], budgets.tenants)
+    cents = {} if is_recovering else _whole_cents(table.slots[table.site], budgets.tenants)
     gossip = SpendGossip(
         cents=cents,
         held=table.held(peers),
-        asks=is_asking,
+        is_recovering=is_recovering,
         extended=True,
         stamp=_stamp(previous.gossip, cents, ledger.history, unix_now),
         receipts=ledger.receipts.offered(peers),
@@ -142,12 +145,12 @@ def network_spend(
     )
     totals = {tenant: _total(table, budgets.capped_counter(tenant)) for tenant in budgets.tenants}
     return NetworkSpend(
-        ledger=_close(ledger, reports, asks=is_asking),
+        ledger=_close(ledger, reports, is_recovering=is_recovering),
         micro_usd=totals,
         gossip=gossip,
         exhausted=_exhausted_tenants(policy, totals),
         periods=budgets.periods,
-        asks_until=asks_until,
+        recovering_until=recovering_until,
         recovered_micro_usd=recovered,
     )
 
@@ -213,11 +216,11 @@ def _merge_peers(
     return peers
 
 
-def _next_asks_until(asks_until: float, now: float, *, is_answered: bool) -> float | None:
+def _next_recovering_until(recovering_until: float, now: float, *, is_answered: bool) -> float | None:
     """Return how long a new ledger goes on asking now that it hears a peer, or None if it stops."""
-    if is_answered or now >= asks_until:
+    if is_answered or now >= recovering_until:
         return None
-    return min(asks_until, now + LAG_S)
+    return min(recovering_until, now + LAG_S)
 
 
 def _stamp(previous: SpendGossip, cents: Amounts, history: SpendHistory, unix_now: float) -> Stamp:
@@ -232,7 +235,7 @@ def _stamp(previous: SpendGossip, cents: Amounts, history: SpendHistory, unix_no
     return Stamp(history.leader_since, min(counted_at_ms, LIMIT))
 
 
-def _close(ledger: _OpenLedger, reports: list[SpendReport], *, asks: bool) -> SpendLedger:
+def _close(ledger: _OpenLedger, reports: list[SpendReport], *, is_recovering: bool) -> SpendLedger:
     """Return the ledger as the status stores it."""
     running = {report.source for report in reports}
     return SpendLedger(
@@ -244,7 +247,7 @@ def _close(ledger: _OpenLedger, reports: list[SpendReport], *, asks: bool) -> Sp
             read_since=ledger.history.stored_reads(running),
             tenants_hash=ledger.history.tenants_hash,
             receipts=ledger.receipts.stored(),
-            asks=asks,
+            asks=is_recovering,
         ),
     )
 

@@ -88,8 +88,11 @@ def requests():
 
 
 def outcome(response):
-    error = {} if response.is_success else response.json().get("error")
-    return response.status_code, (error["code"], error["message"]) if error else response.text
+    """Return the status, with the code of a gateway's error or else the whole answer."""
+    if response.headers["content-type"] == "text/event-stream":
+        return response.status_code, response.text
+    answer = response.json()
+    return response.status_code, answer["error"]["code"] if "error" in answer else answer
 
 
 def open_models(client):

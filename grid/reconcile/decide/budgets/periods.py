@@ -10,7 +10,7 @@ from datetime import UTC, date, datetime, timedelta
 from functools import lru_cache
 from typing import Final
 
-from grid.crd.network import BudgetPeriod
+from grid.crd.network_policies import BudgetPeriod
 
 DAY_S: Final = 86_400
 # A gateway's report or a peer's gossip can show spend this much older than itself.

@@ -30,7 +30,7 @@ class ReceiptTable:
 
     def merge(self, site: str, gossip: SpendGossip) -> None:
         """Keep a peer's current totals as its leader's receipt, and drop the receipts that it has taken."""
-        if gossip.stamp is None or gossip.asks:
+        if gossip.stamp is None or gossip.is_recovering:
             return
         receipts = self._receipts[site]
         for leader_since, receipt in list(receipts.items()):

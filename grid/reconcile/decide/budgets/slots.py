@@ -68,7 +68,7 @@ class SlotTable:
         Those are a site's own if it gossips less, the periods of a site that gossips none, and, for a site
         that asks, the spend of sites that are gone.
         """
-        held: dict[str, Amounts] = {site: {} for site, gossip in peers.items() if gossip.asks}
+        held: dict[str, Amounts] = {site: {} for site, gossip in peers.items() if gossip.is_recovering}
         is_asked, room = bool(held), MAX_HELD
         for site in sorted(self.slots.keys() - {self.site}, key=lambda site: (site not in held, site)):
             if (gossip := peers.get(site)) is None and not is_asked:

@@ -15,7 +15,7 @@ from functools import cached_property
 from typing import Final
 
 from grid.contract.status import SpendReport
-from grid.crd.network import BudgetPeriod
+from grid.crd.network_policies import BudgetPeriod
 from grid.crd.spend import SpendSource
 from grid.mesh.spend_codec import ALL_TIME, SpendKey
 from grid.reconcile.decide.budgets.periods import LAG_S, period_at

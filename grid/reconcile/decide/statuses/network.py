@@ -9,7 +9,8 @@ from typing import Any
 from grid.contract.instants import write_instant
 from grid.contract.names import OVERLAY_V1ALPHA2
 from grid.crd.conditions import ConditionUpdate, conditions
-from grid.crd.network import GridNetwork, NetworkStatus
+from grid.crd.network import GridNetwork
+from grid.crd.network_status import NetworkStatus
 from grid.mesh.model import MeshStatus
 from grid.mesh.state_codec import whole_provider
 from grid.reconcile.actions import Emit, WriteStatus

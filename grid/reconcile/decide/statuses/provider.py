@@ -81,7 +81,7 @@ def provider_status(
 
 
 def _unlisted_models(state: ProviderState) -> Iterator[ConditionUpdate]:
-    """Yield a condition while the server lacks a model. It closes nothing, since a server may have aliases."""
+    """Yield a condition while the server lacks a model. It closes nothing, as a server may have aliases."""
     served = state.served_models
     if served is None:
         return

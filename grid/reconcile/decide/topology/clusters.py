@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from grid.contract.topology import Peer, ProviderRoute, TopologyRejected, Upstream, upstream
-from grid.crd.network import ClusterEndpoint, ConsumerConfig
+from grid.crd.network_gateways import ClusterEndpoint, ConsumerConfig
 from grid.crd.provider import InferenceProvider
 from grid.mesh.addresses import join, split
 from grid.mesh.site_trust import ca_identity

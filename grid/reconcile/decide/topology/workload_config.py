@@ -6,7 +6,7 @@ import json
 
 from grid.contract.names import OVERLAY_KEY
 from grid.contract.topology import TOPOLOGY_KEY
-from grid.crd.network import ConsumerConfig
+from grid.crd.network_gateways import ConsumerConfig
 from grid.overlay.target import OverlayTarget
 
 CONFIG_KEY = "praxis.yaml"

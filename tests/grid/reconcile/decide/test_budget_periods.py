@@ -7,7 +7,7 @@ import sys
 import pytest
 from msgspec import msgpack
 
-from grid.crd.network import SpendLedger
+from grid.crd.spend import SpendLedger
 from grid.mesh.spend_codec import ALL_TIME, SpendGossip, read_spend
 from grid.reconcile.decide.budgets.periods import DAY_S, period_at
 from tests.grid.reconcile.decide.test_spend import USD, report, reporting

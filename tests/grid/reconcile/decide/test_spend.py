@@ -12,7 +12,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from grid.contract.status import Coverage, GatewayStatus, SpendReport
-from grid.crd.network import SpendLedger, read_network
+from grid.crd.network import read_network
+from grid.crd.spend import SpendLedger
 from grid.mesh.gossip import MIN_PUBLISH_S, GossipPublisher, LocalSiteInfo
 from grid.mesh.lanes import read_state
 from grid.mesh.spend_codec import ALL_TIME, SpendGossip
