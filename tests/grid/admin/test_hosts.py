@@ -98,7 +98,10 @@ def test_a_machine_has_the_resources_and_filters_of_the_chart():
     for name in ("edge", "provider"):
         texts = (SITES / f"east/{name}.yaml").read_text(), chart["ConfigMap", name]["data"]["praxis.yaml"]
         chains = [yaml.safe_load(text)["filter_chains"][0]["filters"] for text in texts]
-        assert [each["filter"] for each in chains[0]] == [each["filter"] for each in chains[1]]
+        # A pod has no disk that would keep a usage file.
+        assert [each["filter"] for each in chains[0] if each["filter"] != "usage"] == [
+            each["filter"] for each in chains[1]
+        ]
         waits = [yaml.safe_load(text)["topology"]["cluster_defaults"] for text in texts]
         assert waits[0] == waits[1]
 
