@@ -232,6 +232,7 @@ def short_form():
     own["Fallback"] = own["Fallback"] | {"properties": {}}
     for name, node in own.items():
         text = section(name, split_docstring(node)[0], FIELDS, fields(node, {}, linked=schema["$defs"]))
+        text = text.replace("](#jwt)", "](filters.md#jwt_auth)")
         yield re.sub(r"\]\(#(?!model|server|fallback|spending)", "](gateway-config.md#", text)
 
 
