@@ -76,6 +76,7 @@ def test_a_usage_file_keeps_its_rows_and_counts_towards_the_cap(released, model_
     assert row(release.ROOT)["usd"] == 3
 
 
+@pytest.mark.long
 def test_a_sites_folder_goes_on_serving_with_its_spend(released, model_url, tmp_path, monkeypatch):
     address = f"127.246.{os.getpid() % 250}.1"
     output(
