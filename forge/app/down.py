@@ -33,6 +33,7 @@ from forge.plan.diff import removal
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.order import removal_order
 from forge.plan.reports.run import RunOutcome
+from forge.plan.runtimes import traits_of
 from forge.plan.teardown import with_teardown_order
 from forge.plan.values import Change, Key, Observed, Plan, Verb
 from forge.scheduler import SchedulerCallbacks, apply
@@ -214,6 +215,8 @@ def _announce(lab: Lab, state: State, plan: Plan, listener: RunListener) -> None
     listener.plan(plan)
     for change in plan.kept:
         listener.note(f"keeping {change.key}: {change.cause}")
+    if plan.kept and traits_of(state.runtime).has_volumes:
+        listener.note(f"to delete kept data, run: {state.runtime} volume rm NAME")
     owned = {change.key.name for change in (action.change for action in plan.actions)}
     for path in state_cleanup.runtime_entries(lab.store, state.kept):
         if not path.name.startswith(".") and path.name not in (*owned, "certs"):

@@ -71,7 +71,7 @@ def raise_on_signal(note: Callable[[str], None]) -> AbstractContextManager[None]
             _kill_children()
             os._exit(128 + number)
         received.append(number)
-        note("stopping: restoring the lab; interrupt again to kill")
+        note("\nstopping: restoring the lab; interrupt again to kill")
         raise SignalInterrupt(number)
 
     return _handled_by(handle)

@@ -59,8 +59,10 @@ def sweep_passes(rows: Sequence[Row]) -> bool:
     return all(row.passes for row in rows) and any(row.requests for row in rows)
 
 
-def judge(experiment: Experiment, recording: Recording, damage: str, mask: verdicts.Mask) -> Row:
-    """damage: what was still wrong when the time for the recovery ran out."""
+def judge(
+    experiment: Experiment, recording: Recording, hold_s: float, damage: str, mask: verdicts.Mask
+) -> Row:
+    """Return a round's row. damage: what was still wrong when the time for the recovery ran out."""
     requests = verdicts.with_held_as_failed(recording.requests, recording.faults)
     failed = [request for request in requests if not request.ok]
     row = Row(experiment, Outcome.NOT_JUDGED, (), len(requests), len(failed), verdicts.causes(failed, mask))
@@ -78,13 +80,13 @@ def judge(experiment: Experiment, recording: Recording, damage: str, mask: verdi
     if not verdicts.failures(recording, None, lambda: mask):
         return replace(row, outcome=Outcome.UNAFFECTED)
     if not verdicts.failures(recording, math.inf, lambda: mask):
-        return _recovered(row, span, requests)
+        return _recovered(row, span, requests, hold_s)
     if not failed:
         return row.with_notes("no request was answered or failed during the fault; raise --hold")
     return replace(row, outcome=Outcome.DOWN)
 
 
-def _recovered(row: Row, span: FaultSpan, requests: Sequence[Request]) -> Row:
+def _recovered(row: Row, span: FaultSpan, requests: Sequence[Request], hold_s: float) -> Row:
     """Time the recovery from the fault. If only the restore failed requests, time it from the restore."""
     by_fault = []
     by_restore = []
@@ -95,7 +97,11 @@ def _recovered(row: Row, span: FaultSpan, requests: Sequence[Request]) -> Row:
             by_restore.append(request)
     if by_restore:
         row = row.with_notes(f"{len(by_restore)} of the failures came with the restore")
-    began = span.at if by_fault else span.ending_at
+    began = min(by_fault[0].at, span.in_effect_at) if by_fault else span.ending_at
     last_failure = (by_fault or by_restore)[-1]
     back_at = min(request.ended_at for request in requests if request.ok and request.at > last_failure.at)
+    # The evidence takes time to collect, more on a busy machine. That must not decide the outcome.
+    if by_fault and last_failure.at > span.in_effect_at + hold_s:
+        late = f"requests succeeded again after {back_at - began:.1f} s, which is longer than --hold"
+        return replace(row, outcome=Outcome.DOWN).with_notes(late)
     return replace(row, outcome=Outcome.RECOVERED, recovered_after_s=max(0.0, back_at - began))

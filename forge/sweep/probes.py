@@ -13,6 +13,7 @@ from forge.errors import UsageError
 from forge.host import command
 
 Probe = Callable[[], None]
+_MAX_REDIRECTS = 10
 
 
 class RequestFailed(Exception):
@@ -35,9 +36,14 @@ def parse_url(text: str) -> httpx.URL:
 def url_probe(lab: Lab, url: httpx.URL, timeout_s: float) -> Iterator[Probe]:
     """Yield a GET on a new connection. The name of a service or a forward stands for its published port."""
     spec = lab.spec()
-    names = [service.name for service in spec.services] + [forward.name for forward in spec.forwards]
+    names = {forward.name: forward.name for forward in spec.forwards}
+    for service in spec.services:
+        names[service.name] = service.name
+        for alias in service.aliases or ():
+            if "." not in alias and alias != "localhost":  # such a name may resolve on this machine too
+                names.setdefault(alias.lower(), service.name)
     if url.host in names:
-        address = lab.address(url.host, url.port)
+        address = lab.address(names[url.host], url.port)
         url = url.copy_with(host=address.host, port=address.port)
     # A transport of its own also keeps the client from using a proxy.
     transport = httpx.HTTPTransport(limits=httpx.Limits(max_connections=None, max_keepalive_connections=0))
@@ -47,8 +53,15 @@ def url_probe(lab: Lab, url: httpx.URL, timeout_s: float) -> Iterator[Probe]:
 
 def _get(transport: httpx.HTTPTransport, url: httpx.URL, timeout_s: float) -> None:
     # A shared client would keep a cookie that ties every request to one server.
-    response = httpx.Client(transport=transport, timeout=timeout_s).get(url)
-    if response.is_error:
+    client = httpx.Client(transport=transport, timeout=timeout_s)
+    response = client.get(url)
+    for _ in range(_MAX_REDIRECTS):
+        if response.next_request is None:
+            break
+        if response.next_request.url.netloc != url.netloc:
+            raise RequestFailed(f"a redirect leads away, to {response.next_request.url.netloc.decode()}")
+        response = client.send(response.next_request)
+    if not response.is_success:
         raise RequestFailed(f"status {response.status_code}")
 
 

@@ -18,6 +18,7 @@ _RESULTS = {
     Outcome.SKIPPED: "skipped",
     Outcome.NOT_JUDGED: "not judged",
 }
+_EXPECTED = "down until restored, expected"
 _RESULT_WIDTH = max(map(len, _RESULTS.values()))
 
 
@@ -46,7 +47,7 @@ def result_text(row: Row) -> str:
     if row.outcome is Outcome.RECOVERED:
         return f"recovered after {row.recovered_after_s:.1f} s"
     if row.outcome is Outcome.DOWN and row.passes:
-        return f"{_RESULTS[row.outcome]} (expected)"
+        return _EXPECTED
     return _RESULTS[row.outcome]
 
 

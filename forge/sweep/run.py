@@ -123,7 +123,7 @@ class Sweep:
         elif lapse:
             return Row(experiment, Outcome.NOT_JUDGED, (lapse,))
         remarks = [event.text for event in recording.events if event.lane == NOTE and event.at >= began]
-        row = judge(experiment, recording, damage, self._mask)
+        row = judge(experiment, recording, self._timing.hold_s, damage, self._mask)
         return row.with_notes(*dict.fromkeys(text.removesuffix(" without a fault") for text in remarks))
 
     def _await_recovery(self, began: float) -> tuple[Recording, str]:

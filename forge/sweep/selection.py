@@ -18,6 +18,7 @@ class Experiment:
 
     target: as `fault list` writes it. label: the target's shortest unambiguous name.
     skip_reason: why the sweep leaves it out. is_outage_expected: `--expect` names it.
+    aliases: further names of a service, such as its name in a Compose file.
     """
 
     fault: str
@@ -25,6 +26,7 @@ class Experiment:
     label: str
     skip_reason: str = ""
     is_outage_expected: bool = False
+    aliases: tuple[str, ...] = ()
 
     def __str__(self) -> str:
         return f"{self.fault}:{self.label}"
@@ -42,7 +44,9 @@ class Experiment:
     def matches(self, pattern: str) -> bool:
         """Whether `[FAULT:]TARGET` selects it. Both parts may have wildcards."""
         fault, _, target = pattern.rpartition(":")
-        return fnmatchcase(self.fault, fault or "*") and any(fnmatchcase(name, target) for name in self.names)
+        # Every Compose service has an alias that starts with the project's name, so aliases match exactly.
+        is_target = target in self.aliases or any(fnmatchcase(name, target) for name in self.names)
+        return is_target and fnmatchcase(self.fault, fault or "*")
 
 
 def select(

@@ -7,12 +7,12 @@ from collections.abc import Iterator
 from contextlib import closing
 from pathlib import PurePosixPath
 
-from forge.api import Item, ItemHealth, Lab, ResourceStatus
+from forge.api import Item, ItemHealth, Lab
 from forge.errors import Unhealthy
 from forge.plan.faults import KINDS, parse
 from forge.plan.objects import Object
-from forge.plan.resources import ServiceResource
 from forge.plan.values import Phase
+from forge.spec.services import Service
 from forge.sweep.selection import Experiment
 
 _READ_S = 60.0
@@ -23,8 +23,8 @@ _SHARED_CLUSTER = "Forge did not create its cluster, which others may use"
 def possible_experiments(lab: Lab) -> list[Experiment]:
     """Leave out what does not run, Forge's own services, and the parts of Kubernetes."""
     spec = lab.spec()
-    services = {service.name for service in spec.services}
-    ambiguous = services.intersection(cluster.name for cluster in spec.clusters)
+    services = {service.name: service for service in spec.services}
+    ambiguous = services.keys() & {cluster.name for cluster in spec.clusters}
     experiments: list[Experiment] = []
     dependents: Counter[str] = Counter()
     for service in spec.services:
@@ -34,7 +34,7 @@ def possible_experiments(lab: Lab) -> list[Experiment]:
         is_running = row.live is not None and row.live.phase is Phase.RUNNING
         if row.key.kind == "service" and row.key.name in services and is_running:
             label = str(row.key) if row.key.name in ambiguous else row.key.name
-            experiments += _of_service(row, label)
+            experiments += _of_service(services[row.key.name], label)
     if not spec.clusters:
         return experiments
     with closing(lab.monitor()) as monitor:
@@ -47,18 +47,18 @@ def possible_experiments(lab: Lab) -> list[Experiment]:
     return experiments
 
 
-def _of_service(row: ResourceStatus, label: str) -> Iterator[Experiment]:
+def _of_service(service: Service, label: str) -> Iterator[Experiment]:
     """A killed container keeps its files, apart from those in memory."""
-    target = str(row.key)
+    target = f"service/{service.name}"
+    aliases = service.aliases or ()
     loss = ""
-    if row.desired is not None and isinstance(row.desired.resource, ServiceResource):
-        for mount in row.desired.resource.tmpfs:
-            path = mount.partition(":")[0]
-            if not _is_scratch(path):
-                loss = f"it would delete the data in the tmpfs at {path}"
-    yield Experiment("pause", target, label)
-    yield Experiment("partition", target, label)
-    yield Experiment("kill", target, label, loss)
+    for mount in service.tmpfs or ():
+        path = mount.partition(":")[0]
+        if not _is_scratch(path):
+            loss = f"it would delete the data in the tmpfs at {path}"
+    yield Experiment("pause", target, label, aliases=aliases)
+    yield Experiment("partition", target, label, aliases=aliases)
+    yield Experiment("kill", target, label, loss, aliases=aliases)
 
 
 def _of_cluster(lab: Lab, cluster: Item, label: str, workloads: list[Item]) -> Iterator[Experiment]:

@@ -221,8 +221,8 @@ def down(
     *,
     parallel: Parallel = PARALLEL,
     _force: Force = False,
-    verbose: Annotated[
-        bool, Option("-v", "--verbose", help="Also show the plan, progress and timings.")
+    verbose: Annotated[  # not -v, with which `docker compose down` deletes volumes
+        bool, Option("--verbose", help="Also show the plan, progress and timings.")
     ] = False,
 ) -> None:
     """Remove every resource that `up` created.

@@ -320,7 +320,7 @@ def sweep(
         ),
     ] = None,
     url: Annotated[
-        str | None, Option("--url", metavar="URL", help="GET this URL. A status of 400 or more is a failure.")
+        str | None, Option("--url", metavar="URL", help="GET this URL. The final status must be 2xx.")
     ] = None,
     command: Annotated[
         str | None, Option(metavar="LINE", help="Run this shell command instead. It must exit with 0.")

@@ -2,10 +2,14 @@
 
 import json
 import signal
-from contextlib import contextmanager
+import threading
+from contextlib import contextmanager, nullcontext
+from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
+from forge.api import open_lab
+from forge.sweep.probes import RequestFailed, parse_url, url_probe
 from tests.kit.forked_forge import ForkedForge
 from tests.kit.ports import dead_port, free_port
 from tests.kit.praxis_forge import processes_left
@@ -50,7 +54,7 @@ def outcomes(forge):
 
 def test_an_expected_outage_passes(forge):
     output = forge(*SWEEP, URL, "kill:proxy", "--expect=proxy").stdout
-    assert "down until restored (expected)" in output
+    assert "down until restored, expected" in output
     assert "kill service/proxy" in (forge.folder / "report/timeline.html").read_text()
 
 
@@ -99,6 +103,35 @@ def test_bad_flags_start_nothing_and_delete_nothing(flags, tmp_path):
         (tmp_path / "logs").mkdir()
         forge("fault", "sweep", *flags, check=2)
         assert [(tmp_path / name).exists() for name in (".forge", "logs")] == [False, True]
+
+
+class Redirects(BaseHTTPRequestHandler):
+    """/STATUS?LOCATION"""
+
+    def do_GET(self):
+        status, _, location = self.path[1:].partition("?")
+        self.send_response(int(status))
+        self.send_header("Location", location or self.path)
+        self.end_headers()
+
+
+@pytest.mark.parametrize(
+    ("path", "error"),
+    [
+        ("302?/200", ""),
+        ("302?/500", "status 500"),
+        ("302", "status 302"),
+        ("302?http://127.0.0.1:1/", "leads away"),
+    ],
+)
+def test_a_redirect_is_no_success_by_itself(forge, path, error):
+    with HTTPServer(("127.0.0.1", 0), Redirects) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        url = parse_url(f"http://127.0.0.1:{server.server_port}/{path}")
+        expectation = pytest.raises(RequestFailed, match=error) if error else nullcontext()
+        with url_probe(open_lab(forge.folder), url, 60) as probe, expectation:
+            probe()
+        server.shutdown()
 
 
 @pytest.mark.long

@@ -12,7 +12,7 @@ from forge.sweep.report import junit_xml, result_text
 from forge.sweep.selection import Experiment, select
 from forge.sweep.targets import loss_with_memory, loss_with_pods
 
-KILL = Experiment("kill", "service/db", "db")
+KILL = Experiment("kill", "service/db", "db", aliases=("my_db",))
 STEP_S = 0.25
 
 
@@ -45,6 +45,7 @@ def recording(during, after="........", lapse=""):
         (recording("..........xxxxxx"), "down until restored", 6),
         (recording("hhhhhhhhhhhhhhhh"), "down until restored", 12),
         (recording(".h.h.h.h.h.h.h.h"), "down until restored", 6),
+        (recording("xxxxxxxxxxxxxxxxxx........"), "down until restored", 18),
         (recording("hh"), "not judged", 0),
         (recording(" "), "not judged", 0),
         (recording(".       .       "), "not judged", 0),
@@ -52,15 +53,15 @@ def recording(during, after="........", lapse=""):
     ],
 )
 def test_the_result_of_a_round(recorded, result, failed):
-    row = judge(KILL, recorded, "", str)
+    row = judge(KILL, recorded, 4, "", str)
     assert (result_text(row), row.failed) == (result, failed)
     assert sweep_passes([row]) == result.startswith(("unaffected", "recovered"))
 
 
 def test_an_expected_outage_passes_only_if_the_lab_comes_back():
     (expected,) = select([KILL], (), (), ["db"])
-    assert judge(expected, recording("xxxxxxxx"), "", str).passes
-    assert not judge(expected, recording("xxxxxxxx", "xxxx"), "requests fail", str).passes
+    assert judge(expected, recording("xxxxxxxx"), 2, "", str).passes
+    assert not judge(expected, recording("xxxxxxxx", "xxxx"), 2, "requests fail", str).passes
 
 
 def test_a_sweep_that_judged_nothing_does_not_pass():
@@ -89,6 +90,7 @@ POSSIBLE = [
     [
         ([], [], ["pause:db", f"pause:{QUEUE}", "kill:db"]),
         (["service/db"], [], ["pause:db", "kill:db"]),
+        (["kill:my_db"], [], ["kill:db"]),
         (["kill:*"], [], ["kill:db"]),
         (["east/deployment/queue"], [], [f"pause:{QUEUE}"]),
         ([f"kill:{QUEUE}"], [], [f"kill:{QUEUE}"]),
