@@ -70,6 +70,16 @@ def outgoing_containers(pod: Object) -> list[Container]:
     return [container for name, container in _running(pod).items() if crashes(pod, statuses[name]) < 0]
 
 
+def terminating_containers(pods: Sequence[Object]) -> list[Container]:
+    """Return the running containers of deleted pods. A pod with a preStop hook has had no SIGTERM yet."""
+    found: list[Container] = []
+    for pod in pods:
+        has_hook = any("preStop" in (one.get("lifecycle") or {}) for one in pod["spec"]["containers"])
+        if pod["metadata"].get("deletionTimestamp") and not has_hook:
+            found += _running(pod).values()
+    return found
+
+
 def _running(pod: Object) -> dict[str, Container]:
     found = {}
     for name, status in _statuses(pod).items():

@@ -179,6 +179,9 @@ class TestOnKind:
         lab.forge("up", "--timeout=200")
         until(lambda: "serving second" in lab.forge("logs", "worker").stdout)
         assert lab.kubectl("get", "secrets", "--output=json") == secrets
+        lab.edit("third")
+        lab.forge("up", "--rebuild", "--timeout=200")
+        until(lambda: "Terminating" not in lab.kubectl("get", "pods"), lambda: lab.kubectl("get", "pods"))
 
     def test_an_edit_a_typo_and_its_fix_reach_running_and_new_pods(self, lab):
         with lab.watching():
@@ -209,7 +212,7 @@ class TestOnKind:
         with lab.watching():
             assert WATCHING not in lab.sees("migrate exited with 1", "No module named 'migration'")
             lab.put("app/src/migration.py", "")
-            assert "failed" not in lab.sees(f"changed: .*{WATCHING}")
+            assert re.search("changed: .*restarted", lab.sees(f"changed: .*{WATCHING}"))
 
     def test_a_hook_that_runs_the_image_runs_again(self, lab):
         container = {"name": "main", "image": lab.image, "command": ["python3", "main.py"]}

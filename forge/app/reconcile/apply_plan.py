@@ -145,6 +145,7 @@ def _await_restarted(
     outcome = with_rollouts(outcome, restarts.rolling(), work, epoch)
     if not outcome.is_complete:
         return outcome
+    restarts.end_old_pods()
     on_applied(restarts.updated(journal.state.resources))
     unprobed = restarts.start_uptime_checks(journal.state.resources)
     restarts.await_services()

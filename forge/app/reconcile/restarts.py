@@ -23,7 +23,7 @@ from forge.errors import ForgeError
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.interfaces.containers import Container
 from forge.plan.interfaces.progress import Cancel, Progress
-from forge.plan.resources import ImageResource, LoadResource, ServiceResource, StepResource
+from forge.plan.resources import Driver, ImageResource, LoadResource, ServiceResource, StepResource
 from forge.plan.restarts import RestartTrigger
 from forge.plan.uptime import MIN_UPTIME_S
 from forge.plan.values import Action, Change, Desired, Key, Observed, Phase, Recorded, RecordPhase, Verb
@@ -67,7 +67,10 @@ class RestartTracker:
             k.name: WorkloadRestarts(InputDigests(state_dir, k.name), self.live_updates, built)
             for k in desired_state.clusters
         }
+        self._kind_clusters: list[str] = []
         for key, cluster in desired_state.clusters.items():
+            if cluster.driver is Driver.KIND:
+                self._kind_clusters.append(key.name)
             for reference, argv in cluster.images.items():
                 self._clusters[key.name].set_image(reference, repr(argv))  # embedded: the image is its argv
         for key, desired in desired_state.resources.items():
@@ -198,6 +201,16 @@ class RestartTracker:
         for ref in tuple(cluster.rolling.get(key, ())):
             await_rollout(kube, key, ref, deadline, progress)
             cluster.mark_rolled_out(key, ref)
+
+    def end_old_pods(self) -> None:
+        """A replaced pod that ignores SIGTERM would serve its open connections for its whole grace period."""
+        lab = self._live_state.lab
+        containers = []
+        for name in self._kind_clusters:
+            with suppress(ForgeError):  # the kubelet ends them in any case
+                containers += self._clusters[name].outdated_containers(partial(lab.kube, name))
+        if containers:
+            lab.containers.kill_if_deaf(containers)
 
     def await_services(self) -> None:
         """Let pods that restarted in place rejoin their Services. In a rollout, the old pods cover that."""

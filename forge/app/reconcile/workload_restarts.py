@@ -99,6 +99,7 @@ class WorkloadRestarts:
         self.unprobed: dict[Key, dict[ObjectRef, None]] = {}
         self._with_old_pods: dict[str, _Workload] = {}
         self.has_restarted_in_place = False
+        self._with_new_image: list[Object] = []
         self.checks_new_pods = False
         self.copied: set[Container] = set()
         self.on_terminating: Callable[[list[Container]], None] = lambda _: None
@@ -222,8 +223,17 @@ class WorkloadRestarts:
         if self._restart_in_place(kube, workload):
             return workload.live
         live = _start_rollout(kube, workload)
+        if any(one.kind == IMAGE and one.name not in self._pushed for one in workload.changed):
+            self._with_new_image.append(live)
         self._note_old_pods(kube, replace(workload, live=live))
         return live
+
+    def outdated_containers(self, kube: Callable[[], Kube]) -> list[Container]:
+        """Return what still runs an earlier image on KIND nodes, although its rollout is complete."""
+        found = []
+        for workload in self._with_new_image:
+            found += in_place.terminating_containers(pods_of(kube(), workload))
+        return found
 
     def _has_unproven_pods(self, workload: _Workload) -> bool:
         """Whether this run created the workload or changed its pods, and no probe says that they work."""

@@ -115,7 +115,7 @@ archive=$(mktemp)
 trap 'rm -f "$archive"' EXIT
 cat >"$archive"
 for id; do
-  cd "{_TASKS}/$id/rootfs"
+  cd "{_TASKS}/$id/rootfs" 2>/dev/null || {{ echo "its container has exited" >&2; exit 1; }}
   for path in {written}; do
     if [ -L "$path" ]; then echo "$path is a symbolic link" >&2; exit 1; fi
   done
