@@ -138,7 +138,10 @@ class JwtAuth(_FilterMetadata):
         if reason is JwtRefusal.KEYS_UNAVAILABLE:
             why = "Tokens cannot be verified now."
             return refuse(exchange, 503, "auth_unavailable", why, retry_after_s=5)
-        return refuse(exchange, 401, "unauthorized", "The token is invalid or expired.", fields=_INVALID)
+        why = "The token is invalid or expired."
+        if reason is JwtRefusal.CLAIM_NOT_MET:  # its signature is good, and a new login would not help
+            why = "The token lacks a required claim, such as a group."
+        return refuse(exchange, 401, "unauthorized", why, fields=_INVALID)
 
     def _retry(self, exchange: Exchange, is_current: bool | None) -> None:
         if is_current is not None:

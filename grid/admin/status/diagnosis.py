@@ -99,7 +99,8 @@ def _connection_cause(site: GridSite, conditions: Iterable[Condition]) -> str:
     if gossip is None:
         return f"{gateway} does not answer"
     if gossip == "Alive":
-        return f"its operator answers, but {gateway} does not: check the firewall, and that the gateway runs"
+        advice = "check the firewall, and that the site and its gateway run"
+        return f"its operator is still listed as alive, but {gateway} does not answer: {advice}"
     return f"the site is stopped or cut off: neither its operator nor {gateway} answers"
 
 

@@ -114,7 +114,11 @@ def test_another_sites_faults_are_told_apart(east, model_url):
         with edited(west.folder / "resources/providers.yaml", "/health", "/helth"):
             shows(east, 1, "a server of west-model fails its health checks there")
         west.kill("provider")
-        shows(east, 1, f"its operator answers, but its gateway at {west.address}:8443 does not")
+        shows(
+            east,
+            1,
+            f"its operator is still listed as alive, but its gateway at {west.address}:8443 does not answer",
+        )
         shows(west, 1, "the provider gateway is not running")
     shows(east, 1, "the site is stopped")
     assert " ok" not in shows(west, 1, "the operator is not running")
