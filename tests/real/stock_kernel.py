@@ -39,6 +39,9 @@ mount -t cgroup2 -o nsdelegate cgroup2 /sys/fs/cgroup
 mount -t devtmpfs dev /dev
 mkdir -p /dev/pts /dev/shm /lib/modules /scratch
 ln -s /proc/self/fd /dev/fd
+ln -s fd/0 /dev/stdin
+ln -s fd/1 /dev/stdout
+ln -s fd/2 /dev/stderr
 mount -t devpts devpts /dev/pts
 for folder in /run /dev/shm /scratch; do mount -t tmpfs -o size=90% tmpfs $folder; done
 mount --bind {modules} /lib/modules
