@@ -1,0 +1,115 @@
+"""A user who is not root follows the README with a built wheel, at both ends of what the package declares.
+
+`make test-readme` runs this file. The install needs the package indexes; the user's commands have no network.
+"""
+
+import os
+import re
+import sys
+import tempfile
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from tests.kind import fetch
+from tests.kit.guides import ROOT, blocks, shell
+from tests.kit.installed import DAEMON, User
+from tests.test_hatch_build import build
+
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+PYTHONS = re.findall(r"Python :: (3\.\d+)", str(PROJECT["classifiers"]))
+ENDS = {"newest": (PYTHONS[-1], "highest"), "oldest": (PYTHONS[0], "lowest-direct")}
+ASK = """curl -sSf --retry 60 --retry-delay 1 --retry-all-errors http://127.0.0.1:4000/v1/chat/completions \
+  -H @- -H 'Content-Type: application/json' <<< "Authorization: Bearer $(cat key)" \
+  -d '{"model": "llama", "max_tokens": 2, "messages": [{"role": "user", "content": "hi"}]}'"""
+
+
+def block(language, marker):
+    (found,) = (text for text in blocks("README.md", language) if marker in text)
+    return found
+
+
+def install(home, python, resolution):
+    """Both the Python and its packages are copies, because the user cannot read root's caches."""
+    fetch.run(
+        ["micromamba", "create", "-y", "-q", "-p", f"{home}/python", "-c", "conda-forge", f"python={python}"]
+    )
+    assert build(home, "0").returncode == 0
+    uv = [str(Path(sys.executable).with_name("uv")), "--quiet"]
+    fetch.run([*uv, "venv", f"--python={home}/python/bin/python", f"{home}/venv"])
+    wanted = [*map(str, home.glob("*.whl")), *PROJECT["dependencies"], "pytest>=8"]
+    fetch.run(
+        [
+            *uv,
+            "pip",
+            "install",
+            f"--python={home}/venv",
+            "--link-mode=copy",
+            f"--resolution={resolution}",
+            *wanted,
+        ]
+    )
+    fetch.run(["chown", "-Rh", f"{DAEMON}:{DAEMON}", f"{home}/venv"])
+
+
+def run_as(user, folder, script, files=None):
+    (user.lab / folder).mkdir(parents=True)
+    for name, text in (files or {}).items():
+        (user.lab / folder / name).write_text(text)
+    user.take_ownership()
+    become = f"setpriv --reuid={DAEMON} --regid={DAEMON} --clear-groups"
+    env = user.env | {"ISOLATED": str(ROOT / "tests/real/isolated"), "SCRIPT": script}
+    return shell(f'"$ISOLATED" {become} bash -eo pipefail -c "$SCRIPT"', cwd=user.lab / folder, env=env)
+
+
+def walk_the_lab(user):
+    script = "trap 'praxis-forge down' ERR\n" + block("sh", "praxis-forge plan")
+    assert "200 OK" in run_as(user, "demo", script, {"forge.yaml": block("yaml", "kind: Environment")})
+    assert [path.name for path in (user.lab / "demo").iterdir()] == ["forge.yaml"]
+
+
+def walk_the_fault_test(user):
+    """tests/forge/sweep/test_compose_shop.py sweeps the README's Compose project, which needs Docker."""
+    sweep = "trap 'praxis-forge down' EXIT\npraxis-forge fault sweep --url http://proxy/ kill:proxy --expect proxy --hold 1 --report report"
+    output = run_as(user, "failover", block("sh", "--template failover") + sweep)
+    assert "2 passed" in output
+    assert "down until restored" in output
+
+
+def walk_the_gateway(user):
+    """The second start opens the usage file that the first wrote."""
+    config = re.sub(r"gpu-(\d):", r"127.0.0.\1:", block("yaml", "keys_file")).replace(
+        "api.example.com", "127.0.0.3"
+    )
+    create_key, serve = (line.partition("#")[0] for line in block("sh", "praxis-edge").splitlines())
+    script = f"""
+        export PAID_API_KEY=unused
+        trap 'kill $(jobs -p)' EXIT
+        praxis-sim --host 0.0.0.0 --port 8000 --models llama >&2 &
+        {create_key} >key
+        for start in 1 2; do
+          {serve} >&2 &
+          {ASK}
+          kill $!
+          wait $!
+        done
+        praxis-edge usage
+    """
+    output = run_as(user, "gateway", script, {"praxis.yaml": config})
+    assert output.count('"chat.completion"') == 2
+    assert "alice" in output
+
+
+@pytest.mark.parametrize("end", ENDS)
+def test_the_readme(end):
+    if reason := fetch.unsupported():
+        pytest.skip(reason)
+    assert os.geteuid() == 0, "run `make test-readme` as root, which can become another user"
+    with tempfile.TemporaryDirectory(prefix="praxis-home-") as home:  # others cannot enter tmp_path
+        install(Path(home), *ENDS[end])
+        path = f"{home}/venv/bin:{os.defpath}:/usr/sbin"
+        user = User(Path(home), {"HOME": home, "PATH": path, "DOCKER_HOST": os.environ["DOCKER_HOST"]})
+        walk_the_lab(user)
+        walk_the_fault_test(user)
+        walk_the_gateway(user)
