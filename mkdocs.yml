@@ -48,6 +48,7 @@ nav:
           - reference/forge-yaml.md
           - reference/compose.md
           - reference/stacks.md
+          - reference/forge-behaviour.md
           - reference/python.md
           - reference/platforms.md
           - reference/embedded.md
@@ -67,6 +68,7 @@ nav:
           - reference/gateway-config.md
           - reference/filters.md
           - reference/shared-state.md
+          - reference/gateway-behaviour.md
   - Grid:
       - Guides:
           - guides/grid/without-kubernetes.md
@@ -83,6 +85,7 @@ nav:
           - reference/providers.md
           - reference/gossip.md
           - reference/consumer-config.md
+          - reference/grid-behaviour.md
           - reference/verifier.md
           - reference/simulator.md
   - General:
