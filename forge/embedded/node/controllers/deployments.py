@@ -12,6 +12,7 @@ from forge.embedded.node.controllers import rollout
 from forge.embedded.node.controllers.base import BaseController
 from forge.embedded.node.objects import (
     DEPLOYMENTS,
+    PODS,
     REPLICA_SETS,
     is_terminating,
     name_of,
@@ -20,6 +21,8 @@ from forge.embedded.node.objects import (
     owner_reference,
     uid_of,
 )
+
+_OLD_PODS_POLL_S = 0.1
 
 
 @dataclass(slots=True)
@@ -49,7 +52,9 @@ class DeploymentController(BaseController):
         elif new is not None and not paused:
             new = self._sync_revision(deployment, new, sets)
         old = [s for s in sets if new is None or uid_of(s) != uid_of(new)]
-        self._resize(deployment, new, old)
+        is_waiting = self._awaits_old_pods(deployment, old)
+        if not is_waiting:
+            self._resize(deployment, new, old)
         for expired in rollout.beyond_history_limit(deployment, old):
             self.objects.delete(REPLICA_SETS, expired)
         sets = self._claim_replica_sets(deployment)
@@ -58,7 +63,20 @@ class DeploymentController(BaseController):
         # Write the revision with the status, as Kubernetes does. A separate write would bump the generation.
         number = {rollout.REVISION: str(rollout.revision(new))} if new is not None else {}
         self.objects.put_status(DEPLOYMENTS, deployment, status, number)
+        if is_waiting:
+            return _OLD_PODS_POLL_S
         return rollout.deadline_in_s(deployment | {"status": status}, self.cluster.clock())
+
+    def _awaits_old_pods(self, deployment: Json, old: Sequence[Json]) -> bool:
+        """Whether a Recreate still has terminating pods, which their ReplicaSets no longer count."""
+        is_recreate = dig(deployment, "spec", "strategy", "type") == "Recreate"
+        if not is_recreate or any(one["spec"].get("replicas") for one in old):
+            return False
+        owners = set(map(uid_of, old))
+        for pod in self.objects.all(PODS, namespace_of(deployment)):
+            if (owner_of(pod) or {}).get("uid") in owners and not pods.is_finished(pod):
+                return True
+        return False
 
     def _claim_replica_sets(self, deployment: Json) -> list[Json]:
         """List the Deployment's ReplicaSets, adopting orphans that match its selector."""
