@@ -56,6 +56,8 @@ VARIABLES = {
     "praxis-forge": {
         "FORGE_KIND": "The kind program to run, instead of the one on PATH.",
         "DOCKER_HOST": "The address of the Docker engine.",
+        "DOCKER_CONFIG": "The Docker client's configuration, with its plugins and proxies, instead of `~/.docker`.",
+        "PWD": "Forge sets it to a Compose file's folder when Compose reads that file.",
         "CONTAINER_HOST": "The address of the Podman engine.",
         "KUBECONFIG": "Your kubeconfig files, instead of `~/.kube/config`.",
         "XDG_STATE_HOME": "Holds what all labs share, such as subnet claims, instead of `~/.local/state`.",

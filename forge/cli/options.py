@@ -158,4 +158,7 @@ def read_flags(context: typer.Context) -> GlobalFlags:
             if name == "inputs":
                 value = [*(flags.inputs or ()), *value]
             flags = replace(flags, **{name: value})
-    return flags
+    # Older versions of typer leave paths as text in the context.
+    config = None if flags.config is None else Path(flags.config)
+    state_dir = None if flags.state_dir is None else Path(flags.state_dir)
+    return replace(flags, config=config, state_dir=state_dir)

@@ -10,7 +10,7 @@ from forge.errors import ForgeError
 from forge.plan.deletion_policy import Deletion, DeletionPolicy
 
 ROOT = Path(forge.__file__).parent
-ABOVE_THE_ADAPTERS = ("api", "app", "cli", "kinds", "plan", "render", "spec", "stack", "ui")
+ABOVE_THE_ADAPTERS = ("api", "app", "cli", "kinds", "plan", "render", "spec", "stack", "sweep", "ui")
 DELETING = {"remove", "delete", "rmtree", "unlink", "power_switch"} | {
     f"remove_{x}" for x in ("service", "volume", "network")
 }
@@ -19,6 +19,8 @@ EXEMPT = {
     "app/environments.py:remove_orphans": "`gc`, which has no plan",
     "app/state_cleanup.py:delete_state": "Forge's own files, at the end of `down`",
     "app/reconcile/executor.py:_remove": "a kind's `remove`, which this test covers",
+    "cli/sweep.py:_clear_report": "the files of an earlier sweep",
+    "spec/schema.py": "a list",
     "stack/dependencies.py": "a list",
 }
 WITHOUT_DATA = {"forward", "empty_namespace", "pods", "broken_pods", "saved_undo"}

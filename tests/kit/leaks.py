@@ -28,7 +28,9 @@ def decodings(text):
     yield text
     for word in set(re.findall(r"[\w+/-]{10,}", text, re.ASCII)):
         for part in (word[offset:] for offset in range(4)):
-            yield base64.urlsafe_b64decode(part[: len(part) // 4 * 4]).decode("latin-1")
+            yield base64.b64decode(part[: len(part) // 4 * 4].replace("-", "+").replace("_", "/")).decode(
+                "latin-1"
+            )
             with suppress(ValueError):
                 yield bytes.fromhex(part[: len(part) // 2 * 2]).decode("latin-1")
 

@@ -22,6 +22,7 @@ from forge.spec.reuse.merge import finish
 from forge.spec.reuse.paths import rebase
 from forge.spec.source import Document
 from forge.spec.suggestions import did_you_mean
+from forge.threads import IMPORT_LOCK
 
 MAX_FILES = 64
 """Included files in all, which also limits their nesting."""
@@ -143,7 +144,8 @@ class IncludeReader:
         return tuple(names)
 
     def _add_project(self, request: ComposeRequest, span: Span) -> None:
-        from forge.spec.compose.document import compose_document
+        with IMPORT_LOCK:
+            from forge.spec.compose.document import compose_document
 
         if self.read_compose is None:
             raise ReuseError("FG0156", "a Compose file cannot be read here", span, "use forge.api.open_lab")

@@ -14,14 +14,14 @@ def test_every_command_and_flag_has_complete_help(name, capsys, monkeypatch) -> 
     assert run([*name.split(), "-h"]) == 0
     text = capsys.readouterr().out
     assert text.startswith(f"Usage: praxis-forge {name}")
-    assert "..." not in text.partition("Commands:")[2], "a summary is cut off"
+    assert "..." not in text.partition("Commands:" if name else "Set up a lab:")[2], "a summary is cut off"
     assert all(part.help for part in (COMMANDS[name], *COMMANDS[name].params))
 
 
 @pytest.mark.parametrize(
     ("line", "code", "text"),
     [
-        ("", 0, "Commands:"),
+        ("", 0, "Set up a lab:"),
         ("service", 2, "Commands:"),
         ("--version", 0, "praxis-forge 0."),
         ("stauts", 2, "Did you mean 'status'"),

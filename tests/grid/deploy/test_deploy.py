@@ -24,6 +24,7 @@ from grid.kube.api import (
     ResourceKind,
 )
 from grid.kube.client import KubeClient, connect
+from tests.kit.cel import needs_cel
 from tests.kit.embedded_api import SYSTEM, EmbeddedApi, embedded_api
 from tests.kit.resources import gateway, network, provider, site
 
@@ -166,14 +167,21 @@ def pressure(**changes: Any) -> dict[str, Any]:
 @pytest.mark.parametrize(
     "made",
     [
-        pytest.param(pressure(enterThreshold=0.5, exitThreshold=0.5), id="exit not below enter"),
-        pytest.param(pressure(enterThreshold=0.5), id="exit not below enter, by its default"),
         pytest.param(
-            network(scoringPolicy={"strategy": "queueDepth", "weights": {}}), id="weights beside a preset"
+            pressure(enterThreshold=0.5, exitThreshold=0.5), id="exit not below enter", marks=needs_cel
+        ),
+        pytest.param(
+            pressure(enterThreshold=0.5), id="exit not below enter, by its default", marks=needs_cel
+        ),
+        pytest.param(
+            network(scoringPolicy={"strategy": "queueDepth", "weights": {}}),
+            id="weights beside a preset",
+            marks=needs_cel,
         ),
         pytest.param(
             site("a", egress={"address": "a:1"}, gatewayEndpoint={"address": "b:1"}),
             id="two addresses for one site",
+            marks=needs_cel,
         ),
         pytest.param(site("a", role="hub"), id="an unknown role"),
         pytest.param(site("a", trust={"canonicalFingerprints": ["A" * 64]}), id="a fingerprint in capitals"),

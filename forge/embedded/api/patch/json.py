@@ -77,6 +77,7 @@ def _apply_all(doc: JSON, ops: list[JSON]) -> JSON:
                 _apply(doc, "remove", op["from"], None)
             else:
                 copied += len(repr(value))
+                value = copy.deepcopy(value)
             name = "add"
         if name not in ("add", "remove", "replace", "test") or copied > MAX_COPIED_BYTES:
             raise apply_error()
@@ -93,6 +94,17 @@ def _apply(doc: JSON, name: str, path: str, value: Any) -> None:
         if name == "replace":
             name = "add"
     apply_patch(doc, [{"op": name, "path": pointer.path, "value": value}], in_place=True)
+    if name == "test" and not _has_same_booleans(pointer.resolve(doc), value):
+        raise apply_error()
+
+
+def _has_same_booleans(found: Any, wanted: Any) -> bool:
+    """Check values that are equal in Python, where true is 1. jsonpatch 1.33 checks no more than that."""
+    if isinstance(found, dict):
+        return all(_has_same_booleans(found[key], wanted[key]) for key in found)
+    if isinstance(found, list):
+        return all(map(_has_same_booleans, found, wanted))
+    return isinstance(found, bool) == isinstance(wanted, bool)
 
 
 def _pointer(doc: JSON, path: str, *, inserting: bool = False) -> JsonPointer:

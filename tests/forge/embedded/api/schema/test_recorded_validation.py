@@ -7,6 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.forge.embedded.recorded import different, names, replay, share
+from tests.kit.cel import needs_cel
 
 # Exchanges handled by other layers: content negotiation, versions, paths and printing.
 ELSEWHERE = {
@@ -25,7 +26,13 @@ LEAST = {
 
 
 @pytest.mark.corpus
-@pytest.mark.parametrize("name", list(names()))
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param(name, marks=needs_cel if name.endswith(("-cel", "-lifecycle")) else ())
+        for name in names()
+    ],
+)
 def test_recorded_pairs_of_custom_resources(
     name: str, record_property: Callable[[str, object], None]
 ) -> None:
