@@ -43,6 +43,7 @@ def run(folder, tests, *arguments, **env):
     return done.returncode, done.stdout + done.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("arguments", [(), ("-p", "xdist", "-n", "1")], ids=["serial", "xdist"])
 def test_a_test_that_fails_once_is_named_and_only_its_module_runs_again(tmp_path, arguments):
     code, output = run(tmp_path, ONCE, *arguments)
@@ -50,6 +51,7 @@ def test_a_test_that_fails_once_is_named_and_only_its_module_runs_again(tmp_path
     assert output.endswith("UNSTEADY, failed and then passed:\n  test_toy.py::test_it\n")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("tests", "arguments"),
     [
@@ -94,6 +96,7 @@ def test_the_run_ends_with_the_skips_and_their_remedies(tmp_path):
     ]
 
 
+@pytest.mark.slow
 def test_ci_allows_only_the_skips_that_the_machine_forces(tmp_path):
     code, output = run(tmp_path, SKIPS, PRAXIS_TEST_SKIPS="fail")
     assert code == pytest.ExitCode.TESTS_FAILED
@@ -105,6 +108,7 @@ def test_a_misspelt_corpus_is_refused(tmp_path):
     assert (code, "correct or unset it" in output) == (pytest.ExitCode.USAGE_ERROR, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("corpus", "message"),
     [("", "set PRAXIS_TEST_CORPUS"), ("typo", "typo/data/kubernetes-oracle has no recordings")],
@@ -119,16 +123,19 @@ def test_replaying_no_recordings_fails(corpus, message):
 MARKED = ("-p", "tests.kit.marked_modules", "-o", "markers=kind")
 
 
+@pytest.mark.slow
 def test_a_stage_imports_only_modules_with_its_marker(tmp_path):
     (tmp_path / "test_broken.py").write_text("raise ImportError")
     code, said = run(tmp_path, "@pytest.mark.kind\ndef test_it(): pass", *MARKED, "--modules-marked=kind")
     assert (code, "1 passed" in said) == (0, True)
 
 
+@pytest.mark.slow
 def test_a_marked_test_can_be_named(tmp_path):
     assert run(tmp_path, "@pytest.mark.kind\ndef test_it(): pass", *MARKED, "test_toy.py::test_it")[0] == 0
 
 
+@pytest.mark.slow
 def test_a_marker_that_its_stage_would_miss_fails_collection(tmp_path):
     code, said = run(tmp_path, "@getattr(pytest.mark, 'kind')\ndef test_it(): pass", *MARKED)
     assert (code, "write `pytest.mark.kind` in this module" in said) == (2, True)

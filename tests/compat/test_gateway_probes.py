@@ -14,6 +14,7 @@ from tests.kit.ports import free_port
 from tests.kit.workers import gateway_process
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [*release.COMMITS, "current"])
 async def test_a_probe_reads_the_current_certificate(tmp_path, version):
     source = release.ROOT if version == "current" else release.unpack(tmp_path / "release", version)

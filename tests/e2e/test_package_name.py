@@ -30,6 +30,7 @@ def python(folder, *arguments):
     return done.stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_package", [False, True])
 def test_a_users_tests_import_their_own_modules(project, is_package):
     if is_package:
@@ -37,6 +38,7 @@ def test_a_users_tests_import_their_own_modules(project, is_package):
     assert "1 passed" in python(project, "-m", "pytest", "-p", "no:hypothesispytest", "e2e")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("module", ["e2e", "e2e.main"])
 def test_the_verifier_still_runs_beside_that_folder(project, module):
     assert "grid-e2e" in python(project, "-m", module, "--version")

@@ -76,6 +76,7 @@ def next_line(process: subprocess.Popen[str], message: str) -> dict[str, Any]:
     raise AssertionError(f"ended without {message!r}")
 
 
+@pytest.mark.slow
 def test_it_says_its_version_and_whether_it_is_compiled(tmp_path: Path) -> None:
     build = "compiled" if Path(active_request.__file__).suffix == ".so" else "interpreted"
     done = run("--version")
@@ -85,11 +86,13 @@ def test_it_says_its_version_and_whether_it_is_compiled(tmp_path: Path) -> None:
         assert next_line(process, "starting")["build"] == build
 
 
+@pytest.mark.slow
 def test_a_valid_file_is_checked_silently(tmp_path: Path) -> None:
     done = run("-c", str(write(tmp_path, TEXT.format(body="one"))), "-t")
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 
 
+@pytest.mark.slow
 def test_the_example_configuration_in_the_help_works(tmp_path: Path) -> None:
     told = run("--help").stdout
     file = write(tmp_path, told[told.index("keys_file:") :])
@@ -97,6 +100,7 @@ def test_the_example_configuration_in_the_help_works(tmp_path: Path) -> None:
     assert run("-c", str(file), "-t").returncode == 0
 
 
+@pytest.mark.slow
 def test_without_a_file_it_says_how_to_name_one(tmp_path: Path) -> None:
     environ = {**os.environ, "PRAXIS_CONFIG": ""}
     argv = [sys.executable, "-P", "-m", "edge"]
@@ -105,6 +109,7 @@ def test_without_a_file_it_says_how_to_name_one(tmp_path: Path) -> None:
     assert done.stderr.endswith("error: praxis.yaml not found: specify the configuration with -c FILE\n")
 
 
+@pytest.mark.slow
 def test_every_problem_is_reported_with_its_position(tmp_path: Path) -> None:
     file = write(tmp_path, TEXT.format(body="one") + "nonsense: 1\nshutdown_timeout: 5\n")
     done = run("-c", str(file), "-t")
@@ -115,6 +120,7 @@ def test_every_problem_is_reported_with_its_position(tmp_path: Path) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_the_dump_is_yaml_with_defaults_and_resolved_chains(tmp_path: Path) -> None:
     done = run("-c", str(write(tmp_path, TEXT.format(body="one"))), "-T")
     shown = yaml.safe_load(done.stdout)
@@ -128,6 +134,7 @@ def test_the_dump_is_yaml_with_defaults_and_resolved_chains(tmp_path: Path) -> N
     ]
 
 
+@pytest.mark.slow
 def test_the_dump_has_filters_in_full_too(tmp_path: Path) -> None:
     key = {"sha256": "0" * 64, "tenant": "acme"}
     (tmp_path / "keys.json").write_text(json.dumps({"keys": [key]}))
@@ -138,6 +145,7 @@ def test_the_dump_has_filters_in_full_too(tmp_path: Path) -> None:
     assert (found["file"], found["header"]) == (str(tmp_path / "keys.json"), "Authorization")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", ["-T", "--version"])
 def test_a_full_disk_is_reported_in_one_line(what: str, tmp_path: Path) -> None:
     argv = [sys.executable, "-m", "edge", "-c", str(write(tmp_path, TEXT.format(body="one"))), what]
@@ -147,6 +155,7 @@ def test_a_full_disk_is_reported_in_one_line(what: str, tmp_path: Path) -> None:
     assert (done.returncode, done.stderr) == (1, said)
 
 
+@pytest.mark.slow
 def test_it_checks_with_standard_output_closed(tmp_path: Path) -> None:
     file = write(tmp_path, TEXT.format(body="one"))
     argv = ["sh", "-c", '"$0" -m edge -c "$1" -t >&-', sys.executable, str(file)]
@@ -154,6 +163,7 @@ def test_it_checks_with_standard_output_closed(tmp_path: Path) -> None:
     assert (done.returncode, done.stderr) == (0, "")
 
 
+@pytest.mark.slow
 def test_a_stalled_log_reader_blocks_neither_requests_nor_shutdown(tmp_path: Path) -> None:
     with serving(write(tmp_path, TEXT.format(body="one"))) as (process, port):
         assert process.stdout is not None
@@ -169,10 +179,12 @@ def test_a_stalled_log_reader_blocks_neither_requests_nor_shutdown(tmp_path: Pat
         assert process.wait(30) == 0
 
 
+@pytest.mark.slow
 def test_checking_and_dumping_exclude_each_other(tmp_path: Path) -> None:
     assert run("-c", str(tmp_path / "x"), "-t", "-T").returncode == 2
 
 
+@pytest.mark.slow
 def test_a_non_local_address_is_reported_in_one_line(tmp_path: Path) -> None:
     text = TEXT.format(body="one").replace("${POD_IP:-127.0.0.1}:0", "203.0.113.1:80")
     done = run("-c", str(write(tmp_path, text)))
@@ -197,6 +209,7 @@ def test_it_serves_reloads_and_drains(tmp_path: Path) -> None:
         assert '"msg":"drained"' in output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["edge", "edge.simulator"])
 def test_ctrl_c_during_startup_exits_silently(tmp_path: Path, command: str) -> None:
     """An empty FIFO blocks the process while it reads its configuration."""
@@ -210,6 +223,7 @@ def test_ctrl_c_during_startup_exits_silently(tmp_path: Path, command: str) -> N
     assert (process.returncode, output, errors) == (-signal.SIGINT, "", "")
 
 
+@pytest.mark.slow
 def test_a_second_signal_skips_the_drain(tmp_path: Path) -> None:
     file = write(tmp_path, TEXT.format(body="one").replace("timeout_secs: 5", "timeout_secs: 300"))
     with serving(file) as (process, port), socket.create_connection(("127.0.0.1", port), timeout=20) as half:
@@ -234,6 +248,7 @@ shutdown_timeout_secs: 300
 """
 
 
+@pytest.mark.slow
 def test_a_second_signal_also_skips_draining_a_replaced_listener(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as backend:
         file = write(tmp_path, proxy(backend))
@@ -248,6 +263,7 @@ def test_a_second_signal_also_skips_draining_a_replaced_listener(tmp_path: Path)
                 assert process.wait(20) == 0
 
 
+@pytest.mark.slow
 def test_data_received_while_the_process_was_paused_does_not_time_out(tmp_path: Path) -> None:
     with (
         socket.create_server(("127.0.0.1", 0)) as backend,
@@ -266,6 +282,7 @@ def test_data_received_while_the_process_was_paused_does_not_time_out(tmp_path: 
             assert client.recv(1000) == b"y"
 
 
+@pytest.mark.slow
 def test_a_draining_gateway_does_not_reload(tmp_path: Path) -> None:
     text = TEXT.format(body="one").replace("timeout_secs: 5", "timeout_secs: 300")
     file = write(tmp_path, text)

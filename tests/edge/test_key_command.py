@@ -130,6 +130,7 @@ def test_concurrent_commands_lose_no_key(tmp_path):
     assert sorted(stored(tmp_path / "keys.json")) == sorted(entry("me", key) for key in keys)
 
 
+@pytest.mark.slow
 def test_the_file_never_outgrows_what_a_gateway_reads(tmp_path):
     line = json.dumps({"tenant": "t" * 128, "sha256": "0" * 64}, separators=(",", ":"))
     content = '{"keys":[' + ",".join([line] * (MAX_FILE_BYTES // (len(line) + 2))) + "]}"

@@ -101,6 +101,7 @@ async def test_a_file_that_is_absent_and_then_there(tmp_path: Path) -> None:
         await edge.serves("a")
 
 
+@pytest.mark.slow
 async def test_a_folder_that_is_absent_and_then_there(tmp_path: Path) -> None:
     path = tmp_path / "later" / "grid-config.json"
     async with following(path) as edge:
@@ -149,6 +150,7 @@ async def test_an_internal_error_does_not_stop_the_watcher(
         task.cancel()
 
 
+@pytest.mark.slow
 async def test_debouncing_waits_for_a_quiet_period_but_not_indefinitely(tmp_path: Path) -> None:
     path = tmp_path / "grid-config.json"
     replace(path, overlay("a", 1))
@@ -169,6 +171,7 @@ async def test_debouncing_waits_for_a_quiet_period_but_not_indefinitely(tmp_path
         task.cancel()
 
 
+@pytest.mark.slow
 async def test_the_files_of_the_configuration_in_use_are_followed(tmp_path: Path) -> None:
     one, other = (Followed(tmp_path / name) for name in ("one", "other"))
     current = {one.file: 25}

@@ -8,11 +8,15 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import httpx
+import pytest
 
 from tests.edge.test_edge_main import next_line, serving
 from tests.kit.backends import always, backend
 from tests.kit.edges import write
 from tests.kit.overlays import candidate, document, encoded
+
+pytestmark = pytest.mark.slow
+
 
 TEXT = """
 listeners:

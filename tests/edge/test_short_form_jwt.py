@@ -69,6 +69,7 @@ async def test_people_are_admitted_and_limited_under_their_own_names(tmp_path):
                 assert sent not in response.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("answer", "expected"), [(200, 200), (407, 503)])
 async def test_keys_are_fetched_through_a_proxy(tmp_path, answer, expected):
     authority = Authority(tmp_path)

@@ -101,6 +101,7 @@ async def test_an_edge_that_states_no_ceiling_is_never_refused(hops):
     assert [(await task).status for task in tasks] == [200] * 3
 
 
+@pytest.mark.slow
 async def test_a_request_waits_for_a_slot_that_another_edge_holds(hops):
     held = Held()
     near = await hops.add_provider(held)

@@ -40,6 +40,7 @@ def test_the_edge_runs_grid_edges_filters_and_a_quota():
     assert fleet == edge
 
 
+@pytest.mark.slow
 def test_doctor_names_the_missing_programs(tmp_path):
     forge = Forge(FLEET, {"PATH": str(tmp_path)})
     report = forge("doctor", "--runtime=embedded", f"--state-dir={tmp_path / 'state'}", check=None).stdout
@@ -47,6 +48,7 @@ def test_doctor_names_the_missing_programs(tmp_path):
         assert f"install {program} with your package manager" in report
 
 
+@pytest.mark.slow
 @pytest.mark.needs("promtool")
 def test_every_alert_fires_in_promtool():
     folder = FLEET / "monitoring"

@@ -112,6 +112,7 @@ def test_two_copies_run_side_by_side_and_export_masked_logs(forge):
     assert ask(endpoints[1]) == b
 
 
+@pytest.mark.slow
 def test_watch_applies_saved_files_and_survives_a_mistake(forge):
     with watching(forge, "up") as up:
 

@@ -43,6 +43,7 @@ def deleting_functions():
                     yield f"{path.relative_to(ROOT)}:{function.name}"
 
 
+@pytest.mark.slow
 def test_only_the_delete_module_calls_an_adapters_delete():
     found = {name if name in EXEMPT else name.partition(":")[0] for name in deleting_functions()}
     assert found == set(EXEMPT)

@@ -5,7 +5,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 import forge
+
+pytestmark = pytest.mark.slow
+
 
 _ROOT = Path(forge.__file__).parent
 _MAIN_THREAD_ONLY = ("__main__.py", "cli", "embedded", "testing")

@@ -105,12 +105,14 @@ DOCUMENTS = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(st.text(alphabet="{}[].*$@?()'\"=!<>0123-:,ab \\", max_size=30) | st.text(max_size=30), DOCUMENTS)
 def test_any_text_evaluates_or_raises_a_syntax_error(text: str, document: object) -> None:
     with suppress(InvalidJsonPath):
         assert isinstance(parse(text).text({"a": document}), str)
 
 
+@pytest.mark.slow
 @given(st.text(min_size=1, max_size=20), DOCUMENTS.filter(lambda d: d is not None))
 def test_any_key_can_be_reached(key: str, value: object) -> None:
     quoted = key.replace("\\", "\\\\").replace("'", "\\'")

@@ -130,6 +130,7 @@ class Planter(dict):
         return {place for word, place in self.words.items() if word in views}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.slow)])
 def test_planted_secrets_reach_no_output(forge, seed):
     planted, folder = Planter(seed), forge.folder
@@ -217,6 +218,7 @@ def test_a_released_lab_gets_keyed_fingerprints_and_nothing_runs_again(forge, ve
         assert not [value for value in (*plain, CAPTURED) if value in path.read_text()], path
 
 
+@pytest.mark.slow
 def test_a_lost_key_or_capture_is_replaced_and_deletes_no_data(forge):
     document, state = small(forge), forge.folder / ".forge"
     forge("up")

@@ -216,6 +216,7 @@ def check_seed(seed):
     return len(before), len(after)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seeds", [range(60), pytest.param(range(60, 600), marks=pytest.mark.long)], ids=str)
 def test_no_fault_widens_who_may_be_served_where(seeds):
     before, after = zip(*map(check_seed, seeds), strict=True)

@@ -41,6 +41,7 @@ def test_the_provider_gateway_has_a_route_for_each(announced):
     assert sorted(route.model for route in parse_topology(announced[0].encode()).routes) == MODELS
 
 
+@pytest.mark.slow
 async def test_a_gateway_lists_and_routes_them_all(announced, tmp_path):
     control = announced[2]
     (network,), text = control.networks, control.stored[0].text
@@ -117,6 +118,7 @@ def test_release_020_accepts_the_packed_topology(announced, tmp_path):
     assert 2_000 < int(found) < 5_000
 
 
+@pytest.mark.slow
 def test_a_change_to_a_packed_candidate_alone_is_a_new_revision():
     models = tuple(f"m{n:04}" for n in range(1_030))
     world, decision = settle(lab(capacity(models=models)))

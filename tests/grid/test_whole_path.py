@@ -157,6 +157,7 @@ class Grid:
                 assert policy.items() <= self.labels[caller.name].items()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seeds", "chart"),
     [

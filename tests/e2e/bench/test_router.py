@@ -21,6 +21,7 @@ os.execv(sys.executable, [sys.executable, "-m", "edge", "--config", file.name])
 """
 
 
+@pytest.mark.slow
 async def test_a_router_gets_its_port_and_servers_and_ends_with_the_run(tmp_path):
     words = (sys.executable, "-c", GATEWAY, str(tmp_path), "{port}", "{urls}")
     async with simulators.running(models=("m",)) as sim, asyncio.timeout(120):

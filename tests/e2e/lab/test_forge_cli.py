@@ -10,6 +10,9 @@ from e2e.lab.forge_cli import ForgeCli, ForgeCommandFailed
 from forge.api import open_lab
 from tests.kit.processes import eventually
 
+pytestmark = pytest.mark.slow
+
+
 LAB = """
 apiVersion: forge.praxis.dev/v1alpha1
 kind: Environment

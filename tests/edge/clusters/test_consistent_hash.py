@@ -92,6 +92,7 @@ KINDS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "weights", [pytest.param((1, 1, 1), id="even"), pytest.param((3, 2, 2), id="uneven")]
 )
@@ -138,6 +139,7 @@ async def test_one_session_of_two_clients_is_one_key(tmp_path: Path) -> None:
     assert all(len(indexes) == 1 for indexes in by_session.values())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "strategy",
     [

@@ -68,6 +68,7 @@ def test_unreadable_documents(text: str, said: str) -> None:
     assert said in "\n".join(map(str, problems))
 
 
+@pytest.mark.slow
 def test_aliases_cannot_blow_up() -> None:
     bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n"
     bomb += "".join(f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 10)}]\n" for n in range(1, 9))

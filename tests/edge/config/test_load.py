@@ -274,6 +274,7 @@ def _refusals(text: str) -> tuple[str, ...] | None:
     return None
 
 
+@pytest.mark.slow
 @given(st.text(max_size=200) | st.recursive(_SCALARS, _nested, max_leaves=12).map(yaml.safe_dump))
 def test_any_text_is_a_configuration_or_refused(text: str) -> None:
     assert _refusals(text) != ()

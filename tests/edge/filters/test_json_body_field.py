@@ -114,6 +114,7 @@ def test_large_bodies_are_read_another_way_with_the_same_answer(
     assert run(body % (HUGE + b'\\\\\\"')) == answer
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.sampled_from(["model", "prompt", "n", "mode", "é", 'a"b']), max_size=5),
     st.sampled_from([(",", ":"), (", ", ": "), (" ,", ":")]),
@@ -167,6 +168,7 @@ def test_invalid_options(options: dict[str, object]) -> None:
         FilterHarness().build(JsonBodyField, **options)
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.text(max_size=8), st.recursive(st.none() | st.text(), st.lists, max_leaves=8)))
 def test_it_agrees_with_the_standard_parser(rest: dict[str, object]) -> None:
     rest.pop("model", None)
@@ -193,6 +195,7 @@ def test_any_bytes_are_a_model_or_a_refusal(body: bytes) -> None:
 PIECES = st.sampled_from(['"', "\\", '\\"', "\\\\", "a" * 1100, "b", "{", ",", ":", "é"])
 
 
+@pytest.mark.slow
 @given(st.lists(PIECES, max_size=12).map("".join), st.integers(0, 70))
 def test_long_strings_end_where_the_standard_parser_says(text: str, backslashes: int) -> None:
     """Long strings are emptied and the text after them is kept, whatever they contain."""

@@ -111,6 +111,7 @@ def post(
     return httpx.post(f"http://127.0.0.1:{port}{path}", headers=headers, json=body, timeout=30).status_code
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("threads", [1, 2])
 def test_sampled_spans_continue_the_trace_and_hold_nothing_private(tmp_path, receiver, threads) -> None:
     port, admin, at = free_port(), free_port(), receiver.server_port
@@ -148,6 +149,7 @@ def test_sampled_spans_continue_the_trace_and_hold_nothing_private(tmp_path, rec
     assert "collector-token" not in edge.output.read_text()
 
 
+@pytest.mark.slow
 def test_a_hung_collector_holds_up_no_request_and_failures_are_counted(tmp_path, receiver) -> None:
     port, admin, at = free_port(), free_port(), receiver.server_port
     receiver.accepting.clear()
@@ -313,6 +315,7 @@ def test_bad_options_are_named_without_their_secrets(tmp_path, options, problem)
     assert "private" not in text.replace(str(tmp_path), "")
 
 
+@pytest.mark.slow
 def test_without_the_extra_the_error_says_how_to_install_it(tmp_path) -> None:
     code = "import sys; sys.modules['opentelemetry'] = None; from edge.main import main; sys.exit(main())"
     argv = [sys.executable, "-c", code, "-t", "-c", str(config(tmp_path))]

@@ -192,6 +192,7 @@ async def _what_arrives(answer: httpx.Response) -> str:
     return text
 
 
+@pytest.mark.slow
 async def test_a_failing_backend_opens_its_circuit_and_comes_back(
     made: tuple[Edge, SimulatorProcess],
 ) -> None:

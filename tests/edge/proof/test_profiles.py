@@ -73,6 +73,7 @@ def test_no_provider_site_or_model_is_named(name: str) -> None:
     )
 
 
+@pytest.mark.slow
 def test_the_rendered_edge_configuration_is_valid(tmp_path: Path) -> None:
     (tmp_path / "public-ca").mkdir()
     env, _ = edge_environ(tmp_path, Authority(tmp_path, "grid-ca"), "edge-us-east", "127.0.0.1")
@@ -82,6 +83,7 @@ def test_the_rendered_edge_configuration_is_valid(tmp_path: Path) -> None:
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 
 
+@pytest.mark.slow
 def test_the_provider_configuration_is_valid(tmp_path: Path) -> None:
     grid = Authority(tmp_path, "grid-ca")
     (tmp_path / "token").write_text("token")
@@ -114,6 +116,7 @@ def test_limits_and_addresses_are_explicit(name: str) -> None:
     assert "insecure_options" not in file
 
 
+@pytest.mark.slow
 async def test_a_customer_is_served_through_both_gateways(tmp_path: Path) -> None:
     async with lab(tmp_path) as made:
         answers = [await made.ask() for _ in range(32)]  # ties are broken at random

@@ -135,6 +135,7 @@ def descriptors() -> int:
     return len(list(Path("/proc/self/fd").iterdir()))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "seconds", [pytest.param(6, id="short"), pytest.param(120, id="long", marks=pytest.mark.long)]
 )

@@ -153,6 +153,7 @@ def test_a_backend_whose_first_tokens_are_always_slow_is_not_backed_up():
     assert world.choose()[0] == 1
 
 
+@pytest.mark.slow
 @given(
     st.lists(
         st.fixed_dictionaries(

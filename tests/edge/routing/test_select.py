@@ -247,6 +247,7 @@ KEYS = st.binary(min_size=32, max_size=32)
 SPREADS = st.sampled_from(list(Spread))
 
 
+@pytest.mark.slow
 @given(worlds(), st.data(), KEYS, SPREADS, st.integers(0, 9))
 def test_permutation_of_candidates_changes_nothing(
     world: list[Candidate], data: st.DataObject, key: bytes, spread: Spread, turn: int
@@ -259,6 +260,7 @@ def test_permutation_of_candidates_changes_nothing(
         assert decide(shuffled, policy, **asked) == decide(world, policy, **asked)
 
 
+@pytest.mark.slow
 @given(worlds(), KEYS, SPREADS, st.integers(0, 9))
 def test_affinity_never_selects_a_provider_from_a_worse_selection_tier(
     world: list[Candidate], key: bytes, spread: Spread, turn: int
@@ -272,6 +274,7 @@ def test_affinity_never_selects_a_provider_from_a_worse_selection_tier(
         assert (None if chosen is None or chosen.tier is None else TIER_ORDER[chosen.tier]) == best
 
 
+@pytest.mark.slow
 @given(worlds(), KEYS | st.none())
 def test_failing_over_visits_each_open_candidate_once_fresh_ones_first(
     world: list[Candidate], key: bytes | None
@@ -289,6 +292,7 @@ def test_failing_over_visits_each_open_candidate_once_fresh_ones_first(
         assert tried == sorted(open_now, key=lambda found: (not found.fresh, found.rank))
 
 
+@pytest.mark.slow
 @given(worlds(), KEYS)
 def test_a_binding_outlives_everything_but_its_own_candidate(world: list[Candidate], key: bytes) -> None:
     for bound in world:

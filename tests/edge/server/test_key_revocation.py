@@ -45,6 +45,7 @@ async def accepted(gateway):
     return found
 
 
+@pytest.mark.slow
 async def test_a_file_holds_ten_thousand_keys_and_one_can_be_revoked(tmp_path):
     many = entries(f"{n:0128}" for n in range(10_000))
     async with edge(tmp_path, configure(tmp_path, "file", many + entries("ab"))) as gateway:
@@ -122,6 +123,7 @@ async def test_a_typo_revokes_nothing(tmp_path, source, word):
         assert await accepted(gateway) == "ab"
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 async def test_a_key_file_that_only_a_mount_keeps_is_reported(tmp_path, caplog):
     """Like a mount of a single file, a descriptor leads to the old file after it has been replaced."""

@@ -33,6 +33,7 @@ def get(connection):
     return response.status, response.getheader("Connection")
 
 
+@pytest.mark.slow
 def test_a_request_sent_during_shutdown_is_answered_and_told_to_close():
     port = free_port()
     options = ["--host=127.0.0.1", f"--port={port}", f"--admin-port={free_port()}"]

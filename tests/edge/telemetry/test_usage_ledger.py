@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from edge.telemetry.usage_ledger import MAX_MODELS, MAX_ROWS, UsageLedger
 
 ONE = [1, 2, 3, 0, 0, 0, 0]
@@ -15,6 +17,7 @@ def test_invented_models_cost_other_tenants_no_room() -> None:
     assert ledger.report() == []
 
 
+@pytest.mark.slow
 def test_a_full_ledger_loses_names_but_no_tokens() -> None:
     ledger = UsageLedger()
     ledger.merge({f"t{n}": {"m": ONE} for n in range(MAX_ROWS + 5)})

@@ -51,6 +51,7 @@ PIECES = st.sampled_from(
 )
 
 
+@pytest.mark.slow
 @given(
     pieces=st.lists(PIECES, max_size=6),
     cuts=st.lists(st.integers(0, 200), max_size=6),

@@ -214,6 +214,7 @@ async def test_a_slow_request_gets_408_and_is_closed(sent: bytes, status: int) -
         assert await raw.rest() == b""
 
 
+@pytest.mark.slow
 async def test_an_idle_connection_is_closed_without_a_word() -> None:
     async with backend(OK) as upstream, gateway(cluster(upstream.port), limits=SLOW) as edge:
         async with client(edge.port) as raw:

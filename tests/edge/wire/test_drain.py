@@ -136,6 +136,7 @@ async def test_an_answer_that_is_read_slowly_is_not_cut() -> None:
         assert await draining == 0
 
 
+@pytest.mark.slow
 async def test_an_idle_client_that_does_not_end_its_side_of_tls_holds_nothing_up(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     context = client_context(authority)

@@ -261,6 +261,7 @@ async def test_the_total_time_cuts_a_stream_that_keeps_going() -> None:
     assert fault.cause is Cause.TOTAL_TIMEOUT
 
 
+@pytest.mark.slow
 async def test_a_stream_that_keeps_going_is_not_cut_by_the_idle_time() -> None:
     async def answer(_: Received, wire: Wire) -> None:
         await wire.send(b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n")

@@ -51,6 +51,7 @@ def _seen(request: Request) -> tuple[object, ...]:
     return request.host, request.declared_length, request.fields
 
 
+@pytest.mark.slow
 @given(heads)
 @settings(max_examples=400)
 def test_the_shortcut_agrees_with_the_framing_rules(

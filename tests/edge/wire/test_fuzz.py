@@ -24,6 +24,9 @@ from tests.kit.eventually import eventually
 from tests.kit.gateways import Gateway, cluster, gateway
 from tests.kit.raw_http import Closed, RawClient, client, get, post
 
+pytestmark = pytest.mark.slow
+
+
 FUZZ_S = float(os.environ.get("EDGE_FUZZ_S", "30")) / 2
 SEED = int(os.environ.get("EDGE_FUZZ_SEED") or 1)
 MAX_GROWTH_KB = 96 * 1024

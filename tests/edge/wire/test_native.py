@@ -18,6 +18,9 @@ import edge.wire
 from tests.edge.wire.native_fuzz import CHECKS
 from tests.kit.skips import require
 
+pytestmark = pytest.mark.slow
+
+
 SOURCE = Path(edge.wire.__file__).with_name("_heads.c")
 STRICT = ["-std=c99", "-pedantic", "-Wall", "-Wextra", "-Wshadow", "-Wconversion", "-Werror"]
 SANITIZED = ["-O1", "-g", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"]

@@ -135,6 +135,7 @@ async def upstream() -> AsyncIterator[Backend]:
         yield made
 
 
+@pytest.mark.slow
 async def test_we_are_never_more_lenient_than_both_and_know_where_we_are_stricter(
     upstream: Backend, tmp_path: Path
 ) -> None:

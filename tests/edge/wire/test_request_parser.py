@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import pairwise
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -44,6 +45,7 @@ def _seen(request: IncomingRequest) -> tuple[object, ...]:
     return request.method, request.target, request.host, request.fields, request.complete, body
 
 
+@pytest.mark.slow
 @given(st.sampled_from(SHORT), st.lists(st.integers(0, 2_000), max_size=8))
 @settings(max_examples=400)
 def test_any_split_gives_the_same_requests(data: bytes, cuts: list[int]) -> None:
@@ -62,6 +64,7 @@ def test_any_split_of_several_requests_gives_the_same_requests(
     assert _read(stream, cuts) == whole
 
 
+@pytest.mark.slow
 @given(st.lists(st.binary(min_size=1, max_size=300), max_size=12))
 @settings(max_examples=300)
 def test_any_bytes_are_requests_or_one_refusal_at_the_end(pieces: list[bytes]) -> None:

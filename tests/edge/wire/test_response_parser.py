@@ -84,6 +84,7 @@ def test_response_parsing(data: bytes, method: bytes, expected: Seen) -> None:
 REPLIES = [LENGTH, CHUNKED, CLOSE, INTERIM, LENGTH + LENGTH, CHUNKED + b"0", b"HTTP/1.1 204 N\r\n\r\n"]
 
 
+@pytest.mark.slow
 @given(st.sampled_from(REPLIES), st.lists(st.integers(0, 300), max_size=8), st.booleans())
 @settings(max_examples=300)
 @example(data=CHUNKED, cuts=[59, 66], then_close=False)
@@ -91,6 +92,7 @@ def test_any_split_parses_the_same(data: bytes, cuts: list[int], then_close: boo
     assert _read(data, cuts, then_close=then_close) == _read(data, [], then_close=then_close)
 
 
+@pytest.mark.slow
 @given(st.integers(0, 200), st.binary(min_size=1, max_size=6))
 @settings(max_examples=400)
 def test_a_connection_is_reused_only_when_every_byte_is_accounted_for(at: int, junk: bytes) -> None:

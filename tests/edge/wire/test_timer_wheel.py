@@ -159,6 +159,7 @@ def test_a_callback_can_rearm_its_timer_and_remove_others() -> None:
     assert len(wheel) == 0
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(0, 3), st.floats(0, 3)), max_size=60))
 def test_each_timer_lies_in_one_bucket_whatever_happens(moves: list[tuple[int, float]]) -> None:
     wheel, timers = TimerWheel(0.0), [Noting().timer for _ in range(4)]

@@ -188,6 +188,7 @@ SIZES = st.lists(
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", VERSIONS)
 async def test_any_split_of_any_records_gives_the_same_plaintext(
     contexts: Contexts, version: ssl.TLSVersion
@@ -374,6 +375,7 @@ async def test_abort_sends_nothing(contexts: Contexts) -> None:
     assert (pair.raw.ended, bytes(pair.raw.sent)) == ("aborted", b"")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "data",
     [

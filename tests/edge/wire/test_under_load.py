@@ -14,6 +14,8 @@ import time
 from collections import Counter
 from pathlib import Path
 
+import pytest
+
 from edge.chain import Chain, Exchange, Response, Step, Traits
 from edge.tls import CertificateFiles, ListenerFiles, ListenerTls
 from edge.wire.faults import End
@@ -143,6 +145,7 @@ async def _reload(edge: Gateway, tls: ListenerTls, authority: Authority, countin
         tls.reload()
 
 
+@pytest.mark.slow
 async def test_no_corruption_under_load(tmp_path: Path) -> None:
     print(f"EDGE_LOAD_SEED={SEED}")  # noqa: T201 - a run that fails must tell its seed
     ca = Authority(tmp_path)

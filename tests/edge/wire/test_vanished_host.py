@@ -25,6 +25,7 @@ CONFIG = """
 """
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="socket filters are Linux's")
 async def test_a_request_ends_soon_after_its_host_lost_power(tmp_path):
     has_power = True

@@ -161,6 +161,7 @@ def check(seed, passed):
             assert sum(r.was_sent for r in during) >= 0.8 * len(during) > 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seeds", [range(1500), pytest.param(range(1500, 40_000), marks=pytest.mark.long)])
 def test_no_assertion_passes_without_its_evidence(seeds):
     passed = Counter()

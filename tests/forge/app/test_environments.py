@@ -34,6 +34,7 @@ def found() -> list[tuple[str, EnvironmentStatus, int | None]]:
     return [(e.owner.environment, e.state, e.resources) for e in use_case.environments(print)]
 
 
+@pytest.mark.slow
 def test_only_running_labs_are_listed(tmp_path: Path) -> None:
     one, two = lab(tmp_path / "one", "one"), lab(tmp_path / "two", "two")
     assert found() == [("one", EnvironmentStatus.UP, 2), ("two", EnvironmentStatus.UP, 2)]
@@ -46,6 +47,7 @@ def test_only_running_labs_are_listed(tmp_path: Path) -> None:
     assert list((tmp_path / "xdg" / "praxis-forge" / "environments").iterdir()) == []
 
 
+@pytest.mark.slow
 def test_a_lab_with_a_deleted_directory_is_an_orphan_until_gc(tmp_path: Path) -> None:
     lab(tmp_path / "one", "one")
     lab(tmp_path / "two", "two")
@@ -64,6 +66,7 @@ def test_a_lab_is_an_orphan_when_another_takes_its_directory(tmp_path: Path) -> 
     assert sorted(state for _, state, _ in found()) == [EnvironmentStatus.ORPHAN, EnvironmentStatus.UP]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lost", [".forge", ".forge/state.json"])
 def test_ownership_survives_state_loss(tmp_path: Path, lost: str) -> None:
     """Otherwise `up` would always reject the resources as foreign, and `down` would remove nothing."""
@@ -81,6 +84,7 @@ def test_ownership_survives_state_loss(tmp_path: Path, lost: str) -> None:
     assert found() == []
 
 
+@pytest.mark.slow
 def test_a_rename_after_state_loss_is_refused_while_resources_exist(tmp_path: Path) -> None:
     fake = lab(tmp_path / "one", "one")
     _lose(fake.folder / ".forge")

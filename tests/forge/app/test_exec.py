@@ -135,6 +135,7 @@ MINT = {
 }
 
 
+@pytest.mark.slow
 def test_a_secret_capture_reaches_commands_and_not_the_state(lab):
     token = "{{ captures.east.token }}"
     use = {"type": "exec", "command": sh('echo "$T-$(cat)" >>log'), "env": {"T": token}, "stdin": token}
@@ -191,6 +192,7 @@ def test_a_command_must_deliver(lab, fields, code, why):
     assert (error.code, why in error.why) == (code, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("choice", "names"), [("all", "main w1 w2"), ("workers", "w1 w2"), ("first-control-plane", "main")]
 )

@@ -47,6 +47,7 @@ def held(lab: FakeLab) -> list[str]:
     return [str(fault) for fault in use_case.active_faults(lab.lab)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", [FaultMode.STOP, FaultMode.KILL])
 def test_a_service_is_stopped_and_restored(lab: FakeLab, how: FaultMode) -> None:
     hold(lab, "web", how=how)
@@ -58,6 +59,7 @@ def test_a_service_is_stopped_and_restored(lab: FakeLab, how: FaultMode) -> None
     assert held(lab) == []
 
 
+@pytest.mark.slow
 def test_up_ends_all_faults_and_says_so(lab: FakeLab) -> None:
     hold(lab, "web", "db")
     assert lab.plan() == (
@@ -69,6 +71,7 @@ def test_up_ends_all_faults_and_says_so(lab: FakeLab) -> None:
     assert lab.plan() == ""
 
 
+@pytest.mark.slow
 def test_restoring_one_leaves_the_others(lab: FakeLab) -> None:
     hold(lab, "web", "db")
     assert restore(lab, "service/db")
@@ -78,6 +81,7 @@ def test_restoring_one_leaves_the_others(lab: FakeLab) -> None:
     assert lab.running() == {"web", "db"}
 
 
+@pytest.mark.slow
 def test_a_service_without_auto_start_is_restored_too(lab: FakeLab) -> None:
     from dataclasses import replace
 
@@ -87,6 +91,7 @@ def test_a_service_without_auto_start_is_restored_too(lab: FakeLab) -> None:
     assert lab.running() == {"web", "db", "tool"}
 
 
+@pytest.mark.slow
 def test_stopping_twice_records_one_fault(lab: FakeLab) -> None:
     hold(lab, "web")
     hold(lab, "web", how=FaultMode.KILL)
@@ -100,6 +105,7 @@ def test_status_does_not_report_a_fault_as_drift(lab: FakeLab) -> None:
     assert status(lab.lab, lab.notes.append, lab.request).ok
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("names", "code", "why"),
     [
@@ -138,6 +144,7 @@ def test_restore_without_faults_is_a_no_op(lab: FakeLab) -> None:
     assert use_case.restore(lab.lab, (), lab.listener, lab.cancel, request=lab.request) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("when", ["before", "after"])
 def test_an_interrupted_fault_is_listed_and_restored(lab: FakeLab, when: str) -> None:
     def killed(name: str) -> None:

@@ -69,6 +69,7 @@ def test_start_brings_the_routes_back(lab):
     assert peers(lab) == {"a": ["b"], "b": ["a"]}
 
 
+@pytest.mark.slow
 def test_adding_and_reordering_clusters_replaces_none(lab):
     old, new = [cluster(f"c{n}") for n in range(10)], [cluster(f"b{n}") for n in range(10)]
     up(lab, *old)

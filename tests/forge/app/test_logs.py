@@ -68,6 +68,7 @@ def test_lines_of_all_services_merged_by_time(lab: FakeLab) -> None:
     assert [(line.service, line.text) for line in found][-3:] == [("web", "1"), ("db", "2"), ("web", "3")]
 
 
+@pytest.mark.slow
 def test_follow_survives_restart_and_recreation(lab: FakeLab) -> None:
     with Follower(lab, lab.open_host, "web") as follower:
         follower.comes("up", "ready")
@@ -76,6 +77,7 @@ def test_follow_survives_restart_and_recreation(lab: FakeLab) -> None:
         follower.comes("up", "ready", "again", "ready")
 
 
+@pytest.mark.slow
 def test_follow_ends_when_the_service_is_removed(lab: FakeLab) -> None:
     with Follower(lab, lab.open_host, "web") as follower:
         follower.comes("up", "ready")
@@ -101,6 +103,7 @@ class Stumbling(FakeHost):
                 raise OperationFailed("FG0302", "the engine stumbled")
 
 
+@pytest.mark.slow
 def test_engine_errors_neither_lose_nor_repeat_lines(lab: FakeLab) -> None:
     Stumbling.breaks = 3
     with Follower(lab, lambda runtime, _: Stumbling(lab.machine, runtime), "web") as follower:

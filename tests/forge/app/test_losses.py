@@ -187,6 +187,7 @@ def test_a_restore_after_an_edit_only_ends_the_fault(lab, edit):
     assert lab.plan() == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("command", "code"), [("up", "FG0875"), ("start", "FG0874")])
 def test_a_service_keeps_the_data_that_it_wrote_after_the_plan(lab, command, code):
     service = {"name": "db", "image": "app:1", "args": ["serve"]}

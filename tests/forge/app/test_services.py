@@ -25,11 +25,13 @@ def restart(lab: FakeLab, *names: str) -> None:
     services.restart(lab.lab, names, lab.listener, lab.cancel, lab.request)
 
 
+@pytest.mark.slow
 def test_restart_makes_a_new_run_of_the_named_service(lab: FakeLab) -> None:
     restart(lab, "web")
     assert lab.running() == {"db", "web"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [

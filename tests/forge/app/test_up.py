@@ -146,6 +146,7 @@ def _stop(lab: FakeLab, mutation: str) -> None:
         lab.machine.containers["lab-db"].stopped = True
 
 
+@pytest.mark.slow
 def test_an_exit_is_seen_while_a_probe_hangs(lab: FakeLab) -> None:
     lab.machine.probes.clear()
     lab.write(file("name: db, args: [exit, '4', '0.2'], " + checked(1)))
@@ -297,6 +298,7 @@ def test_twenty_independent_services_take_as_long_as_the_slowest(lab: FakeLab) -
     assert lab.up()[1].is_complete
 
 
+@pytest.mark.slow
 def test_two_hundred_services_come_up(lab: FakeLab) -> None:
     lab.write(file(*(f"name: s{i:03}, network: environment" for i in range(200))))
     lab.parallel = 16
@@ -306,6 +308,7 @@ def test_two_hundred_services_come_up(lab: FakeLab) -> None:
     assert lab.machine.inventory() == set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["up", "down"])
 def test_killed_after_every_entry_of_the_journal(tmp_path: Path, command: str) -> None:
     """After a kill at any point, `up` converges and `down` restores the host's initial state."""
@@ -355,6 +358,7 @@ def _killed(lab: FakeLab, command: str, point: int) -> bool:
     return False
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("when", ["before", "after"])
 def test_killed_around_every_host_change(tmp_path: Path, when: str) -> None:
     """As above, but killed between a host change and its journal entry."""

@@ -14,6 +14,7 @@ from tests.kit.labs import FakeLab, file
 WEB = file("name: web, args: [serve]")
 
 
+@pytest.mark.slow
 def test_only_the_typed_run_deletes_data_or_replaces_on_request(tmp_path):
     lab = FakeLab(tmp_path)
     lab.write(WEB + "  secrets: [{name: one}, {name: two}]")

@@ -12,6 +12,9 @@ from forge.state.lock import locked
 from tests.kit.forked_forge import ForkedForge
 from tests.kit.praxis_forge import Forge
 
+pytestmark = pytest.mark.slow
+
+
 FILE = (
     "apiVersion: forge.praxis.dev/v1alpha1\nkind: Environment\nmetadata: {name: codes}\n"
     "spec:\n  runtime: {provider: embedded}\n  images: [{name: 'app:1', process: []}]\n"

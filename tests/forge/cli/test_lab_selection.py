@@ -40,6 +40,7 @@ def started(forge, tmp_path):
     run([*flags, "down"])
 
 
+@pytest.mark.slow
 def test_printed_hints_reach_the_lab(forge, started, tmp_path) -> None:
     inspect, _, down = (line.partition("praxis-forge ")[2] for line in started.splitlines()[-3:])
     assert "running" in forge(inspect)
@@ -49,6 +50,7 @@ def test_printed_hints_reach_the_lab(forge, started, tmp_path) -> None:
     assert not (tmp_path / "state").exists()
 
 
+@pytest.mark.slow
 def test_only_read_only_commands_find_the_lab(forge, started, tmp_path) -> None:
     assert "not up" in forge("--non-interactive down --force")
     for line in ("service stop idle", "fault kill idle", "service exec idle true", "service list -c other"):

@@ -59,6 +59,7 @@ with cancel_on_signal(console.note_from_signal) as stop:
 """
 
 
+@pytest.mark.slow
 def test_a_signal_during_output_is_reported_and_does_not_hang() -> None:
     done = subprocess.run(
         [sys.executable, "-c", IN_A_LINE], capture_output=True, text=True, timeout=30, check=False
@@ -88,6 +89,7 @@ main()
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("moment", "number", "code"),
     [

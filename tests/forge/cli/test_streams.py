@@ -17,6 +17,9 @@ import pytest
 from tests.kit.forked_forge import ForkedForge
 from tests.kit.praxis_forge import Forge
 
+pytestmark = pytest.mark.slow
+
+
 FILE = (
     "apiVersion: forge.praxis.dev/v1alpha1\nkind: Environment\nmetadata: {name: streams}\n"
     "spec:\n  runtime: {provider: embedded}\n  images: [{name: 'app:1', process: []}]\n"

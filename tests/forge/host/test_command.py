@@ -107,6 +107,7 @@ def test_a_line_without_end_comes_in_parts() -> None:
     assert (sum(sizes), max(sizes) < 2**21 + 1) == (5_000_000, True)
 
 
+@pytest.mark.slow
 def test_a_container_lab_loads_nothing_of_the_embedded_runtime() -> None:
     code = (
         "import sys, forge.app.up, forge.host.engine.host, forge.host.tools.adapter\n"

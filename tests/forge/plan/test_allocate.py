@@ -79,6 +79,7 @@ def test_a_changed_subnet_drops_the_old_addresses() -> None:
     assert IPv4Address(after.addresses["a"]) in IPv4Network("10.9.0.0/24")
 
 
+@pytest.mark.slow
 @given(
     st.sets(st.from_regex(r"[a-z]{1,8}", fullmatch=True), max_size=60),
     st.sampled_from(["docker", "embedded"]),
@@ -111,6 +112,7 @@ def test_is_settled(want: AllocationRequest, settled: bool) -> None:
     assert is_allocated(want, Allocation("10.0.0.0/24", {"a": "10.0.0.64"})) is settled
 
 
+@pytest.mark.slow
 def test_a_new_subnet_avoids_the_ranges_of_clusters_and_a_recorded_one_stays():
     given = IPv4Network("10.64.0.0/12")
     requests = [

@@ -52,6 +52,7 @@ def test_down_deletes_no_volume_that_a_broken_file_may_keep(lab, text, left):
     assert list(lab.machine.volumes) == left
 
 
+@pytest.mark.slow
 def test_a_volume_dropped_from_the_file_stays_until_down(lab):
     lab.write(DB % "false")
     lab.up()

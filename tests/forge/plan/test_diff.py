@@ -189,6 +189,7 @@ desires = st.dictionaries(
 ).map(lambda d: [replace(v, key=svc(k)) for k, v in d.items()])
 
 
+@pytest.mark.slow
 @given(desires)
 def test_after_all_changes_are_made_nothing_is_left_to_do(desired: list[Desired]) -> None:
     observed = {d.key: live(d) for d in desired}
@@ -196,6 +197,7 @@ def test_after_all_changes_are_made_nothing_is_left_to_do(desired: list[Desired]
     assert all(c.verb is Verb.KEEP for c in diff(ME, desired, observed, recorded))
 
 
+@pytest.mark.slow
 @given(desires, st.dictionaries(names, st.sampled_from(Phase), max_size=4))
 def test_every_desired_key_has_exactly_one_change(desired: list[Desired], phases: dict[str, Phase]) -> None:
     observed = {svc(name): live(service(name), phase) for name, phase in phases.items()}

@@ -73,6 +73,7 @@ def joined(*segments: str) -> st.SearchStrategy[str]:
 RULES = st.lists(st.tuples(st.sampled_from(["", "!"]), joined("a", "b", "*", "**", "a*", "**b")).map("".join))
 
 
+@pytest.mark.slow
 @given(RULES, joined("a", "b", "ab"), joined("a", "b", "ab"))
 def test_pruning_never_drops_an_included_file(rules: list[str], folder: str, file: str) -> None:
     ignore = DockerIgnore.parse("\n".join(rules))

@@ -104,6 +104,7 @@ JUNK = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.sampled_from(["clusters", "users", "contexts", "current-context", "x"]), JUNK))
 def test_merge_and_removal_work_on_any_kubeconfig(document: dict[str, Any]) -> None:
     if conflicting_entries(document, config("east"), OURS):

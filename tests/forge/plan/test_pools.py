@@ -46,6 +46,7 @@ def test_another_size_gives_another_pool() -> None:
     assert len(addresses(allocate(wanted("a", size=30), first, {}).pools["a"])) == 30
 
 
+@pytest.mark.slow
 @given(
     names=st.lists(st.sampled_from("abcdefgh"), unique=True, min_size=1),
     size=st.integers(1, 60),
@@ -63,6 +64,7 @@ def test_no_address_is_allocated_twice(names: list[str], size: int, runtime: str
         assert not any(a in nodes for pool in pools for a in pool)
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from("abcdefgh"), unique=True, min_size=1))
 def test_an_embedded_cluster_allocates_everything_from_its_own_block(names: list[str]) -> None:
     given_ = allocate(wanted(*names, runtime="embedded"), Allocation(), {})

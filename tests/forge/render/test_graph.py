@@ -132,6 +132,7 @@ def closure(needs: Mapping[Key, tuple[Need, ...]]) -> set[tuple[Key, Key]]:
     return found
 
 
+@pytest.mark.slow
 @given(
     st.integers(1, 9).flatmap(
         lambda n: st.tuples(st.just(n), st.sets(st.tuples(st.integers(0, n - 1), st.integers(0, n - 1))))

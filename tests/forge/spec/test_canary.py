@@ -131,6 +131,7 @@ def test_a_valid_config_does_not_leak_the_secret() -> None:
     assert CANARY not in everything_said(text)
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(
     st.integers(0, len(FILE)),

@@ -92,6 +92,7 @@ _PIECES = st.sampled_from(
 )
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=60)
 @given(st.integers(0, len(EVERYTHING)), st.integers(0, 30), _PIECES)
 def test_any_corrupted_text_loads_or_reports_problems(at: int, removed: int, inserted: str) -> None:
@@ -105,6 +106,7 @@ _VALUES = st.sampled_from(
 )
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=60)
 @given(st.data())
 def test_any_replaced_value_loads_or_reports_problems(data: st.DataObject) -> None:

@@ -49,6 +49,7 @@ def test_validate_and_plan_report_it(lab, tmp_path):
         assert text in output
 
 
+@pytest.mark.slow
 def test_plan_and_up_name_what_the_embedded_runtime_lacks(lab, tmp_path):
     kinds = {
         "IngressClass": "networking.k8s.io/v1",

@@ -41,6 +41,7 @@ def test_types_are_final_so_that_mypy_finds_missing_methods(shape) -> None:
     assert issubclass(shape, RunnableStep)
 
 
+@pytest.mark.slow
 def test_the_documented_type_works_in_a_copy_of_forge(tmp_path: Path) -> None:
     (module,) = blocks(ROOT / "CONTRIBUTING.md", "python")
     (registration,) = blocks(ROOT / "CONTRIBUTING.md", "text")

@@ -46,6 +46,7 @@ states = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(states)
 def test_state_round_trips_through_json(state: State) -> None:
     assert from_json(json.loads(json.dumps(to_json(state))), "state.json") == state

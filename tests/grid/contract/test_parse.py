@@ -260,6 +260,7 @@ FORMS: tuple[dict[str, object], ...] = (
 )
 
 
+@pytest.mark.slow
 @given(st.data())
 def test_any_change_of_any_field_is_an_overlay_or_rejected(data: st.DataObject) -> None:
     made = json.loads(json.dumps(data.draw(st.sampled_from(FORMS))))

@@ -77,6 +77,7 @@ def test_any_bytes_are_json_or_refused(data: bytes) -> None:
     assert json.loads(data) == value
 
 
+@pytest.mark.slow
 @given(
     st.recursive(
         st.text(st.sampled_from('\\"[]{}a\n')) | st.integers(),

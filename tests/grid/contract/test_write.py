@@ -66,6 +66,7 @@ def overlays(draw: st.DrawFn) -> Overlay:
     )
 
 
+@pytest.mark.slow
 @given(overlays())
 def test_an_overlay_round_trips(overlay: Overlay) -> None:
     assert parse(write(overlay)) == overlay
@@ -103,6 +104,7 @@ def test_a_document_is_one_candidate_a_line() -> None:
     assert json.loads(text)["valid_until"] == "2026-07-25T12:00:30.500Z"
 
 
+@pytest.mark.slow
 @given(overlays())
 def test_a_routed_text_is_canonical(overlay: Overlay) -> None:
     for each in overlay.candidates:

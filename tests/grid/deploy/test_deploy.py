@@ -74,6 +74,7 @@ async def account(api: EmbeddedApi, name: str, folder: Path) -> KubeClient:
     return await connect("", str(file))
 
 
+@pytest.mark.slow
 async def test_applied_again_nothing_changes(api: EmbeddedApi) -> None:
     code, said = await kubectl(api, "apply", "-k", str(DEPLOY))
     assert code == 0

@@ -150,6 +150,7 @@ async def test_a_write_that_cannot_be_stored_is_not_served(root):
             await follower.api.get(GRID_SITE, "west")
 
 
+@pytest.mark.slow
 async def test_a_watch_that_falls_behind_must_list_again(root):
     with closing(FolderApi(root)) as api:
         version = (await api.list(CONFIG_MAP)).resource_version

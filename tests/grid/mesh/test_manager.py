@@ -151,6 +151,7 @@ async def test_a_reelected_leader_starts_with_no_peer_contact() -> None:
         assert west.sees("east") is Membership.ALIVE
 
 
+@pytest.mark.slow
 async def test_unresponsive_seeds_are_reported_until_the_keys_match() -> None:
     async with site("east", ONE) as east, site("west", OTHER) as west:
         for one in (east, west):
@@ -165,6 +166,7 @@ async def test_unresponsive_seeds_are_reported_until_the_keys_match() -> None:
         await eventually(lambda: east.reason() == west.reason() == "Running", "both are again")
 
 
+@pytest.mark.slow
 async def test_a_site_without_seeds_reports_no_missing_peers() -> None:
     async with site("east") as east:
         east.sync(wanted(east.address))
@@ -220,6 +222,7 @@ async def test_leader_handover_sends_no_leave_and_the_successor_resumes() -> Non
         assert Membership.LEFT not in seen
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("key", "reason"),
     [
@@ -271,6 +274,7 @@ def keys_of(one: Site) -> tuple[bytes, ...]:
     return one.mesh._sessions["production"].keys
 
 
+@pytest.mark.slow
 async def test_keys_rotate_under_traffic_and_nobody_is_suspected() -> None:
     async with pair() as (east, west):
         both = (east, west)
@@ -285,6 +289,7 @@ async def test_keys_rotate_under_traffic_and_nobody_is_suspected() -> None:
             assert one.mesh.opened.hosted["production"].node.view.counts["suspicions"] == 0
 
 
+@pytest.mark.slow
 async def test_an_invalid_key_update_keeps_the_previous_key() -> None:
     async with pair() as (east, west):
         await seal(east.kube, b"bad")
@@ -337,6 +342,7 @@ async def test_a_port_conflict_is_reported_and_retried() -> None:
             assert str(port) in east.mesh.statuses()["production"].message
 
 
+@pytest.mark.slow
 async def test_a_port_that_becomes_free_is_taken() -> None:
     port = free_port()
     async with site("east", port=port) as east:
@@ -351,6 +357,7 @@ async def test_a_port_that_becomes_free_is_taken() -> None:
         await eventually(again, "it runs")
 
 
+@pytest.mark.slow
 async def test_tuning_seed_and_grid_changes_are_applied() -> None:
     async with site("east") as east, site("west") as west:
         east.sync(wanted())
@@ -378,6 +385,7 @@ async def test_a_duplicate_site_name_is_reported() -> None:
         )
 
 
+@pytest.mark.slow
 async def test_a_checkpoint_is_saved_for_the_next_run() -> None:
     async with pair() as (east, west):
         await eventually(
@@ -413,6 +421,7 @@ async def test_a_seed_name_is_tried_at_all_its_addresses(monkeypatch: pytest.Mon
             await eventually(lambda: west.sees("east") is Membership.ALIVE, "a join at the second address")
 
 
+@pytest.mark.slow
 async def test_the_advertised_address_follows_the_load_balancer() -> None:
     async with site("east") as east:
         east.mesh.settings = replace(east.mesh.settings, service="grid-swim")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from grid.mesh.metrics import MeshMetrics
 from grid.swim.messages import Lane
 from grid.telemetry.metrics import Metrics
@@ -14,6 +16,7 @@ def scraped(metrics: Metrics) -> dict[str, float]:
     return {name: float(value) for name, _, value in (line.rpartition(" ") for line in lines)}
 
 
+@pytest.mark.slow
 async def test_a_mesh_is_scraped() -> None:
     metrics = Metrics()
     async with sites("west", "east") as two:

@@ -13,6 +13,8 @@ import pytest
 from tests.kit.eventually import eventually
 from tests.kit.mesh_processes import MEMORY_KB, PORT, MeshCommand, all_started, is_one
 
+pytestmark = pytest.mark.slow
+
 
 def starts(count: int) -> list[MeshCommand]:
     """A block of loopback addresses that no other run of this test has."""

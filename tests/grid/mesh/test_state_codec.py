@@ -39,6 +39,7 @@ def heard(*told: ProviderCapacity, age_s: float = 0.0) -> tuple[ProviderCapacity
     return decode_capacities(encode_capacities(told, NOW), "production", "provider-east", age_s, NOW)
 
 
+@pytest.mark.slow
 @given(st.lists(CAPACITIES, max_size=4, unique_by=lambda each: each.provider))
 def test_capacities_round_trip(told: list[ProviderCapacity]) -> None:
     assert heard(*told) == tuple(sorted(told, key=lambda each: each.provider))

@@ -66,6 +66,7 @@ async def test_a_seed_may_be_a_name() -> None:
         await eventually(lambda: all_know([west, east]), "both know each other")
 
 
+@pytest.mark.slow
 async def test_a_crashed_node_is_dead_and_a_graceful_one_has_left() -> None:
     async with sites("west", "east", "north") as three:
         async with opened("victim", [three[0].address]) as victim:
@@ -84,6 +85,7 @@ async def test_a_restart_is_the_same_member_again() -> None:
             await eventually(lambda: all_know([*two, second]), "three know each other again, by memory alone")
 
 
+@pytest.mark.slow
 async def test_a_partition_heals_automatically() -> None:
     async with sites("west", "east", "north") as three:
         await eventually(lambda: all_know(three), "everybody knows everybody")
@@ -106,6 +108,7 @@ async def traffic(site: MeshSite) -> None:
     await eventually(lambda: site.mesh.counts["received"] > before + 3, "traffic goes on")
 
 
+@pytest.mark.slow
 async def test_keys_rotate_under_traffic_without_a_suspicion() -> None:
     async with sites("west", "east", "north") as three:
         await eventually(lambda: all_know(three), "everybody knows everybody")
@@ -127,6 +130,7 @@ async def test_a_node_from_outside_the_grid_is_ignored(ring: object) -> None:
         assert not stranger.living()
 
 
+@pytest.mark.slow
 async def test_a_node_that_spoofs_an_address_harms_only_itself() -> None:
     """A node with a valid key advertises another node's address, but never receives its traffic."""
     async with sites("west", "east", "north") as three:
@@ -234,6 +238,7 @@ async def test_shutdown_also_closes_new_connections(turns: int) -> None:
         assert caller.recv(1) == b"", "the loop stands still: it was told before"
 
 
+@pytest.mark.slow
 async def test_twenty_sites_become_one_grid() -> None:
     """Rounds are slow enough for twenty nodes on one event loop on a busy machine."""
     async with sites(*(f"site-{number:02}" for number in range(20)), tuning=tuned(0.5, 10.0)) as twenty:

@@ -106,6 +106,7 @@ async def running(
                 task.cancel()
 
 
+@pytest.mark.slow
 async def test_the_loop_converges_and_then_stops_writing(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
         await eventually(
@@ -169,6 +170,7 @@ async def test_an_object_that_cannot_be_read_is_named_and_the_rest_goes_on(tmp_p
         await eventually(lambda: operator.condition("SpecHonoured") == "", "it is forgotten")
 
 
+@pytest.mark.slow
 async def test_an_overlay_edited_or_deleted_is_restored(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
         await eventually(lambda: operator.stored() is not None, "an overlay")
@@ -184,6 +186,7 @@ async def test_an_overlay_edited_or_deleted_is_restored(tmp_path: Path) -> None:
         assert "OverlayRestored" in {each["reason"] for each in operator.kube.all(EVENT)}
 
 
+@pytest.mark.slow
 async def test_an_immutable_overlay_is_recreated_on_change(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
         await eventually(lambda: operator.stored() is not None, "an overlay")
@@ -250,6 +253,7 @@ async def test_a_forbidden_namespace_affects_only_its_own_gateways(tmp_path: Pat
         await eventually(lambda: operator.condition("GatewaysServed") == "", "all are served")
 
 
+@pytest.mark.slow
 async def test_the_operator_is_unready_while_disconnected_from_the_api(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
         await eventually(lambda: operator.stored() is not None, "an overlay")

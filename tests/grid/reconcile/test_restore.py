@@ -2,6 +2,8 @@
 
 import time
 
+import pytest
+
 from grid.kube.api import INFERENCE_PROVIDER
 from tests.grid.reconcile.test_loop import put, running
 from tests.kit.eventually import eventually
@@ -24,6 +26,7 @@ async def test_a_freeze_during_a_reconcile_does_not_delay_the_next(tmp_path, mon
         assert list(operator.loop.not_ready()) == []
 
 
+@pytest.mark.slow
 async def test_a_resource_version_that_is_issued_again_is_read_again(tmp_path):
     async with running(tmp_path) as operator:
         kube, observer = operator.kube, operator.loop.observer

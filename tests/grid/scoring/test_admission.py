@@ -207,6 +207,7 @@ def test_an_excluded_provider_counts_as_overloaded_only_after_two_samples():
     assert told(run([None, None, None, 1.0, None, 1.0, 1.0], EXCLUDING)) == "------="
 
 
+@pytest.mark.slow
 @given(STEADY, ODD, POLICIES, st.floats(0.1, 60.0))
 def test_one_outlier_does_not_change_admission(
     steady: float | None, odd: float | None, policy: HysteresisPolicy, every_s: float
@@ -218,6 +219,7 @@ def test_one_outlier_does_not_change_admission(
     assert len({state.state for state in after}) == 1
 
 
+@pytest.mark.slow
 @given(st.lists(ODD, max_size=40), POLICIES, st.floats(0.1, 60.0))
 def test_states_change_no_quicker_than_their_minimum(
     pressures: list[float | None], policy: HysteresisPolicy, every_s: float
@@ -232,6 +234,7 @@ def test_states_change_no_quicker_than_their_minimum(
         assert later.since - earlier.since >= policy.minimum_state_s
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(ODD, st.sampled_from([DRAINED, DRAINING, STALE, UNHEALTHY])), min_size=1))
 def test_no_sample_gets_past_a_limit(steps: list[Step]) -> None:
     order = [OPEN, EXISTING, NONE]

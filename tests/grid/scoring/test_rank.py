@@ -220,6 +220,7 @@ PREFERENCES = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(offer_lists(), PREFERENCES, st.randoms(use_true_random=False), st.booleans())
 def test_the_order_is_total_and_the_same_however_offers_come_in(
     offers: list[Offer],
@@ -243,6 +244,7 @@ def test_without_history_the_order_follows_the_sort_key(
     assert list(ranked) == sorted(ranked, key=lambda placed: sort_key(placed, preference.order))
 
 
+@pytest.mark.slow
 @given(offer_lists(), PREFERENCES)
 def test_ranking_again_keeps_the_order(offers: list[Offer], preference: RankingPolicy) -> None:
     first = rank(offers, EDGE, preference)
@@ -273,6 +275,7 @@ def test_existing_candidates_swap_only_beyond_the_dead_band(
                 assert kept or one.score > other.score + DEAD_BAND
 
 
+@pytest.mark.slow
 @given(
     offer_lists(),
     st.sampled_from(KNOWN),

@@ -55,6 +55,7 @@ def test_the_size_limit_matches_the_encryption_layer() -> None:
     assert MAX_TEXT == aead.MAX_TEXT
 
 
+@pytest.mark.slow
 @given(messages)
 def test_messages_round_trip(message: Message) -> None:
     heard = decode(encode(message), MAX_EXCHANGE)

@@ -76,6 +76,7 @@ class History:
         self.network.do(host, lambda node, now: node.publish(lane, payload, now))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed", [*range(8), *(pytest.param(n, marks=pytest.mark.long) for n in range(8, 100))]
 )

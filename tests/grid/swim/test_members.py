@@ -61,6 +61,7 @@ def test_claim_precedence_is_a_total_order(a: MemberUpdate, b: MemberUpdate, c: 
     assert not (a.overrides(b) and b.overrides(c)) or a.overrides(c)
 
 
+@pytest.mark.slow
 @given(st.lists(updates, min_size=1, max_size=12), st.randoms(use_true_random=False))
 def test_the_table_is_independent_of_claim_order(heard: list[MemberUpdate], chance: random.Random) -> None:
     def table_of(order: list[MemberUpdate]) -> tuple[MemberUpdate, int, int]:

@@ -349,6 +349,7 @@ strange = st.builds(
 )
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(st.lists(st.tuples(strange, st.floats(0, 3), st.booleans()), max_size=15))
 def test_arbitrary_messages_never_crash_the_node(history: list[tuple[Message, float, bool]]) -> None:

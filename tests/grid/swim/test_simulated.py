@@ -60,6 +60,7 @@ def test_every_living_node_is_alive_to_every_other(count: int) -> None:
     assert not network.events(MemberDown)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [2, 3, 8, 48])
 def test_a_death_is_found_by_all_within_the_published_bound(count: int) -> None:
     network = grown(count)
@@ -70,6 +71,7 @@ def test_a_death_is_found_by_all_within_the_published_bound(count: int) -> None:
     assert {event for _, _, event in network.events(MemberDown)} == {MemberDown(victim.site)}
 
 
+@pytest.mark.slow
 def test_many_deaths_at_once_are_found_by_all() -> None:
     network = grown(48)
     victims = network.up[::3]
@@ -80,6 +82,7 @@ def test_many_deaths_at_once_are_found_by_all() -> None:
     assert network.until(network.is_one, 60) is not None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_a_join_is_known_everywhere_in_logarithmic_rounds(seed: int) -> None:
     count = 128
@@ -101,6 +104,7 @@ def test_a_graceful_leave_is_not_a_death() -> None:
     assert not network.events(MemberDown)
 
 
+@pytest.mark.slow
 def test_the_dead_are_forgotten_for_good() -> None:
     network = SimNetwork(3, replace(TUNING, tombstone_ttl_s=60.0), ROUGH)
     network.grow(12)
@@ -156,6 +160,7 @@ def test_a_paused_node_refutes_and_holds_nobody_dead() -> None:
     assert {event for _, _, event in network.events(MemberDown)} == {MemberDown(host.site)}
 
 
+@pytest.mark.slow
 def test_a_partition_heals() -> None:
     network = grown(24)
     for host in network.up:
@@ -176,6 +181,7 @@ def test_a_partition_heals() -> None:
     assert len(network.events(MemberDown)) == downs, "nobody is thought dead because of the healing"
 
 
+@pytest.mark.slow
 def test_a_node_that_was_all_alone_comes_back_by_itself() -> None:
     network = grown(10, FAIR)
     lonely = network.up[7]
@@ -213,6 +219,7 @@ def test_a_change_of_address_is_followed() -> None:
     assert views == {"elsewhere:1"}
 
 
+@pytest.mark.slow
 def test_duplicate_names_are_reported_and_the_grid_stays_stable() -> None:
     network = grown(8)
     network.start("site-0003", ["site-0000:7946"], address="imposter:1")
@@ -238,6 +245,7 @@ def test_a_node_that_spoofs_an_address_harms_only_itself() -> None:
     assert set(told) <= {MemberDown("thief")}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("weather", "large", "growth"),
     [
@@ -258,6 +266,7 @@ def test_bandwidth_is_independent_of_grid_size(weather: NetworkConditions, large
     assert rate(large) < rate(8) * growth
 
 
+@pytest.mark.slow
 def test_old_datagrams_sent_again_change_nothing() -> None:
     """An attacker can replay recorded traffic without knowing the key."""
     network = SimNetwork(9, TUNING, FAIR)
@@ -284,6 +293,7 @@ def test_old_datagrams_sent_again_change_nothing() -> None:
     assert network.sent - quiet < 5 * 3 * len(recorded), "an answer at most to each, and what news that is"
 
 
+@pytest.mark.slow
 def test_messages_stay_within_the_limit_during_an_update_burst() -> None:
     network = SimNetwork(5, TUNING, ROUGH)
     network.grow(32)
@@ -315,6 +325,7 @@ def test_consecutive_updates_of_any_size_propagate_immediately(size: int) -> Non
         network.run(0.3)
 
 
+@pytest.mark.slow
 def test_one_seed_gives_one_transcript() -> None:
     def transcript(seed: int) -> str:
         network = SimNetwork(seed, TUNING, ROUGH)
@@ -338,6 +349,7 @@ def false_positives(count: int, rounds: int, seed: int) -> tuple[int, int, float
     return len(network.events(MemberDown)), len(network.events(MemberSuspect)), count * rounds
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [3, 32])
 def test_nobody_living_is_declared_dead_at_five_percent_loss(count: int) -> None:
     downs, suspicions, _ = false_positives(count, math.ceil(6_000 / count), seed=2)

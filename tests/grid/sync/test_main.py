@@ -66,6 +66,7 @@ async def test_once_writes_the_document_and_ends(api: EmbeddedApi, tmp_path: Pat
     assert (code, revision(tmp_path / "out.json")) == (0, 42)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
@@ -85,6 +86,7 @@ async def test_without_a_valid_overlay_it_does_not_start(
     assert revision(tmp_path / "out.json") is None
 
 
+@pytest.mark.slow
 async def test_the_process_syncs_reports_status_and_exits_on_a_signal(
     api: EmbeddedApi, tmp_path: Path
 ) -> None:
@@ -110,6 +112,7 @@ async def test_the_process_syncs_reports_status_and_exits_on_a_signal(
     assert revision(output) == 43
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "address", ["0.0.0.0:9091", "8.8.8.8:9091", ":9091", "9091", "127.0.0.1", "127.0.0.1:99910"]
 )

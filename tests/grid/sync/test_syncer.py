@@ -219,6 +219,7 @@ def slowed(call, seconds):
     return slow
 
 
+@pytest.mark.slow
 async def test_repairing_the_file_never_undoes_a_newer_overlay(output: Path, monkeypatch) -> None:
     """On this slow disk, a check finds the file missing while the next overlay is being written."""
     monkeypatch.setattr(file, "read", slowed(file.read, 0.01))

@@ -58,6 +58,7 @@ def test_a_histogram_is_cumulative_and_bounds_are_inclusive() -> None:
     }
 
 
+@pytest.mark.slow
 @given(st.lists(st.floats(0, 400) | st.sampled_from(SECONDS), max_size=200), st.integers(1, 64))
 def test_a_tally_is_scraped_as_if_each_value_had_been_observed(values: list[float], length: int) -> None:
     metrics, cluster = Metrics(), Label("cluster", {"east"})

@@ -97,6 +97,7 @@ async def test_a_failed_over_session_does_not_return_through_any_edge(start, ser
     assert knows.waits() == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["pause", "kill"])
 async def test_an_outage_routes_locally_and_its_moves_are_shared_afterwards(start, server, fault) -> None:
     quick = {"down_after_ms": 1000}

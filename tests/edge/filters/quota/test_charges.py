@@ -149,6 +149,7 @@ def pids(workers) -> set[int]:
     return {worker.pid for worker in workers}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "shared_by"), [(1, "memory"), (2, "redis")])
 async def test_the_charge_is_what_backends_reported(tmp_path, seed, shared_by) -> None:
     scenario = Scenario(seed)

@@ -43,6 +43,7 @@ def stored(server, field: str) -> int:
     return sum(int(server.call("HGET", key, field) or 0) for key in server.call("KEYS", "praxis:quota:*"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("percent", "most"), [(0, 100), (5, 115)])
 async def test_three_gateways_under_load_stay_within_the_overshoot(start, percent, most) -> None:
     # The periodic sync is slow, so only the bound itself can keep the total down.
@@ -104,6 +105,7 @@ async def test_a_lapsed_reservation_is_released_and_a_running_one_is_restored(tm
         assert server.call("HGET", key, "leases") == b"{}"
 
 
+@pytest.mark.slow
 async def test_a_store_that_lost_its_data_gets_back_the_share_of_a_stopped_gateway(
     tmp_path, start, server
 ) -> None:
@@ -149,6 +151,7 @@ async def test_a_stopping_gateway_writes_its_last_counts(tmp_path, server) -> No
     assert stored(server, "r:acme") == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["pause", "kill"])
 @pytest.mark.parametrize(("outcome", "during"), [("local", [200, 200, 429]), ("reject", [503, 503, 503])])
 async def test_an_outage_has_the_configured_outcome_and_nothing_counts_twice(

@@ -6,6 +6,7 @@ import asyncio
 import json
 
 import httpx
+import pytest
 
 from edge.filters.quota.state import Usage
 from edge.filters.quota.worker_counts import WorkerCounts
@@ -17,6 +18,7 @@ from tests.kit.stores import USES_100, chat, quota_config
 from tests.kit.workers import gateway_process
 
 
+@pytest.mark.slow
 async def test_workers_share_a_quota_that_outlives_each_of_them(tmp_path) -> None:
     async with backend(USES_100) as models:
         await asyncio.to_thread(share_a_quota, tmp_path, models.port)

@@ -2,6 +2,8 @@
 
 from contextlib import closing
 
+import pytest
+
 from forge.api import open_lab
 from tests.kit.praxis_forge import Forge
 from tests.kit.processes import eventually
@@ -23,6 +25,7 @@ spec:
 """
 
 
+@pytest.mark.slow
 def test_a_clean_exit_is_a_failure_only_for_a_server(tmp_path):
     (tmp_path / "forge.yaml").write_text(LAB % (tmp_path / "quit"))
     forge = Forge(tmp_path)

@@ -14,6 +14,9 @@ from forge.plan.objects import ObjectRef
 from forge.plan.values import Owner
 from forge.stack.pod_inputs import RESTART_ON_MOUNT_CHANGE
 
+pytestmark = pytest.mark.slow
+
+
 CONFIG = """\
 apiVersion: forge.praxis.dev/v1alpha1
 kind: Environment

@@ -46,6 +46,7 @@ def test_typed_object_lifecycle(api: Any) -> None:
     assert refused.value.status == 404
 
 
+@pytest.mark.slow
 def test_a_watch_delivers_events(api: Any) -> None:
     core = client.CoreV1Api(api)
     start = core.list_namespaced_config_map("default").metadata.resource_version
@@ -85,6 +86,7 @@ def test_the_dynamic_client_applies(api: Any) -> None:
     assert dropped.data.to_dict() == {"a": "9"}
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 async def test_the_asynchronous_client_watches(cluster: EmbeddedCluster) -> None:
     made = await aio_config.new_client_from_config(str(cluster.kubeconfig))
@@ -124,6 +126,7 @@ async def test_the_asynchronous_dynamic_client_finds_kinds_and_applies(cluster: 
     gc.collect()
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 async def test_leader_election_picks_one_leader_and_fails_over(cluster: EmbeddedCluster) -> None:
     leads: asyncio.Queue[str] = asyncio.Queue()

@@ -11,6 +11,9 @@ import pytest
 
 from tests.kit.embedded_cluster import EmbeddedCluster, config_map
 
+pytestmark = pytest.mark.slow
+
+
 MAPS = "/api/v1/namespaces/default/configmaps"
 
 

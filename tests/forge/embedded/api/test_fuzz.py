@@ -17,6 +17,9 @@ from forge.embedded.api.handlers.paths import parse
 from tests.kit.embedded_cluster import config_map, definition
 from tests.kit.embedded_machine import InProcessApi
 
+pytestmark = pytest.mark.slow
+
+
 SCALED = {"scale": {"specReplicasPath": ".spec.n", "statusReplicasPath": ".status.n"}, "status": {}}
 SPEC = {"type": "object", "properties": {"n": {"type": "integer"}, "x": {"type": "string", "default": "y"}}}
 THING = {"type": "object", "properties": {"spec": SPEC, "status": {"type": "object"}}}

@@ -151,6 +151,7 @@ STEPS = [
 ]  # fmt: skip
 
 
+@pytest.mark.slow
 def test_common_commands(kubectl: Callable[..., str]) -> None:
     for command, given, expected in STEPS:
         output = kubectl(command, given)

@@ -19,6 +19,9 @@ from tests.forge.embedded.api.test_fuzz import spoilt
 from tests.forge.embedded.recorded import pairs
 from tests.kit.embedded_machine import InProcessApi
 
+pytestmark = pytest.mark.slow
+
+
 TOPICS = (
     "config", "service", "workload", "rbac", "misc", "strategic-merge", "cr-validation", "cr-update-patch",
     "cr-server-side-apply", "cr-crd-lifecycle", "cr-delete", "cr-list",

@@ -6,8 +6,12 @@ import json
 import socket
 from typing import Any
 
+import pytest
+
 from tests.kit.embedded_cluster import definition
 from tests.kit.embedded_node import PORT, EmbeddedNode, deployment, eventually, fetch, pod, server, service
+
+pytestmark = pytest.mark.slow
 
 
 def _addresses(node: EmbeddedNode, app: str) -> set[str]:

@@ -24,6 +24,8 @@ from tests.kit.embedded_node import (
 )
 from tests.kit.skips import not_installed
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def mortal(tmp_path: Path) -> Iterator[EmbeddedNode]:

@@ -5,7 +5,11 @@ from __future__ import annotations
 import json
 import re
 
+import pytest
+
 from tests.kit.embedded_node import EmbeddedNode, deployment, eventually, server, shell
+
+pytestmark = pytest.mark.slow
 
 
 def _revisions(node: EmbeddedNode, name: str) -> list[str]:

@@ -5,7 +5,12 @@ from __future__ import annotations
 import re
 import subprocess
 
+import pytest
+
 from tests.kit.embedded_node import KUBECTL, EmbeddedNode, eventually, fetch, pod, server, shell
+
+pytestmark = pytest.mark.slow
+
 
 CONFIG = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "conf"}, "data": {"color": "blue"}}
 SECRET = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "sec"}, "stringData": {"pw": "s3cret"}}

@@ -104,6 +104,7 @@ async def test_a_command_is_judged_by_its_exit_code(argv: tuple[str, ...], ok: b
     assert await probes.command("web", command(*argv), 20) == ProbeResult(ok, detail)
 
 
+@pytest.mark.slow
 async def test_a_hung_command_is_killed_with_its_descendants(tmp_path: Path) -> None:
     script = f"sleep 600 & echo $! > {tmp_path}/pid; sleep 600"
     running = asyncio.ensure_future(probes.command("web", command("sh", "-c", script), 2))

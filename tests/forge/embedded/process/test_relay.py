@@ -233,6 +233,7 @@ async def test_removing_endpoints_keeps_active_connections() -> None:
             await writer.wait_closed()
 
 
+@pytest.mark.slow
 async def test_many_clients_at_once() -> None:
     async with server(echo) as there:
         with relay() as it:

@@ -41,6 +41,7 @@ def nobody(_: ClusterAccess) -> str:
     raise AssertionError("an embedded cluster is not reached through the client for stacks")
 
 
+@pytest.mark.slow
 class TestEmbeddedClusters(ClustersContract):
     @pytest.fixture
     def state_dir(self, tmp_path: Path) -> Path:

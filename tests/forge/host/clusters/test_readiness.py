@@ -87,6 +87,7 @@ def test_a_cancel_stops_the_wait() -> None:
         readiness.wait(api, WANTED, print, cancel)
 
 
+@pytest.mark.slow
 def test_a_long_wait_reports_its_reason_once() -> None:
     told: list[str] = []
     cancel = threading.Event()

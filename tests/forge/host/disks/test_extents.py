@@ -109,6 +109,7 @@ class ModelledFile:
         self.written[:] = found
 
 
+@pytest.mark.slow
 @given(programs)
 @example([("grow", 0, 2 * BLOCK), ("fsync", 0, 1), ("write", BLOCK, 10)])
 @example([("fallocate", 0, 8 * BLOCK), ("O_DSYNC", BLOCK, 10), ("mmap", BLOCK + 10, 3 * BLOCK)])

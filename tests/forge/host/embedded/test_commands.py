@@ -36,6 +36,7 @@ def test_a_check_with_a_missing_program_returns_a_result() -> None:
     assert "nothing-there" in result.detail
 
 
+@pytest.mark.slow
 def test_a_hung_check_is_killed_with_its_process_group(tmp_path: Path) -> None:
     script = f"sleep 600 & echo $! > {tmp_path}/pid; sleep 600"
     result = commands.probe(command("sh", "-c", script), 2)

@@ -101,6 +101,7 @@ def make_service() -> Callable[..., ServiceResource]:
     return service
 
 
+@pytest.mark.slow
 class TestContract(RealHostContract):
     pass
 
@@ -157,6 +158,7 @@ class TestNeighbours:
             server.listen()
             assert lab.host.survey([]).subnets["127.79.0.0/16"] == "a program that listens on 127.79.3.3"
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("bind", ["127.0.0.1", "0.0.0.0"])
     def test_a_port_another_environment_publishes_is_named(
         self, lab: Lab, other: Lab, program: Programs, free_port: int, network: NetworkResource, bind: str
@@ -189,6 +191,7 @@ class TestNeighbours:
 class TestAfterACrash:
     """After any kill, the damage is observed, `up` repairs it and `down` leaves nothing."""
 
+    @pytest.mark.slow
     def test_a_killed_supervisor_is_reported_repaired_and_cleaned_up(
         self, lab: Lab, program: Programs, state_dir: Path, free_port: int
     ) -> None:
@@ -212,6 +215,7 @@ class TestAfterACrash:
         lab.clean(lab.owner)
         assert list(state_dir.iterdir()) == []
 
+    @pytest.mark.slow
     def test_a_killed_supervisors_service_can_be_started_again(
         self, lab: Lab, program: Programs, state_dir: Path
     ) -> None:
@@ -224,6 +228,7 @@ class TestAfterACrash:
         assert (seen.id, seen.phase, seen.fingerprint) == (first.id, Phase.RUNNING, FINGERPRINT)
         lab.says(seen, "one", times=2)
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("seed", [1, 2])
     def test_kills_at_any_point_leave_nothing_after_down(
         self, lab: Lab, state_dir: Path, free_port: int, seed: int
@@ -249,6 +254,7 @@ class TestAfterACrash:
         assert list(procfs.find_by_marker(lab.owner.environment_id)) == []
         assert not listens(free_port)
 
+    @pytest.mark.slow
     def test_a_killed_service_restarts_according_to_its_policy(self, lab: Lab, program: Programs) -> None:
         web = service("web", program.stay(), restart=RestartPolicy.ALWAYS)
         first = lab.create(web)

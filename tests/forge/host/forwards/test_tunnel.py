@@ -83,6 +83,7 @@ def ask(access, name, data):
         return response.read()
 
 
+@pytest.mark.slow
 async def test_the_response_outlasts_a_half_close_and_deleted_pods_are_skipped(access):
     data = os.urandom(100_000)
     assert await asyncio.to_thread(ask, access, "gone-echo-gone", data) == data
@@ -129,6 +130,7 @@ async def test_a_connection_that_arrives_as_the_forward_closes_is_closed(access)
         await asyncio.to_thread(arrive)
 
 
+@pytest.mark.slow
 async def test_closing_ends_the_connection_of_a_client_that_does_not_read(access):
     def stall():
         with socket.socket() as client:

@@ -41,6 +41,7 @@ def kube(cluster: EmbeddedCluster) -> Iterator[KubernetesClient]:
         yield kube
 
 
+@pytest.mark.slow
 class TestApiKube(KubeContract):
     @pytest.mark.long
     def test_five_thousand_documents(self, kube: KubernetesClient, space: str) -> None:
@@ -77,6 +78,7 @@ class TestApiKube(KubeContract):
         assert kube.observe(refs) == {}
 
 
+@pytest.mark.slow
 def test_requests_are_retried_until_the_server_is_back(tmp_path_factory: pytest.TempPathFactory) -> None:
     with running(tmp_path_factory.mktemp("cluster")) as cluster, opened(cluster) as kube:
         apply(kube, thing("ConfigMap", "before"))
@@ -96,6 +98,7 @@ def test_requests_are_retried_until_the_server_is_back(tmp_path_factory: pytest.
         assert next(watching) is not None
 
 
+@pytest.mark.slow
 def test_a_cancel_stops_an_apply_to_an_unreachable_server(tmp_path_factory: pytest.TempPathFactory) -> None:
     with running(tmp_path_factory.mktemp("cluster")) as cluster, opened(cluster) as kube:
         kube.identity()
@@ -129,6 +132,7 @@ def test_apply_waits_for_a_terminating_object_before_recreating_it(kube: Kuberne
     assert kube.observe([second]) == {second: second}
 
 
+@pytest.mark.slow
 def test_a_recreated_cluster_uses_its_new_kubeconfig(tmp_path: Path) -> None:
     """The new cluster has a different CA and port, and no CRDs, so nothing cached may be reused."""
     access_file = tmp_path / "kubeconfig"

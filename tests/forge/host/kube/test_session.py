@@ -348,6 +348,7 @@ def test_delete_sends_a_uid_precondition() -> None:
     assert bodies[0]["propagationPolicy"] == "Background"
 
 
+@pytest.mark.slow
 def test_a_kind_that_is_established_and_not_served_everywhere_yet_is_sent_again() -> None:
     definition = widget_definition()
     refusals = [3]
@@ -395,6 +396,7 @@ def test_an_overloaded_server_is_retried_past_the_budget_and_a_stopped_one_is_no
     assert (len(calls), caught.value.may_pass) == (attempts, True)
 
 
+@pytest.mark.slow
 def test_a_read_succeeds_after_a_timeout():
     retried = threading.Event()
 

@@ -25,6 +25,7 @@ def namespaces():
         pytest.skip(f"this machine has no namespaces with HTB, u32 and ifb: {probed.stdout}{probed.stderr}")
 
 
+@pytest.mark.slow
 @pytest.mark.needs("tc", "busybox", "unshare")
 def test_cuts_follow_their_direction_and_leave_nothing_behind(namespaces):
     bench, expected = Bench(), {}

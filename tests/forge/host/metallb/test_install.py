@@ -83,6 +83,7 @@ def test_install_is_idempotent(install: Any, wanted: BalancerResource) -> None:
     assert install(wanted) == install(wanted)
 
 
+@pytest.mark.slow
 def test_a_webhook_that_refuses_for_a_while_is_waited_for(
     install: Any, wanted: BalancerResource, cluster: FakeCluster, told: list[str]
 ) -> None:
@@ -91,6 +92,7 @@ def test_a_webhook_that_refuses_for_a_while_is_waited_for(
     assert [line for line in told if "webhook" in line] == [f"waiting for MetalLB's webhook ({WEBHOOK})"]
 
 
+@pytest.mark.slow
 def test_a_persistent_webhook_rejection_is_reported_with_its_message(
     install: Any, wanted: BalancerResource, cluster: FakeCluster
 ) -> None:

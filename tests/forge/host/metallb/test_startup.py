@@ -144,6 +144,7 @@ def test_an_unfamiliar_controller_is_applied_as_it_is(install, cluster):
     assert MEMBERLIST not in cluster.objects
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("booting")
 def test_the_controller_is_created_after_kube_proxy_starts_on_every_node(install, cluster):
     waited = []

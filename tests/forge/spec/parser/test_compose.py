@@ -102,6 +102,7 @@ def test_an_alias_bomb_is_rejected_before_expansion(parser: str) -> None:
     assert "expanding aliases" in fault.message
 
 
+@pytest.mark.slow
 def test_the_number_of_nodes_is_bounded() -> None:
     (fault,) = compose("- a\n" * (MAX_NODES + 1)).faults
     assert fault.code == "FG0106"
@@ -142,6 +143,7 @@ _VALUES = st.recursive(
 )  # fmt: skip
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(st.dictionaries(st.text("abc", min_size=1, max_size=3), _VALUES, max_size=4))
 def test_what_pyyaml_writes_is_read_back(data: dict[str, object]) -> None:

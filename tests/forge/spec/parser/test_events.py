@@ -44,6 +44,7 @@ def test_invalid_yaml_gives_one_error_with_a_location(text: str, expected: str, 
     assert [f"{f.code} {f.span.line}:{f.span.column} {f.message}" for f in compose(text).faults] == [expected]
 
 
+@pytest.mark.slow
 def test_excessive_bracket_nesting_stops_parsing(parser: str) -> None:
     (fault,) = compose("[" * 5000).faults
     assert fault.message == f"nested deeper than {MAX_DEPTH} levels"

@@ -163,6 +163,7 @@ def test_a_template_file_repeats_an_entry(tmp_path, newline):
     assert made == {"peers": ["first", PEERS[0] | {"at": "A"}, PEERS[1] | {"at": "B"}], "after": "c"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "peers", [None, "text", [{"name": "a"}], PEERS * 20_000], ids=["none", "text", "field", "size"]
 )

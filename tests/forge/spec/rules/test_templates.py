@@ -109,6 +109,7 @@ def test_for_each_has_a_bound() -> None:
     assert line.endswith('cluster "a" has 257 items in "l", and for-each takes at most 256')
 
 
+@pytest.mark.slow
 def test_nested_for_each_analysis_is_bounded() -> None:
     many = f"  clusters: [{{name: a, stacks: [s], properties: {{l: [{', '.join('x' * 256)}]}}}}]\n"
     inner = "{type: exec, command: [a]}"

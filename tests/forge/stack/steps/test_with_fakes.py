@@ -217,6 +217,7 @@ def test_nothing_is_pruned_when_the_apply_failed(fake: Fake) -> None:
     assert "ConfigMap default/two" not in cluster.inventory()
 
 
+@pytest.mark.slow
 def test_retries_are_reported_and_bounded(fake: Fake) -> None:
     lab, cluster = fake
     left = [2]
@@ -275,6 +276,7 @@ def test_a_zone_fails_until_coredns_has_rolled_out(fake: Fake) -> None:
             lab.run("{type: core-dns-forward, zone: lab.test, upstreams: ['10.0.0.2']}")
 
 
+@pytest.mark.slow
 def test_late_metallb_crds_are_waited_for(fake: Fake) -> None:
     lab, cluster = fake
     lab.runtime = "docker"

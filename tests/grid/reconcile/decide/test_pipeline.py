@@ -764,6 +764,7 @@ CAPACITIES = st.builds(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=60)
 @given(st.lists(CAPACITIES, max_size=6), STATES, st.randoms(use_true_random=False))
 def test_decisions_are_deterministic(

@@ -100,6 +100,7 @@ def test_a_running_leader_remembers_a_deleted_network():
 STEPS = ["spend", "spend", "run", "gateway", "leader", "backup", "recreate", "cut", "hours"]
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(
     st.sampled_from([None, "daily"]),
@@ -170,6 +171,7 @@ def episode(mesh, rng, backups):
     return spent, lost
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "seeds", [range(30), pytest.param(range(30, 1000), marks=pytest.mark.long)], ids=["few", "many"]
 )

@@ -132,6 +132,7 @@ OPS = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.sampled_from("abc"), VALUES), OPS | VALUES)
 def test_any_patch_applies_or_is_refused_without_mutating_the_input(doc: dict[str, Any], ops: Any) -> None:
     before, code = copy.deepcopy(doc), 200
@@ -143,6 +144,7 @@ def test_any_patch_applies_or_is_refused_without_mutating_the_input(doc: dict[st
     assert doc == before
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.sampled_from("abc"), VALUES), st.sampled_from("abc"), VALUES)
 def test_an_added_value_can_be_found_and_removed(doc: dict[str, Any], key: str, value: Any) -> None:
     after = apply_json(doc, [op("add", f"/{key}", value=value), op("test", f"/{key}", value=value)])

@@ -338,6 +338,7 @@ SPECS = st.fixed_dictionaries(
 )
 
 
+@pytest.mark.slow
 @given(SPECS, SPECS)
 def test_applying_twice_is_a_no_op(first: Spec, second: Spec) -> None:
     live = applied(None, first, "m0")

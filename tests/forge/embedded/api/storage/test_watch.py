@@ -92,6 +92,7 @@ async def _follow(path: Path, steps: list[tuple[str, str, str]]) -> None:
     machine.journal.close()
 
 
+@pytest.mark.slow
 def test_list_plus_watch_equals_the_current_list(tmp_path: Path) -> None:
     numbers = itertools.count()
 
@@ -110,6 +111,7 @@ def machine(tmp_path: Path) -> Iterator[InProcessApi]:
     made.journal.close()
 
 
+@pytest.mark.slow
 async def test_a_watcher_that_does_not_read_is_dropped(machine: InProcessApi) -> None:
     follower = Follower(machine)
     for number in range(QUEUE_LIMIT + 2):
@@ -120,6 +122,7 @@ async def test_a_watcher_that_does_not_read_is_dropped(machine: InProcessApi) ->
     assert await follower._stream.watcher.take() == b""
 
 
+@pytest.mark.slow
 async def test_a_watcher_that_does_not_read_large_objects_is_dropped_sooner(machine: InProcessApi) -> None:
     machine.ask("POST", MAPS, {"metadata": {"name": "a"}})
     watcher = Follower(machine)._stream.watcher

@@ -58,6 +58,7 @@ def test_early_failures_do_not_count_against_a_container() -> None:
     assert standing.row == 2
 
 
+@pytest.mark.slow
 @given(st.lists(st.floats(0.01, 30), max_size=40))
 def test_a_startup_fails_only_after_its_periods(gaps: list[float]) -> None:
     standing, now, begun = initial_state(ProbeKind.STARTUP), 50.0, 50.0

@@ -3,6 +3,8 @@
 import asyncio
 import json
 
+import pytest
+
 from forge.host.clusters.kind.observe import KindObserver
 from forge.host.clusters.state_files import ClusterDirectory
 from forge.host.clusters.targets import ClusterTarget
@@ -12,6 +14,7 @@ from tests.kit.backends import backend
 from tests.kit.two_hops import response
 
 
+@pytest.mark.slow
 async def test_a_busy_api_server_is_not_taken_for_a_stopped_one(tmp_path):
     async def slowly(_, wire):
         await asyncio.sleep(2.5)
