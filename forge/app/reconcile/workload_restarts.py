@@ -99,7 +99,7 @@ class WorkloadRestarts:
         self.unprobed: dict[Key, dict[ObjectRef, None]] = {}
         self._with_old_pods: dict[str, _Workload] = {}
         self.has_restarted_in_place = False
-        self._with_new_image: list[Object] = []
+        self._with_new_image: list[_Workload] = []
         self.checks_new_pods = False
         self.copied: set[Container] = set()
         self.on_terminating: Callable[[list[Container]], None] = lambda _: None
@@ -224,7 +224,7 @@ class WorkloadRestarts:
             return workload.live
         live = _start_rollout(kube, workload)
         if any(one.kind == IMAGE and one.name not in self._pushed for one in workload.changed):
-            self._with_new_image.append(live)
+            self._with_new_image.append(workload)
         self._note_old_pods(kube, replace(workload, live=live))
         return live
 
@@ -232,7 +232,7 @@ class WorkloadRestarts:
         """Return what still runs an earlier image on KIND nodes, although its rollout is complete."""
         found = []
         for workload in self._with_new_image:
-            found += in_place.terminating_containers(pods_of(kube(), workload))
+            found += in_place.terminating_containers(_all_pods(kube(), workload))
         return found
 
     def _has_unproven_pods(self, workload: _Workload) -> bool:
