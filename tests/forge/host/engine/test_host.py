@@ -286,7 +286,7 @@ def test_a_services_command_runs_in_its_container(lab, make_service, program):
     seen = lab.create(make_service("web", program.stay()))
     found = lab.host.service_command(seen, ("python3", "-c", "print(open('/etc/hostname').read())"))
     output = subprocess.check_output(found.argv, env=found.env, cwd=found.cwd, text=True)
-    assert output.strip() == seen.id[:12]
+    assert output.strip() == "web"
 
 
 def test_a_paused_service_counts_as_stopped_and_resumes(
