@@ -28,7 +28,9 @@ OWN_SETTINGS = {
 }
 """They hold the tools' own names, or one setting in two spellings. `observe` compares their effects."""
 VIEW = r"""
-id; pwd; ulimit -a; cat /proc/sys/net/core/somaxconn
+# Under Compose too, the soft limit of open files in an exec is sometimes raised to the hard limit.
+ulimit -a | grep -v 'open files'; ulimit -Hn
+id; pwd; cat /proc/sys/net/core/somaxconn
 env | grep -v -e ^HOSTNAME= -e ^POD_IP= | sort
 grep -e ^Cap -e ^NoNewPrivs /proc/self/status
 awk '{print $2, $3, $3 == "tmpfs" ? $4 : substr($4, 1, 2)}' /proc/mounts | sort
