@@ -16,6 +16,16 @@ Command = Callable[..., None]
 _NEVER_PROMPTS = "Accepted for compatibility; Forge never prompts."
 
 
+def parse_duration(text: str) -> float:
+    """Return the seconds of a flag's value."""
+    from forge.spec.fields import seconds
+
+    try:
+        return seconds(text)
+    except ValueError:
+        raise typer.BadParameter("write a number and a unit, such as 200ms, 30s or 5m") from None
+
+
 def _check_name(name: str | None) -> str | None:
     if name is not None and not re.fullmatch(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?", name):
         raise typer.BadParameter("use up to 63 lowercase letters, digits and inner hyphens")

@@ -4,21 +4,28 @@ from __future__ import annotations
 
 import time
 from contextlib import suppress
-from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 from typer import Argument, Option
 
+from forge.cli.commands.sweep import sweep
 from forge.cli.completion import names_of
-from forge.cli.options import LAB, PARALLEL, TIMEOUT_S, GlobalFlags, Parallel, Timeout, global_flags
+from forge.cli.options import (
+    LAB,
+    PARALLEL,
+    TIMEOUT_S,
+    GlobalFlags,
+    Parallel,
+    Timeout,
+    global_flags,
+    parse_duration,
+)
 from forge.cli.session import session
 from forge.errors import UsageError
 
 if TYPE_CHECKING:
     from forge.app.faults.network import TrafficOptions
-
-_DAY_S = 86_400
 
 app = typer.Typer(
     help="Inject faults into services, workloads or clusters.\n\n"
@@ -55,15 +62,6 @@ Way = Annotated[
 ]
 
 
-def _seconds(text: str) -> float:
-    from forge.spec.fields import seconds
-
-    try:
-        return seconds(text)
-    except ValueError:
-        raise typer.BadParameter("write a number and a unit, such as 200ms, 30s or 5m") from None
-
-
 def _percent(text: str) -> float:
     with suppress(ValueError):
         if 0.001 <= (percent := float(text.removesuffix("%"))) <= 100:
@@ -75,7 +73,7 @@ Duration = Annotated[
     float | None,
     Option(
         "--for",
-        parser=_seconds,
+        parser=parse_duration,
         metavar="DURATION",
         help="End the fault after this time, such as 30s. The command does not wait for that.",
     ),
@@ -168,10 +166,12 @@ def delay(
     *,
     names: Ends,
     by: Annotated[
-        float, Option(parser=_seconds, metavar="DURATION", help="Delay in each direction, such as 200ms.")
+        float,
+        Option(parser=parse_duration, metavar="DURATION", help="Delay in each direction, such as 200ms."),
     ],
     jitter: Annotated[
-        float | None, Option(parser=_seconds, metavar="DURATION", help="Vary the delay by up to this much.")
+        float | None,
+        Option(parser=parse_duration, metavar="DURATION", help="Vary the delay by up to this much."),
     ] = None,
     peers: Peers = None,
     direction: Way = "both",
@@ -291,88 +291,7 @@ def _inject(
         console.result(injected_lines(held, time.time()), faults_json(held))
 
 
-def _positive_seconds(given: str | float) -> float:
-    """Parse a duration with a unit, or a number of seconds."""
-    try:
-        value = float(given)
-    except ValueError:
-        value = _seconds(str(given))
-    if not 0 < value <= _DAY_S:
-        raise typer.BadParameter("write a time above 0 and up to a day, such as 5s")
-    return value
-
-
-def _time_option(text: str) -> Any:
-    return Option(parser=_positive_seconds, metavar="DURATION", help=text)
-
-
-@app.command()
-@global_flags(*LAB, "runtime", "output", "lock_timeout")
-def sweep(
-    flags: GlobalFlags,
-    *,
-    names: Annotated[
-        list[str] | None,
-        Argument(
-            metavar="[FAULT:]NAME",
-            help="Only these targets or faults, such as db, kill:db or 'app*'.",
-            autocompletion=names_of("service", "cluster"),
-        ),
-    ] = None,
-    url: Annotated[
-        str | None, Option("--url", metavar="URL", help="GET this URL. The final status must be 2xx.")
-    ] = None,
-    command: Annotated[
-        str | None, Option(metavar="LINE", help="Run this shell command instead. It must exit with 0.")
-    ] = None,
-    expect: Annotated[
-        list[str] | None, Option(metavar="[FAULT:]NAME", help="Accept this outage. Repeatable.")
-    ] = None,
-    skip: Annotated[
-        list[str] | None, Option(metavar="[FAULT:]NAME", help="Leave these faults out. Repeatable.")
-    ] = None,
-    hold: Annotated[float, _time_option("Seconds for which each fault lasts.")] = 5.0,
-    rest: Annotated[float, _time_option("Seconds without a failed request before the next fault.")] = 2.0,
-    recovery: Annotated[float, _time_option("Seconds until requests must succeed after a restore.")] = 30.0,
-    request_timeout: Annotated[float, _time_option("Seconds after which a request has failed.")] = 2.0,
-    rate: Annotated[
-        float | None,
-        Option(min=0.5, max=100, metavar="N", help="Requests a second. Default: 10, or 4 with --command."),
-    ] = None,
-    report: Annotated[
-        Path | None,
-        Option(metavar="DIR", help="Where the timeline, JSON and JUnit go. Default: a temporary directory."),
-    ] = None,
-    timeout: Timeout = TIMEOUT_S,
-) -> None:
-    """Find single points of failure, without writing a test.
-
-    Brings the lab up, and then pauses, partitions and kills each service, workload and cluster in turn while
-    it sends requests. Exits with 6 after an outage that is not expected, or if the lab does not recover.
-
-    \b
-    Examples:
-      praxis-forge fault sweep --url http://127.0.0.1:8080/
-      praxis-forge fault sweep --command ./check.sh --hold 30s --expect proxy
-    """
-    from forge.api import Lab
-    from forge.app.up import RunOptions
-    from forge.cli import sweep as use_case
-    from forge.sweep.run import Timing
-
-    options = use_case.SweepOptions(
-        url=url,
-        command=command,
-        only=names or (),
-        skipped=skip or (),
-        expected=expect or (),
-        timing=Timing(hold, rest, recovery),
-        rate=rate or (4 if command else 10),
-        request_timeout_s=request_timeout,
-        report=report,
-    )
-    with session(flags) as (located, console), Lab(located, RunOptions(timeout_s=timeout)) as lab:
-        use_case.sweep(lab, console, options)
+app.command()(sweep)
 
 
 @app.command()

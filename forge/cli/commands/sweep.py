@@ -1,0 +1,98 @@
+"""The flags of `fault sweep`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+from typer import Argument, Option
+
+from forge.cli.completion import names_of
+from forge.cli.options import LAB, TIMEOUT_S, GlobalFlags, Timeout, global_flags, parse_duration
+from forge.cli.session import session
+
+_DAY_S = 86_400
+
+
+def _positive_seconds(given: str | float) -> float:
+    """Parse a duration with a unit, or a number of seconds."""
+    try:
+        value = float(given)
+    except ValueError:
+        value = parse_duration(str(given))
+    if not 0 < value <= _DAY_S:
+        raise typer.BadParameter("write a time above 0 and up to a day, such as 5s")
+    return value
+
+
+def _time_option(text: str) -> Any:
+    return Option(parser=_positive_seconds, metavar="DURATION", help=text)
+
+
+@global_flags(*LAB, "runtime", "output", "lock_timeout")
+def sweep(
+    flags: GlobalFlags,
+    *,
+    names: Annotated[
+        list[str] | None,
+        Argument(
+            metavar="[FAULT:]NAME",
+            help="Only these targets or faults, such as db, kill:db or 'app*'.",
+            autocompletion=names_of("service", "cluster"),
+        ),
+    ] = None,
+    url: Annotated[
+        str | None, Option("--url", metavar="URL", help="GET this URL. The final status must be 2xx.")
+    ] = None,
+    command: Annotated[
+        str | None, Option(metavar="LINE", help="Run this shell command instead. It must exit with 0.")
+    ] = None,
+    expect: Annotated[
+        list[str] | None, Option(metavar="[FAULT:]NAME", help="Accept this outage. Repeatable.")
+    ] = None,
+    skip: Annotated[
+        list[str] | None, Option(metavar="[FAULT:]NAME", help="Leave these faults out. Repeatable.")
+    ] = None,
+    hold: Annotated[float, _time_option("Seconds for which each fault lasts.")] = 5.0,
+    rest: Annotated[float, _time_option("Seconds without a failed request before the next fault.")] = 2.0,
+    recovery: Annotated[float, _time_option("Seconds until requests must succeed after a restore.")] = 30.0,
+    request_timeout: Annotated[float, _time_option("Seconds after which a request has failed.")] = 2.0,
+    rate: Annotated[
+        float | None,
+        Option(min=0.5, max=100, metavar="N", help="Requests a second. Default: 10, or 4 with --command."),
+    ] = None,
+    report: Annotated[
+        Path | None,
+        Option(metavar="DIR", help="Where the timeline, JSON and JUnit go. Default: a temporary directory."),
+    ] = None,
+    timeout: Timeout = TIMEOUT_S,
+) -> None:
+    """Find single points of failure, without writing a test.
+
+    Brings the lab up, and then pauses, partitions and kills each service, workload and cluster in turn while
+    it sends requests. Exits with 6 after an outage that is not expected, or if the lab does not recover.
+
+    \b
+    Examples:
+      praxis-forge fault sweep --url http://127.0.0.1:8080/
+      praxis-forge fault sweep --command ./check.sh --hold 30s --expect proxy
+    """
+    from forge.api import Lab
+    from forge.app.up import RunOptions
+    from forge.cli import sweep as use_case
+    from forge.sweep.run import Timing
+
+    options = use_case.SweepOptions(
+        url=url,
+        command=command,
+        only=names or (),
+        skipped=skip or (),
+        expected=expect or (),
+        timing=Timing(hold, rest, recovery),
+        rate=rate or (4 if command else 10),
+        request_timeout_s=request_timeout,
+        report=report,
+    )
+    with session(flags) as (located, console), Lab(located, RunOptions(timeout_s=timeout)) as lab:
+        use_case.sweep(lab, console, options)
