@@ -110,7 +110,7 @@ class RestartTracker:
         self._cancel, self._timeout_s = cancel, timeout_s
         for cluster in self._clusters.values():
             cluster.save_baseline()
-            cluster.on_terminating = self._hurry
+            cluster.pod_updates.on_terminating = self._hurry
             cluster.checks_new_pods = is_whole  # a part may lack what its pods need
         for key in self._built.keys() & self._observed.keys():
             self._live_state.lab.images.note_parents(self._built[key])
@@ -131,7 +131,7 @@ class RestartTracker:
                 targets += cluster.reload_targets(self._live_state.lab.kube(name), image.name)
         self._copied[image] = copy_update(self._live_state, self._built[image], targets, progress)
         for cluster in self._clusters.values():
-            cluster.copied |= self._copied[image]
+            cluster.pod_updates.copied |= self._copied[image]
 
     def is_live_update(self, desired: Desired) -> bool:
         return any(
@@ -214,7 +214,7 @@ class RestartTracker:
 
     def await_services(self) -> None:
         """Let pods that restarted in place rejoin their Services. In a rollout, the old pods cover that."""
-        if any(cluster.has_restarted_in_place for cluster in self._clusters.values()):
+        if any(cluster.pod_updates.has_restarted_in_place for cluster in self._clusters.values()):
             self._cancel.wait(_PROXY_SYNC_S)
 
     def start_uptime_checks(self, records: Mapping[Key, Recorded]) -> list[Key]:

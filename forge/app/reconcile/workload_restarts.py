@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Collection, Iterable, Iterator
+from dataclasses import replace
 from datetime import UTC, datetime
-from functools import cache, partial
-from typing import Final
+from functools import cache
 
 from forge import delete
 from forge.app.lab import now
 from forge.app.reconcile.live_updates import LiveUpdates
+from forge.app.reconcile.observed_workload import ObservedWorkload, as_user, save_digests
+from forge.app.reconcile.pod_updates import PodUpdates
 from forge.app.reconcile.reloads import ReloadTarget
 from forge.app.reconcile.unrestarted import UnrestartedObjects
 from forge.app.reconcile.workloads import unless_refused, workloads_of
@@ -27,60 +28,15 @@ from forge.stack import in_place
 from forge.stack.in_place import RESTARTED_AT
 from forge.stack.old_pods import blocking_pods, why_pods_stay
 from forge.stack.pod_inputs import IMAGE, PodInput, pod_inputs, short_reference
-from forge.stack.pod_status import pods_of, unprobed_containers
+from forge.stack.pod_status import unprobed_containers
 from forge.stack.readiness import readiness
 from forge.stack.workloads import pod_selector
-
-_ROLLING: Final = "rolling"
-"""Stored among a workload's digests from its restart until it is available."""
-_UNKNOWN: Final = "unknown"
-"""Stands for the digest of an input that a workload's pods may not agree on."""
-
-
-@dataclass(frozen=True, slots=True)
-class _Workload:
-    """current: the digest of each input now. started: by input id, those it was last started with.
-
-    live: the object as it was read. is_unprobed: it runs an image that the lab builds, without a probe.
-    """
-
-    step: Recorded
-    kind: str
-    namespace: str
-    name: str
-    uid: str
-    current: Mapping[PodInput, str]
-    started: Mapping[str, str]
-    is_available: bool
-    live: Object
-    is_unprobed: bool
-
-    def __str__(self) -> str:
-        return f"{self.kind} {self.namespace}/{self.name}"
-
-    @property
-    def user(self) -> str:
-        return _as_user(self.kind, self.name)
-
-    @property
-    def changed(self) -> list[PodInput]:
-        return [one for one, digest in self.current.items() if self.started.get(one.id, digest) != digest]
-
-    @property
-    def is_rolling(self) -> bool:
-        return _ROLLING in self.started and (self.is_unprobed or not self.is_available)
-
-    @property
-    def digests(self) -> dict[str, str]:
-        return {one.id: digest for one, digest in self.current.items()}
 
 
 class WorkloadRestarts:
     """Compares inputs with the stored digests. An input without one is assumed to be up to date.
 
     built: the images that the lab builds. unprobed: by step, the restarted workloads that must also stay up.
-    copied: the containers that got this run's live update as a copy.
-    on_terminating: called with the containers that a restart in place ends.
     updated: by user, `reloaded` or `restarted`. checks_new_pods: a first start must stay up too.
     """
 
@@ -92,19 +48,17 @@ class WorkloadRestarts:
         self._image_ids: dict[str, str] = {}
         self._pushed: dict[str, str] = {}
         """By each name of a pushed image, its name in the engine."""
-        self._observed: list[_Workload] = []
+        self._observed: list[ObservedWorkload] = []
         self._readers: dict[tuple[str, str], dict[Key, None]] = {}
         """By kind and name of an input, the steps whose workloads were seen to read it."""
         self.rolling: dict[Key, dict[ObjectRef, None]] = {}
         self.unprobed: dict[Key, dict[ObjectRef, None]] = {}
-        self._with_old_pods: dict[str, _Workload] = {}
-        self.has_restarted_in_place = False
-        self._with_new_image: list[_Workload] = []
+        self._with_old_pods: dict[str, ObservedWorkload] = {}
+        self._with_new_image: list[ObservedWorkload] = []
         self.checks_new_pods = False
-        self.copied: set[Container] = set()
-        self.on_terminating: Callable[[list[Container]], None] = lambda _: None
         self.updated: dict[str, str] = {}
         self._lock = threading.Lock()
+        self.pod_updates = PodUpdates(store, self._lock, live_updates, self._image_ids, self._pushed)
 
     def set_image(self, reference: str, image_id: str) -> None:
         """Note the image that new pods would get for a reference."""
@@ -113,9 +67,8 @@ class WorkloadRestarts:
 
     def set_pushed(self, reference: str, destination: str) -> None:
         """Note that pods get an image from a registry, where it has a second name."""
-        self._pushed |= dict.fromkeys(
-            map(short_reference, (reference, destination)), short_reference(reference)
-        )
+        for name in (reference, destination):
+            self._pushed[short_reference(name)] = short_reference(reference)
 
     def _in_engine(self, reference: str) -> str:
         name = short_reference(reference)
@@ -149,7 +102,9 @@ class WorkloadRestarts:
             for one in workload.current
         ]
 
-    def _producers(self, one: PodInput, workload: _Workload, records: Iterable[Recorded]) -> tuple[Key, ...]:
+    def _producers(
+        self, one: PodInput, workload: ObservedWorkload, records: Iterable[Recorded]
+    ) -> tuple[Key, ...]:
         if one.kind == IMAGE:
             name = self._in_engine(one.name)
             if not self._live_updates.may_restart(workload.user, name):
@@ -162,7 +117,12 @@ class WorkloadRestarts:
     def save_baseline(self) -> None:
         """Store the observed inputs that have no digest yet, before a run changes them."""
         for workload in self._observed:
-            self._save(workload.uid, {**workload.digests, **workload.started}, rolling=workload.is_rolling)
+            save_digests(
+                self._store,
+                workload.uid,
+                {**workload.digests, **workload.started},
+                rolling=workload.is_rolling,
+            )
         self._unrestarted.save()
 
     def outdated(self, records: Iterable[Recorded], changing: Collection[str]) -> Iterator[str]:
@@ -210,17 +170,17 @@ class WorkloadRestarts:
                         self.unprobed.setdefault(workload.step.key, {})[ref] = None
                     if workload.kind == "StatefulSet" and (workload.changed or workload.is_rolling):
                         _unblock(kube, replace(workload, live=live), progress, cancel)
-                self._save(workload.uid, workload.digests, rolling=rolling)
+                save_digests(self._store, workload.uid, workload.digests, rolling=rolling)
 
-    def _update(self, kube: Kube, workload: _Workload, progress: Progress) -> Object:
+    def _update(self, kube: Kube, workload: ObservedWorkload, progress: Progress) -> Object:
         """Bring a workload's changed inputs to its pods, and return the workload as it is afterwards."""
-        if self._has_reloaded(kube, workload):
+        if self.pod_updates.has_reloaded(kube, workload):
             self.updated[workload.user] = "reloaded"
             return workload.live
         sources = dict.fromkeys(f"{one.kind} {one.name}" for one in workload.changed)
         progress(f"restarting {workload}: {', '.join(sources)} changed")
         self.updated[workload.user] = "restarted"
-        if self._restart_in_place(kube, workload):
+        if self.pod_updates.restart_in_place(kube, workload):
             return workload.live
         live = _start_rollout(kube, workload)
         if any(one.kind == IMAGE and one.name not in self._pushed for one in workload.changed):
@@ -235,7 +195,7 @@ class WorkloadRestarts:
             found += in_place.terminating_containers(_all_pods(kube(), workload))
         return found
 
-    def _has_unproven_pods(self, workload: _Workload) -> bool:
+    def _has_unproven_pods(self, workload: ObservedWorkload) -> bool:
         """Whether this run created the workload or changed its pods, and no probe says that they work."""
         if not self.checks_new_pods or not workload.is_unprobed:
             return False
@@ -245,71 +205,16 @@ class WorkloadRestarts:
         return not workload.started
 
     def reload_targets(self, kube: Kube, reference: str) -> Iterator[ReloadTarget]:
-        image = PodInput(IMAGE, short_reference(reference))
-        for workload in self._observed:
-            signals = self._live_updates.reload_signals(workload.user, reference)
-            if signals is None or image not in workload.current or workload.changed:
-                continue
-            containers = in_place.reloadable_containers(
-                workload.live, pods_of(kube, workload.live), image.name
-            )
-            if containers and image.name not in self._pushed:
-                mark = partial(self._mark_outdated, workload, image)
-                yield ReloadTarget(workload.user, containers, signals, mark)
+        return self.pod_updates.reload_targets(kube, self._observed, reference)
 
-    def _mark_outdated(self, workload: _Workload, image: PodInput, _paths: list[str]) -> None:
-        with self._lock:
-            self._save(workload.uid, {**self._store.get(workload.uid), image.id: _UNKNOWN}, rolling=True)
-
-    def _has_reloaded(self, kube: Kube, workload: _Workload) -> bool:
-        """Whether every container got a copy. One that has started since may have the earlier image."""
-        if not self.copied:
-            return False
-        pods = pods_of(kube, workload.live)
-        for one in workload.changed:
-            if not self._is_live_update(one):
-                return False
-            containers = in_place.reloadable_containers(workload.live, pods, one.name)
-            if not containers or not containers <= self.copied:
-                return False
-        return True
-
-    def _is_live_update(self, one: PodInput) -> bool:
-        is_on_nodes = one.kind == IMAGE and one.name not in self._pushed
-        return is_on_nodes and self._live_updates.is_live_update(one.name, self._image_ids.get(one.name, ""))
-
-    def _note_old_pods(self, kube: Kube, workload: _Workload) -> None:
+    def _note_old_pods(self, kube: Kube, workload: ObservedWorkload) -> None:
         self._with_old_pods.pop(workload.uid, None)
         if why_pods_stay(workload.live):
             stamp = _restarted_at(workload.live["spec"]["template"])
             if any(_restarted_at(pod) != stamp for pod in _all_pods(kube, workload)):
                 self._with_old_pods[workload.uid] = workload
 
-    def _restart_in_place(self, kube: Kube, workload: _Workload) -> bool:
-        """Restart only the containers, if nothing but a live update concerns the workload."""
-        image_ids = {}
-        for one in workload.changed:
-            # A pod that reloads must keep the image's name, so that a restarted container gets later edits.
-            if not self._is_live_update(one) or self._live_updates.can_reload(workload.user, one.name):
-                return False
-            image_ids[one.name] = self._image_ids[one.name]
-        patches = in_place.pod_patches(workload.live, pods_of(kube, workload.live), image_ids)
-        if patches is None:
-            return False
-        # If the run ends among the pods, the next one must restart them whichever image it has.
-        unknown = {one.id: _UNKNOWN for one in workload.changed}
-        self._save(workload.uid, {**workload.started, **unknown}, rolling=True)
-        outgoing = []
-        for name, patch in patches.items():
-            pod = unless_refused(partial(kube.patch, "v1", "Pod", workload.namespace, name, patch))
-            if pod is None:
-                return False
-            outgoing += in_place.outgoing_containers(pod)
-        self.on_terminating(outgoing)
-        self.has_restarted_in_place = True
-        return True
-
-    def _refuse_stale(self, workload: _Workload) -> None:
+    def _refuse_stale(self, workload: ObservedWorkload) -> None:
         """Raises OperationFailed FG0855, because the restarted pods would run the old image."""
         for one in workload.changed:
             if one.kind == IMAGE and one.name in self._pushed and one.name in _cached_images(workload.live):
@@ -328,13 +233,9 @@ class WorkloadRestarts:
 
     def mark_restarted(self, ref: ObjectRef) -> None:
         with self._lock:
-            self._save(ref.uid, self._store.get(ref.uid), rolling=False)
+            save_digests(self._store, ref.uid, self._store.get(ref.uid), rolling=False)
 
-    def _save(self, uid: str, digests: Mapping[str, str], *, rolling: bool) -> None:
-        inputs = {name: digest for name, digest in digests.items() if name != _ROLLING}
-        self._store.put(uid, inputs | ({_ROLLING: ""} if rolling else {}))
-
-    def _read(self, kube: Kube, records: Iterable[Recorded]) -> Iterator[_Workload]:
+    def _read(self, kube: Kube, records: Iterable[Recorded]) -> Iterator[ObservedWorkload]:
         @cache
         def fetch(kind: str, namespace: str, name: str) -> Object | None:
             return unless_refused(lambda: kube.get("v1", kind, namespace, name))
@@ -353,7 +254,7 @@ class WorkloadRestarts:
             for found in workloads_of(kube, record) if record.key.kind == "step" else ():
                 namespace, name, uid = (found["metadata"][field] for field in ("namespace", "name", "uid"))
                 started = self._store.get(uid)
-                user = _as_user(found["kind"], name)
+                user = as_user(found["kind"], name)
                 for one in pod_inputs(found):
                     self._readers.setdefault((one.kind, one.name), {})[record.key] = None
                 # A required input that is missing keeps its digest: new pods could not start without it.
@@ -364,7 +265,7 @@ class WorkloadRestarts:
                 }
                 is_available = readiness(found)[0].is_ok or bool(found["spec"].get("paused"))
                 unprobed = unprobed_containers(found["spec"].get("template", {}).get("spec", {}))
-                yield _Workload(
+                yield ObservedWorkload(
                     record,
                     found["kind"],
                     namespace,
@@ -378,7 +279,7 @@ class WorkloadRestarts:
                 )
 
 
-def _start_rollout(kube: Kube, workload: _Workload) -> Object:
+def _start_rollout(kube: Kube, workload: ObservedWorkload) -> Object:
     stamp = {RESTARTED_AT: datetime.fromtimestamp(now(), UTC).isoformat()}
     patch = {"spec": {"template": {"metadata": {"annotations": stamp}}}}
     return kube.patch("apps/v1", workload.kind, workload.namespace, workload.name, patch)
@@ -388,12 +289,12 @@ def _restarted_at(pod: Object) -> object:
     return (pod.get("metadata", {}).get("annotations") or {}).get(RESTARTED_AT)
 
 
-def _all_pods(kube: Kube, workload: _Workload) -> tuple[Object, ...]:
+def _all_pods(kube: Kube, workload: ObservedWorkload) -> tuple[Object, ...]:
     selector = pod_selector(workload.live)
     return unless_refused(lambda: kube.find("pods", workload.namespace, selector=selector)) or ()
 
 
-def _unblock(kube: Kube, workload: _Workload, progress: Progress, cancel: Cancel) -> None:
+def _unblock(kube: Kube, workload: ObservedWorkload, progress: Progress, cancel: Cancel) -> None:
     """Delete a StatefulSet's broken old pods. One that names its image by id would outlive every fix."""
     refs = []
     for pod in blocking_pods(workload.live, _all_pods(kube, workload), has_failed=workload.is_rolling):
@@ -411,8 +312,3 @@ def _cached_images(workload: Object) -> frozenset[str]:
     return frozenset(
         short_reference(c.get("image", "")) for c in containers if c.get("imagePullPolicy") != "Always"
     )
-
-
-def _as_user(kind: str, name: str) -> str:
-    """Name a workload as `liveUpdate` does."""
-    return f"{kind.lower()}/{name}"

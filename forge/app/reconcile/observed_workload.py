@@ -1,0 +1,68 @@
+"""A workload with the digests of its start-up inputs, and how those digests are stored."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from forge.host.clusters.input_digests import InputDigests
+from forge.plan.objects import Object
+from forge.plan.values import Recorded
+from forge.stack.pod_inputs import PodInput
+
+_ROLLING: Final = "rolling"
+"""Stored among a workload's digests from its restart until it is available."""
+UNKNOWN_DIGEST: Final = "unknown"
+"""Stands for the digest of an input that a workload's pods may not agree on."""
+
+
+@dataclass(frozen=True, slots=True)
+class ObservedWorkload:
+    """A Deployment, StatefulSet or DaemonSet that a step applied.
+
+    current: the digest of each input now. started: by input id, the digests that it was last started with.
+    live: the object as it was read. is_unprobed: it runs an image that the lab builds, without a probe.
+    """
+
+    step: Recorded
+    kind: str
+    namespace: str
+    name: str
+    uid: str
+    current: Mapping[PodInput, str]
+    started: Mapping[str, str]
+    is_available: bool
+    live: Object
+    is_unprobed: bool
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.namespace}/{self.name}"
+
+    @property
+    def user(self) -> str:
+        return as_user(self.kind, self.name)
+
+    @property
+    def changed(self) -> list[PodInput]:
+        return [one for one, digest in self.current.items() if self.started.get(one.id, digest) != digest]
+
+    @property
+    def is_rolling(self) -> bool:
+        return _ROLLING in self.started and (self.is_unprobed or not self.is_available)
+
+    @property
+    def digests(self) -> dict[str, str]:
+        return {one.id: digest for one, digest in self.current.items()}
+
+
+def save_digests(store: InputDigests, uid: str, digests: Mapping[str, str], *, rolling: bool) -> None:
+    inputs = {name: digest for name, digest in digests.items() if name != _ROLLING}
+    if rolling:
+        inputs[_ROLLING] = ""
+    store.put(uid, inputs)
+
+
+def as_user(kind: str, name: str) -> str:
+    """Name a workload as `liveUpdate` does."""
+    return f"{kind.lower()}/{name}"

@@ -1,0 +1,109 @@
+"""Bring a live update to running pods without a rollout: by a reload, or by a restart in place."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from functools import partial
+
+from forge.app.reconcile.live_updates import LiveUpdates
+from forge.app.reconcile.observed_workload import UNKNOWN_DIGEST, ObservedWorkload, save_digests
+from forge.app.reconcile.reloads import ReloadTarget
+from forge.app.reconcile.workloads import unless_refused
+from forge.host.clusters.input_digests import InputDigests
+from forge.plan.interfaces.containers import Container
+from forge.plan.interfaces.kube import Kube
+from forge.stack import in_place
+from forge.stack.pod_inputs import IMAGE, PodInput, short_reference
+from forge.stack.pod_status import pods_of
+
+
+class PodUpdates:
+    """The live updates of one cluster's pods. The caller keeps *image_ids* and *pushed* current.
+
+    lock: guards *store*. Hold it during `restart_in_place`.
+    copied: the containers that got this run's live update as a copy.
+    on_terminating: called with the containers that a restart in place ends.
+    """
+
+    def __init__(
+        self,
+        store: InputDigests,
+        lock: threading.Lock,
+        live_updates: LiveUpdates,
+        image_ids: Mapping[str, str],
+        pushed: Collection[str],
+    ) -> None:
+        self._store = store
+        self._lock = lock
+        self._live_updates = live_updates
+        self._image_ids = image_ids
+        self._pushed = pushed
+        self.copied: set[Container] = set()
+        self.on_terminating: Callable[[list[Container]], None] = lambda _: None
+        self.has_restarted_in_place = False
+
+    def reload_targets(
+        self, kube: Kube, workloads: Iterable[ObservedWorkload], reference: str
+    ) -> Iterator[ReloadTarget]:
+        image = PodInput(IMAGE, short_reference(reference))
+        for workload in workloads:
+            signals = self._live_updates.reload_signals(workload.user, reference)
+            if signals is None or image not in workload.current or workload.changed:
+                continue
+            containers = in_place.reloadable_containers(
+                workload.live, pods_of(kube, workload.live), image.name
+            )
+            if containers and image.name not in self._pushed:
+                mark = partial(self._mark_outdated, workload, image)
+                yield ReloadTarget(workload.user, containers, signals, mark)
+
+    def _mark_outdated(self, workload: ObservedWorkload, image: PodInput, _paths: list[str]) -> None:
+        with self._lock:
+            save_digests(
+                self._store,
+                workload.uid,
+                {**self._store.get(workload.uid), image.id: UNKNOWN_DIGEST},
+                rolling=True,
+            )
+
+    def has_reloaded(self, kube: Kube, workload: ObservedWorkload) -> bool:
+        """Whether every container got a copy. One that has started since may have the earlier image."""
+        if not self.copied:
+            return False
+        pods = pods_of(kube, workload.live)
+        for one in workload.changed:
+            if not self._is_live_update(one):
+                return False
+            containers = in_place.reloadable_containers(workload.live, pods, one.name)
+            if not containers or not containers <= self.copied:
+                return False
+        return True
+
+    def restart_in_place(self, kube: Kube, workload: ObservedWorkload) -> bool:
+        """Restart only the containers, if nothing but a live update concerns the workload."""
+        image_ids = {}
+        for one in workload.changed:
+            # A pod that reloads must keep the image's name, so that a restarted container gets later edits.
+            if not self._is_live_update(one) or self._live_updates.can_reload(workload.user, one.name):
+                return False
+            image_ids[one.name] = self._image_ids[one.name]
+        patches = in_place.pod_patches(workload.live, pods_of(kube, workload.live), image_ids)
+        if patches is None:
+            return False
+        # If the run ends among the pods, the next one must restart them whichever image it has.
+        unknown = {one.id: UNKNOWN_DIGEST for one in workload.changed}
+        save_digests(self._store, workload.uid, {**workload.started, **unknown}, rolling=True)
+        outgoing = []
+        for name, patch in patches.items():
+            pod = unless_refused(partial(kube.patch, "v1", "Pod", workload.namespace, name, patch))
+            if pod is None:
+                return False
+            outgoing += in_place.outgoing_containers(pod)
+        self.on_terminating(outgoing)
+        self.has_restarted_in_place = True
+        return True
+
+    def _is_live_update(self, one: PodInput) -> bool:
+        is_on_nodes = one.kind == IMAGE and one.name not in self._pushed
+        return is_on_nodes and self._live_updates.is_live_update(one.name, self._image_ids.get(one.name, ""))
