@@ -98,6 +98,7 @@ def run_pytest(arguments: list[str], folder: Path, memory_gib: int) -> str:
             "-v",
             "--color=no",
             "--tb=short",
+            "--log-cli-level=INFO",
             "-ofaulthandler_timeout=0",
             *arguments,
         ]
