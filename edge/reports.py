@@ -13,7 +13,7 @@ from edge.config.expand import FilePath, LoadContext
 from edge.config.load import load_partial, read_text
 from edge.config.short_form import default_usage_file, is_short_form
 from edge.filters.api_key_auth.options import ApiKey
-from edge.money.usage_file import Account, Amounts, UsageFileError
+from edge.money.usage_file import Amounts, UsageFileError, UsageKey
 
 _USAGE_COLUMNS = {
     "tenant": "TENANT",
@@ -49,7 +49,7 @@ def configured_usage_file(config: Path, environ: Mapping[str, str]) -> Path:
     return Path(files.pop())
 
 
-def usage_report(totals: Mapping[Account, Amounts], *, as_json: bool, daily: bool = False) -> str:
+def usage_report(totals: Mapping[UsageKey, Amounts], *, as_json: bool, daily: bool = False) -> str:
     """Render one row for each key and model. The paid tokens are part of the input and output."""
     whole: dict[tuple[str, str, str, str], Amounts] = {}
     paid: dict[tuple[str, str, str, str], Amounts] = {}

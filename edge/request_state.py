@@ -118,7 +118,7 @@ class RequestState(Handler):
         self.listed_at = 0.0  # grid_route: since when Grid has reported the chosen cluster as up
         self.sent_at = 0.0  # grid_route: when the current attempt began
         self.is_external = False  # grid_route: the candidate is a third party's API
-        self.is_unjudged = False  # grid_route: the attempt's outcome is not on the health board yet
+        self.is_unjudged = False  # grid_route: the attempt's outcome is not on the health registry yet
         self.was_shed = False  # grid_route: the attempt's 503 came from a server that is only busy
         self.probe_path = b""  # grid_route: the path as the client sent it, where a probe may go
         self.record: Callable[[], str] | None = None  # grid_route, jwt_auth: further JSON log fields

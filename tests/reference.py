@@ -360,6 +360,9 @@ def python_api():
     yield section("Functions", "", ("Function", "Description"), functions)
     for name in dict.fromkeys(("Lab", "Faults", "Injection", "Traffic", *public)):
         if inspect.isclass(one := public[name]):
+            if one.__name__ != name:
+                yield section(name, f"Another name for `{one.__name__}`.", (), [])
+                continue
             names = [n for n in getattr(one, "__match_args__", ()) if not n.startswith("_")]
             text = one.__doc__ + (f" Fields: {', '.join(f'`{n}`' for n in names)}." if names else "")
             own = (

@@ -23,7 +23,7 @@ from edge.config.values import split_address
 from edge.filters.load_balancer import options as load_balancer
 from edge.tls import TlsConfigError, UpstreamContext, UpstreamFiles
 from edge.wire.load_balancing import KeyFrom, build_strategy
-from edge.wire.pool import Balancing, Caps, Cluster, Endpoint, Proxy, Timeouts, UpstreamTls
+from edge.wire.pool import Balancing, Cluster, Endpoint, PoolLimits, Proxy, Timeouts, UpstreamTls
 from grid.contract.topology import Upstream
 
 _SESSION_FILTERS = frozenset(("grid_route", "intelligent_route"))
@@ -200,7 +200,7 @@ def _build_cluster(
         endpoints,
         authority=model.host,
         timeouts=_timeouts(model),
-        caps=Caps(
+        caps=PoolLimits(
             model.max_connections, idle, _idle_s(model), model.max_attempts, model.dns_refresh_ms / 1000
         ),
         balancing=_balancing(model, endpoints),
@@ -257,7 +257,7 @@ def _timeouts(model: Model) -> Timeouts:
 
 
 def _idle_s(model: Model) -> float:
-    return Caps().idle_s if model.idle_timeout_ms is None else model.idle_timeout_ms / 1000
+    return PoolLimits().idle_s if model.idle_timeout_ms is None else model.idle_timeout_ms / 1000
 
 
 def tls_files(model: Model) -> Iterator[FilesystemPath]:

@@ -14,7 +14,7 @@ from typing import Any, Protocol, TypeVar
 from pydantic import BaseModel
 
 from edge.chain import Filter
-from edge.routing.health_board import HealthBoard
+from edge.routing.health_registry import HealthRegistry
 from edge.shared_memory import SharedMemory
 from edge.store.client import Store
 from edge.store.settings import StorePlan
@@ -46,7 +46,7 @@ class FilterStateStore:
     """
 
     shared: SharedMemory | None = None
-    health: HealthBoard = field(default_factory=HealthBoard)
+    health: HealthRegistry = field(default_factory=HealthRegistry)
     outbound: Outbound = field(default_factory=Outbound)
     _state: dict[tuple[str, type], object] = field(default_factory=dict)
     _used: set[tuple[str, type]] = field(default_factory=set)

@@ -12,7 +12,7 @@ from edge.chain import Exchange, Traits
 from edge.telemetry.metrics import METHODS, EdgeMetrics
 from edge.telemetry.token_usage import Tokens
 from edge.wire.faults import TIMEOUTS, UNAVAILABLE, Cause, End, RemoteFault
-from grid.telemetry.metrics import Cell, Tally
+from grid.telemetry.metrics import Cell, ObservationBuffer
 
 _COMPLETE: Final = End.COMPLETE  # on Python 3.11 an Enum member lookup costs as much as a call
 _NO_CONNECT_FAILURE: Final = (Cause.BUSY, Cause.DECLINED, Cause.SPENDING_CAP, Cause.SPENDING_UNSAVED)
@@ -27,10 +27,10 @@ class RequestSeries:
     cluster: str
     requests: Cell
     responses: Cell
-    duration: Tally
-    first_byte: Tally
-    stream: Tally
-    first_token: Tally
+    duration: ObservationBuffer
+    first_byte: ObservationBuffer
+    stream: ObservationBuffer
+    first_token: ObservationBuffer
     prompt: Cell | None = None
     completion: Cell | None = None
 
@@ -145,10 +145,10 @@ class RequestMetrics(_FilterMetadata):
             name,
             metrics.requests.cell(text, status_class, self.listener, name),
             metrics.upstream.cell(name, status_class),
-            metrics.duration.tally(status_class, name),
-            metrics.first_byte.tally(name),
-            metrics.stream.tally(name),
-            metrics.first_token.tally(name),
+            metrics.duration.buffer(status_class, name),
+            metrics.first_byte.buffer(name),
+            metrics.stream.buffer(name),
+            metrics.first_token.buffer(name),
         )
         if text in METHODS:
             self.series[method, status, cluster] = series

@@ -3,7 +3,7 @@
 tariffs        each upstream's price and caps, whose settings are in `edge.config.spending`
 caps           decides whether a request fits under its caps
 usage_file     the totals by day, key and model
-books          the transaction that adds to that file, and checks and reserves for paid requests
-presence       which processes' reservations still count
+transaction    adds to that file, and checks and reserves for paid requests
+liveness_lock  which processes' reservations still count
 tenant_spend   each tenant's spend, for Grid's budgets
 """

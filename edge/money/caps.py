@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from edge.config.spending import Spending
 from edge.money.tariffs import UNPRICED, Payee, Tariff
-from edge.money.usage_file import ROUNDING_USD, Account
+from edge.money.usage_file import ROUNDING_USD, UsageKey
 
 Costs = dict[tuple[str, Payee], float]
 """USD by day and payee."""
@@ -37,7 +37,7 @@ class Claim:
     """
 
     tariff: Tariff
-    account: Account
+    usage_key: UsageKey
     reserved_usd: float
     charged_usd: float
     arrived_at: float
@@ -72,7 +72,7 @@ class Spend(NamedTuple):
         return min(in_day, in_month) - ROUNDING_USD
 
 
-def heirs(paid: Payee, configured: Collection[Payee]) -> list[Payee]:
+def matching_payees(paid: Payee, configured: Collection[Payee]) -> list[Payee]:
     """Return whose caps count money that went to *paid*, which may have been renamed or replaced since."""
     if paid in configured:
         return [paid]
@@ -96,7 +96,7 @@ def spend_by_payee(month: Costs, configured: Collection[Payee], today: str) -> d
     totals = dict.fromkeys(configured, Spend())
     for (day, paid), usd in month.items():
         usd_today = usd if day >= today else 0.0
-        for payee in heirs(paid, configured):
+        for payee in matching_payees(paid, configured):
             totals[payee] = Spend(totals[payee].day + usd_today, totals[payee].month + usd)
     return totals
 
@@ -110,7 +110,7 @@ def decide(
     """
     held: dict[Payee, list[Reservation]] = {payee: [] for payee in spend}
     for reservation in reservations:
-        for payee in heirs(reservation.payee, spend):
+        for payee in matching_payees(reservation.payee, spend):
             held[payee].append(reservation)
     verdicts = {}
     added = []

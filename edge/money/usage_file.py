@@ -55,7 +55,7 @@ class UsageFileError(Exception):
     """The usage file cannot be used, for the reason in the message."""
 
 
-class Account(NamedTuple):
+class UsageKey(NamedTuple):
     """What a row counts. day: in UTC, as `2026-12-31`. key: its ID; empty without one."""
 
     day: str
@@ -91,14 +91,14 @@ Spent = dict[tuple[str, str], float]
 """USD by day and model."""
 
 
-def add_usage(file: Path, rows: Mapping[Account, Amounts]) -> None:
+def add_usage(file: Path, rows: Mapping[UsageKey, Amounts]) -> None:
     """Add all of *rows* or none."""
     with writing(file) as database:
         add_rows(database, rows)
 
 
-def add_rows(database: sqlite3.Connection, rows: Mapping[Account, Amounts]) -> None:
-    database.executemany(_ADD, [(*account, *astuple(amounts)) for account, amounts in rows.items()])
+def add_rows(database: sqlite3.Connection, rows: Mapping[UsageKey, Amounts]) -> None:
+    database.executemany(_ADD, [(*usage_key, *astuple(amounts)) for usage_key, amounts in rows.items()])
 
 
 @contextmanager
@@ -120,14 +120,14 @@ def writing(file: Path) -> Iterator[sqlite3.Connection]:
 
 def read_totals(
     file: Path, since: str = "", until: str = "", *, daily: bool = False
-) -> dict[Account, Amounts]:
-    """Return the totals of the days from *since* through *until*. Each account has its first day of use."""
+) -> dict[UsageKey, Amounts]:
+    """Return the totals of the days from *since* through *until*. Each row has its first day of use."""
     totals = {}
     with _reading(file) as database:
         days = {"since": since, "until": until or _LAST_DAY, "daily": daily}
         rows = [] if database is None else database.execute(_TOTALS, days).fetchall()
     for day, tenant, key, model, is_paid, *amounts in rows:
-        totals[Account(day, tenant, key, model, bool(is_paid))] = Amounts(*amounts)
+        totals[UsageKey(day, tenant, key, model, bool(is_paid))] = Amounts(*amounts)
     return totals
 
 

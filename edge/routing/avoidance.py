@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from edge.routing.eligibility import open_to_new, resident
 from edge.routing.health import State
-from edge.routing.health_board import HealthBoard
+from edge.routing.health_registry import HealthRegistry
 from edge.routing.select import RouteQuery, SelectionPolicy, has_own
 from edge.routing.snapshot import Route
 from grid.contract.overlay import Candidate
@@ -52,13 +52,13 @@ def is_own(candidate: Candidate, route: Route) -> bool:
     return is_unmarked and any(each.external for each in route.candidates)
 
 
-def suspects(route: Route, board: HealthBoard) -> StableIds:
+def suspects(route: Route, registry: HealthRegistry) -> StableIds:
     """Return the candidates that take no work until the gateway's probe has been answered."""
-    return tuple([each.stable_id for each in route.candidates if board.holds_requests(each.stable_id)])
+    return tuple([each.stable_id for each in route.candidates if registry.holds_requests(each.stable_id)])
 
 
 def exclusions(
-    route: Route, query: RouteQuery, policy: SelectionPolicy, board: HealthBoard, now: float
+    route: Route, query: RouteQuery, policy: SelectionPolicy, registry: HealthRegistry, now: float
 ) -> list[StableIds]:
     """Return the sets of candidates that a request avoids, in the order to try them.
 
@@ -74,7 +74,7 @@ def exclusions(
 
     Each case starts with stricter sets, which also avoid the servers with this tenant's unconfirmed failures.
     """
-    troubles = _find_troubles(route, query, board, now)
+    troubles = _find_troubles(route, query, registry, now)
     unable = troubles.unable
     busy = troubles.busy
     # `blocked` holds the paid providers of case 1, and is empty in the other cases.
@@ -116,14 +116,14 @@ def _is_least_request(query: RouteQuery) -> bool:
     return query.load is not None
 
 
-def _find_troubles(route: Route, query: RouteQuery, board: HealthBoard, now: float) -> _Troubles:
+def _find_troubles(route: Route, query: RouteQuery, registry: HealthRegistry, now: float) -> _Troubles:
     troubles = _Troubles()
     for candidate in route.candidates:
         key = candidate.stable_id
-        state = board.avoided_as(candidate.cluster, now)
+        state = registry.avoided_as(candidate.cluster, now)
         if state is State.SERVING:
-            state = board.avoided_as(key, now)
-        failure = board.unconfirmed_failure(key, query.tenant, now)
+            state = registry.avoided_as(key, now)
+        failure = registry.unconfirmed_failure(key, query.tenant, now)
         if failure is not None and failure.is_final and state is not State.DOWN:
             state = State.FAILING
         if state is State.FAILING or state is State.DOWN:
@@ -140,7 +140,7 @@ def _find_troubles(route: Route, query: RouteQuery, board: HealthBoard, now: flo
         elif key in query.tried:
             # A request is only retried if it never reached the backend, so its content did not cause this.
             continue
-        elif _is_least_request(query) and board.holds_requests(key):  # it waits for the probe
+        elif _is_least_request(query) and registry.holds_requests(key):  # it waits for the probe
             troubles.unproven += (key,)
         elif failure is not None:
             troubles.unproven += (key,)

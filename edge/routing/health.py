@@ -56,7 +56,7 @@ class Result(StrEnum):
 
 
 @dataclass(slots=True)
-class Evidence:
+class AttemptReport:
     """The outcome of one attempt.
 
     cause: a few words for the log.
@@ -94,7 +94,7 @@ class ServerHealth:
 
     suspicion: the evidence that a probe has yet to confirm or refute.
     unconfirmed: the failures that nothing has confirmed, by the tenant that met them.
-    is_cut_off: an open circuit keeps requests away, so only a probe can notice that it is unreachable.
+    is_circuit_open: an open circuit keeps requests away, so only a probe can notice that it is unreachable.
     good_path: the path at which it last succeeded, and so where a probe goes.
     avoid_until: when it may be tried again.
     listed_at: since when Grid had reported it as up, at its last failure.
@@ -108,7 +108,7 @@ class ServerHealth:
         self.cause = ""
         self.suspicion: Result | None = None
         self.unconfirmed: dict[str | None, UnconfirmedFailure] = {}
-        self.is_cut_off = False
+        self.is_circuit_open = False
         self.good_path = b""
         self.avoid_until = 0.0
         self.listed_at = 0.0
@@ -139,33 +139,33 @@ class ServerHealth:
             return None
         return failure
 
-    def observe(self, evidence: Evidence, now: float) -> None:
+    def observe(self, report: AttemptReport, now: float) -> None:
         """Take the outcome of a client's request."""
-        result = evidence.result
-        self.is_cut_off = result is Result.CIRCUIT_OPEN
+        result = report.result
+        self.is_circuit_open = result is Result.CIRCUIT_OPEN
         if result is Result.SUCCESS:
-            self.progress(evidence.sent_at, now, is_complete=True)
+            self.progress(report.sent_at, now, is_complete=True)
         elif result is Result.UNREACHABLE:
-            self._avoid(State.DOWN, evidence, now, BRIEFLY_S)
+            self._avoid(State.DOWN, report, now, BRIEFLY_S)
         elif result is Result.SHED:
-            self._avoid(State.BUSY, evidence, now, BRIEFLY_S)
+            self._avoid(State.BUSY, report, now, BRIEFLY_S)
         elif result is Result.NOT_READY:
-            self._avoid(State.FAILING, evidence, now, BRIEFLY_S)
+            self._avoid(State.FAILING, report, now, BRIEFLY_S)
         elif result is Result.UNAUTHORIZED or result is Result.NO_CREDIT:
-            self._observe_refused_account(evidence, now)
+            self._observe_refused_account(report, now)
         elif result is Result.UNAVAILABLE:
-            self._observe_unavailable(evidence, now)
+            self._observe_unavailable(report, now)
         elif result is Result.ERROR:
-            self._observe_error(evidence, now)
+            self._observe_error(report, now)
         elif result is Result.CIRCUIT_OPEN:
-            self._observe_open_circuit(evidence, now)
-        elif self.progress_at <= evidence.sent_at:  # otherwise only this request was slow
-            self._observe_no_answer(evidence, now)
+            self._observe_open_circuit(report, now)
+        elif self.progress_at <= report.sent_at:  # otherwise only this request was slow
+            self._observe_no_answer(report, now)
 
     def progress(self, sent_at: float, now: float, *, is_complete: bool) -> None:
         """Note a good answer or its start. One that was asked for before a failure does not undo it."""
         self.progress_at = now
-        self.is_cut_off = False
+        self.is_circuit_open = False
         self._abandoned = 0
         if is_complete:
             self._errors = 0
@@ -192,7 +192,7 @@ class ServerHealth:
         if self.state is State.FAILING:
             self.restore(cause)
 
-    def probe_failed(self, failure: Evidence, now: float) -> None:
+    def probe_failed(self, failure: AttemptReport, now: float) -> None:
         """Take the failure of the gateway's own probe, which no client can have caused."""
         self._end_suspicion()
         self.avoid_until = now
@@ -218,7 +218,7 @@ class ServerHealth:
 
     def mark_down(self, cause: str, now: float) -> None:
         """Avoid a cluster whose health checks fail, until `restore`."""
-        self._avoid(State.DOWN, Evidence(Result.UNREACHABLE, cause, now), now, math.inf)
+        self._avoid(State.DOWN, AttemptReport(Result.UNREACHABLE, cause, now), now, math.inf)
 
     def restore(self, cause: str) -> None:
         self.state = State.SERVING
@@ -231,23 +231,23 @@ class ServerHealth:
         self._errors = 0
         self._abandoned = 0
 
-    def _observe_refused_account(self, evidence: Evidence, now: float) -> None:
+    def _observe_refused_account(self, report: AttemptReport, now: float) -> None:
         """A client's header can cause a 401, and its output limit a 402, so get a second opinion if any."""
-        if evidence.can_probe or not evidence.is_only_tenant:
-            self._suspect(evidence, now, _AFTER_SILENCE_S)
+        if report.can_probe or not report.is_only_tenant:
+            self._suspect(report, now, _AFTER_SILENCE_S)
         else:
-            self._avoid(State.FAILING, evidence, now, _AFTER_SILENCE_S)
+            self._avoid(State.FAILING, report, now, _AFTER_SILENCE_S)
 
-    def _observe_unavailable(self, evidence: Evidence, now: float) -> None:
-        works_for_others = evidence.has_other_requests or self.progress_at > evidence.sent_at
+    def _observe_unavailable(self, report: AttemptReport, now: float) -> None:
+        works_for_others = report.has_other_requests or self.progress_at > report.sent_at
         if works_for_others and self.state is not State.FAILING:
-            self._avoid(State.BUSY, evidence, now, BRIEFLY_S)
+            self._avoid(State.BUSY, report, now, BRIEFLY_S)
         else:
-            self._suspect(evidence, now, BRIEFLY_S)
+            self._suspect(report, now, BRIEFLY_S)
 
-    def _observe_open_circuit(self, evidence: Evidence, now: float) -> None:
+    def _observe_open_circuit(self, report: AttemptReport, now: float) -> None:
         """The breaker keeps away the further errors that would call for a probe, so ask for one now."""
-        if not evidence.can_probe or self.suspicion is not None or self.state is State.FAILING:
+        if not report.can_probe or self.suspicion is not None or self.state is State.FAILING:
             return
         has_recent_news = now - max(self.progress_at, self._probed_at) < _AFTER_ERRORS_S
         if self._errors > 0:
@@ -258,48 +258,48 @@ class ServerHealth:
             return
         self._probed_at = now
 
-    def _observe_error(self, evidence: Evidence, now: float) -> None:
+    def _observe_error(self, report: AttemptReport, now: float) -> None:
         if self._errors == 0:
-            self._erring_tenant = evidence.tenant
+            self._erring_tenant = report.tenant
             self._several_tenants_erred = False
-        elif evidence.tenant != self._erring_tenant:
+        elif report.tenant != self._erring_tenant:
             self._several_tenants_erred = True
         self._errors += 1
         keeps_failing = self._errors >= _ERRORS_IN_A_ROW or self.state is State.FAILING
         if not keeps_failing:
             return
-        if evidence.can_probe or evidence.is_only_tenant:
-            self._suspect(evidence, now, _AFTER_ERRORS_S)
+        if report.can_probe or report.is_only_tenant:
+            self._suspect(report, now, _AFTER_ERRORS_S)
         elif self._several_tenants_erred:
-            self._avoid(State.FAILING, evidence, now, _AFTER_ERRORS_S)
+            self._avoid(State.FAILING, report, now, _AFTER_ERRORS_S)
 
-    def _observe_no_answer(self, evidence: Evidence, now: float) -> None:
-        if evidence.result is Result.SILENCE:
-            self._suspect(evidence, now, _AFTER_SILENCE_S)
+    def _observe_no_answer(self, report: AttemptReport, now: float) -> None:
+        if report.result is Result.SILENCE:
+            self._suspect(report, now, _AFTER_SILENCE_S)
             return
         self._abandoned += 1
-        if evidence.can_probe and self._abandoned >= _ABANDONED_IN_A_ROW and self.suspicion is None:
+        if report.can_probe and self._abandoned >= _ABANDONED_IN_A_ROW and self.suspicion is None:
             self.suspicion = Result.ABANDONED
 
-    def _suspect(self, evidence: Evidence, now: float, avoid_s: float) -> None:
+    def _suspect(self, report: AttemptReport, now: float, avoid_s: float) -> None:
         """Take a failure that the request itself may have caused."""
-        has_other_witness = any(tenant != evidence.tenant for tenant in self.unconfirmed)
-        is_final = evidence.is_only_tenant and not evidence.can_probe
-        is_everyone = is_final and evidence.tenant is None  # without keys, all clients are one tenant
+        has_other_witness = any(tenant != report.tenant for tenant in self.unconfirmed)
+        is_final = report.is_only_tenant and not report.can_probe
+        is_everyone = is_final and report.tenant is None  # without keys, all clients are one tenant
         is_confirmed = has_other_witness or is_everyone or self.state is State.FAILING
-        if is_confirmed and not evidence.can_probe:
+        if is_confirmed and not report.can_probe:
             self.unconfirmed.clear()
-            self._avoid(State.FAILING, evidence, now, avoid_s)
+            self._avoid(State.FAILING, report, now, avoid_s)
             return
-        avoid_s = evidence.retry_after_s or avoid_s
-        self.unconfirmed[evidence.tenant] = UnconfirmedFailure(now, now + avoid_s, avoid_s, is_final)
-        if evidence.can_probe and self.suspicion is not Result.SILENCE:
-            self.suspicion = evidence.result
+        avoid_s = report.retry_after_s or avoid_s
+        self.unconfirmed[report.tenant] = UnconfirmedFailure(now, now + avoid_s, avoid_s, is_final)
+        if report.can_probe and self.suspicion is not Result.SILENCE:
+            self.suspicion = report.result
 
-    def _avoid(self, state: State, evidence: Evidence, now: float, default_s: float) -> None:
-        self._asked_for_time = evidence.retry_after_s > 0
-        self._avoid_s = evidence.retry_after_s or default_s
+    def _avoid(self, state: State, report: AttemptReport, now: float, default_s: float) -> None:
+        self._asked_for_time = report.retry_after_s > 0
+        self._avoid_s = report.retry_after_s or default_s
         self._failed_at = now
         self.avoid_until = max(self.avoid_until, now + self._avoid_s)
         self.state = state
-        self.cause = evidence.cause
+        self.cause = report.cause

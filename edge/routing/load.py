@@ -9,8 +9,8 @@ import math
 from collections.abc import Callable
 from typing import Final
 
-from edge.routing.demand import Demand
 from edge.routing.prefill import PrefillQueue
+from edge.routing.prompt_estimate import PromptEstimate
 from edge.routing.server_profile import Prefill, ServerProfile
 from grid.contract.overlay import MAX_CANDIDATES
 
@@ -19,8 +19,8 @@ _SLOW_FACTOR: Final = 2.0
 _NEW_SAMPLE_SHARE: Final = 0.1
 # How long a provider gateway's refusal is believed, unless one of this gateway's requests ends there.
 _FULL_S: Final = 0.05
-_SCOUT_AFTER_S: Final = 0.5
-_SCOUT_VALID_S: Final = 3.0
+_CANARY_AFTER_S: Final = 0.5
+_CANARY_VALID_S: Final = 3.0
 # A shorter prompt weighs little more than its request does, and is not worth the work of counting.
 _MIN_COUNTED_BYTES: Final = 1536
 MAX_BACKENDS: Final = 2 * MAX_CANDIDATES
@@ -35,11 +35,12 @@ class Backend:
     answered_at: when a stream last got its first event.
     prefill: the prompt tokens that wait.
     open: all attempts, oldest first.
-    scout: a stream that was sent while an earlier one was late, and so shows whether there is a queue.
+    canary: a stream that was sent while an earlier one was late, and so shows whether there is a queue.
     """
 
     __slots__ = (
         "answered_at",
+        "canary",
         "full_until",
         "in_flight",
         "key",
@@ -47,7 +48,6 @@ class Backend:
         "open",
         "prefill",
         "profile",
-        "scout",
         "stream_s",
         "unanswered",
         "usual_s",
@@ -63,7 +63,7 @@ class Backend:
         self.last_sent_at = 0.0
         self.full_until = 0.0
         self.open: dict[ActiveAttempt, None] = {}
-        self.scout: ActiveAttempt | None = None
+        self.canary: ActiveAttempt | None = None
         self.profile = ServerProfile()
         self.prefill = PrefillQueue(self.profile)
 
@@ -83,17 +83,17 @@ class Backend:
         return any(attempt.streams_for == stable_id for attempt in self.open)
 
     def has_proven_queue(self, now: float, slow_after_s: float) -> bool:
-        """Return whether the scout is late too. One late stream may only have a long prompt."""
-        scout = self.current_scout(now)
-        return scout is not None and now - scout.sent_at > slow_after_s
+        """Return whether the canary is late too. One late stream may only have a long prompt."""
+        canary = self.current_canary(now)
+        return canary is not None and now - canary.sent_at > slow_after_s
 
-    def current_scout(self, now: float) -> ActiveAttempt | None:
-        """Return the waiting scout. It expires, ever more slowly, since its prompt may be long as well."""
-        scout = self.scout
-        if scout is None or scout not in self.unanswered:
+    def current_canary(self, now: float) -> ActiveAttempt | None:
+        """Return the waiting canary. It expires, ever more slowly, since its prompt may be long as well."""
+        canary = self.canary
+        if canary is None or canary not in self.unanswered:
             return None
-        lag_s = scout.sent_at - next(iter(self.unanswered)).sent_at
-        return scout if now - scout.sent_at < max(_SCOUT_VALID_S, lag_s) else None
+        lag_s = canary.sent_at - next(iter(self.unanswered)).sent_at
+        return canary if now - canary.sent_at < max(_CANARY_VALID_S, lag_s) else None
 
 
 class Load:
@@ -167,8 +167,8 @@ class ActiveAttempt:
         backend.open[self] = None
         backend.last_sent_at = now
         if is_stream:
-            if backend.is_backed_up(now, _SCOUT_AFTER_S) and backend.current_scout(now) is None:
-                backend.scout = self
+            if backend.is_backed_up(now, _CANARY_AFTER_S) and backend.current_canary(now) is None:
+                backend.canary = self
             backend.unanswered[self] = None
 
     def count_for_model(self, stable_id: str) -> None:
@@ -176,15 +176,15 @@ class ActiveAttempt:
         self._model_count = self._load.backend(stable_id)
         self._load.count(self._model_count, 1)
 
-    def count_prompt(self, demand: Demand) -> None:
+    def count_prompt(self, estimate: PromptEstimate) -> None:
         """Queue the tokens that the backend lacks, until the first event."""
         backend = self._backend
-        held = demand.send_to(backend.key)
-        if demand.size < _MIN_COUNTED_BYTES:
+        held = estimate.send_to(backend.key)
+        if estimate.size < _MIN_COUNTED_BYTES:
             return
-        is_credited = backend.key not in demand.cacheless
+        is_credited = backend.key not in estimate.cacheless
         is_stream = self in backend.unanswered
-        self._prefill = backend.profile.begin(demand.size, held, is_credited, is_stream, self.sent_at)
+        self._prefill = backend.profile.begin(estimate.size, held, is_credited, is_stream, self.sent_at)
         backend.prefill.expire(self.sent_at)
         backend.prefill.add(self._prefill, self.sent_at)
         self._load.publish_tokens(backend)
@@ -232,8 +232,8 @@ class ActiveAttempt:
             self._load.count(self._model_count, -1)
         self._backend.unanswered.pop(self, None)
         self._backend.open.pop(self, None)
-        if self._backend.scout is self:
-            self._backend.scout = None
+        if self._backend.canary is self:
+            self._backend.canary = None
         self._backend.full_until = full_until
 
 

@@ -6,14 +6,14 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from edge.routing.cache_record import without_cache
-from edge.routing.demand import Demand
+from edge.routing.cache_detector import without_cache
 from edge.routing.load import Backend, Load
+from edge.routing.prompt_estimate import PromptEstimate
 from grid.contract.overlay import FULL_PERCENT, Candidate
 
 # Below this `load_percent`, Grid sees a standing queue, whoever causes it.
 _SWAMPED_PERCENT: Final = 25
-_NO_PROMPT: Final = Demand(0)
+_NO_PROMPT: Final = PromptEstimate(0)
 
 
 @dataclass(slots=True)
@@ -24,7 +24,7 @@ class LoadView:
     refused: the stable IDs that a provider gateway has just refused to this request.
     draw: returns a random number from 0 to 1.
     suspects: the stable IDs that take no work until a probe has been answered.
-    demand: the request's prompt.
+    estimate: the request's prompt.
     server_ceilings: for each cluster whose models' ceilings differ, the highest.
     """
 
@@ -34,7 +34,7 @@ class LoadView:
     refused: Collection[str]
     draw: Callable[[], float]
     suspects: Collection[str] = ()
-    demand: Demand = _NO_PROMPT
+    estimate: PromptEstimate = _NO_PROMPT
     server_ceilings: dict[str, float] | None = None
 
     def backend(self, candidate: Candidate) -> Backend:

@@ -1,7 +1,7 @@
 """A bounded queue of requests whose candidates are all full. Tenants share its places equally.
 
-Each tenant has a line for each model, and the lines take turns. A line whose oldest request has used half of
-its time admits nobody, so under lasting overload most refusals come at once instead of at the deadline.
+A flow is one tenant's requests for one model. The flows take turns. A flow whose oldest request has used
+half of its time admits nobody, so under lasting overload most refusals come at once, not at the deadline.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import Final, NamedTuple, Protocol
 _LEAD: Final = 2
 
 
-class Line(NamedTuple):
+class FlowKey(NamedTuple):
     """bound: the stable ID that its sessions wait for, or "" for any candidate."""
 
     tenant: str
@@ -40,79 +40,79 @@ class Waiter(Protocol):
 
 
 class FairQueue:
-    """The lines in the order of their turns, each with its oldest waiter first."""
+    """The flows in the order of their turns, each with its oldest waiter first."""
 
     def __init__(self) -> None:
         self.length = 0
         self.models: Counter[str] = Counter()
-        self._lines: dict[Line, list[Waiter]] = {}
+        self._flows: dict[FlowKey, list[Waiter]] = {}
 
-    def admit(self, line: Line, waiter: Waiter, limit: int, now: float) -> bool:
-        """Add a new request, unless its line is far behind. At the *limit*, another line may give way."""
-        own = self._lines.get(line, [])
+    def admit(self, flow: FlowKey, waiter: Waiter, limit: int, now: float) -> bool:
+        """Add a new request, unless its flow is far behind. At the *limit*, another flow may give way."""
+        own = self._flows.get(flow, [])
         if own and _has_used_half_its_time(own[0], now):
             return False
         if self.length < limit:
-            self.put(line, waiter)
+            self.put(flow, waiter)
             return True
-        giving_way = self._gives_way_to(line)
+        giving_way = self._gives_way_to(flow)
         if giving_way is None:
             return False
-        evicted = self._lines[giving_way][-1]
+        evicted = self._flows[giving_way][-1]
         self._remove(giving_way, evicted)
-        self.put(line, waiter)
+        self.put(flow, waiter)
         evicted.leave(now, claimed=False)
         return True
 
-    def _gives_way_to(self, line: Line) -> Line | None:
-        """Return the longest line of the tenant with the most requests, or else of *line*'s own tenant.
+    def _gives_way_to(self, flow: FlowKey) -> FlowKey | None:
+        """Return the longest flow of the tenant with the most requests, or else of *flow*'s own tenant.
 
         Either must lead by two or more. With a lead of one, taking a place would only swap the two counts.
         """
         by_tenant: Counter[str] = Counter()
-        for each, waiters in self._lines.items():
+        for each, waiters in self._flows.items():
             by_tenant[each.tenant] += len(waiters)
-        largest = max(by_tenant, key=lambda tenant: by_tenant[tenant], default=line.tenant)
-        if by_tenant[largest] - by_tenant[line.tenant] >= _LEAD:
-            return self._longest_line(largest)
-        longest = self._longest_line(line.tenant)
-        if longest is not None and self._length_of(longest) - self._length_of(line) >= _LEAD:
+        largest = max(by_tenant, key=lambda tenant: by_tenant[tenant], default=flow.tenant)
+        if by_tenant[largest] - by_tenant[flow.tenant] >= _LEAD:
+            return self._longest_flow(largest)
+        longest = self._longest_flow(flow.tenant)
+        if longest is not None and self._length_of(longest) - self._length_of(flow) >= _LEAD:
             return longest
         return None
 
-    def _longest_line(self, tenant: str) -> Line | None:
-        lines = [line for line in self._lines if line.tenant == tenant]
-        return max(lines, key=self._length_of, default=None)
+    def _longest_flow(self, tenant: str) -> FlowKey | None:
+        flows = [flow for flow in self._flows if flow.tenant == tenant]
+        return max(flows, key=self._length_of, default=None)
 
-    def _length_of(self, line: Line) -> int:
-        return len(self._lines.get(line, []))
+    def _length_of(self, flow: FlowKey) -> int:
+        return len(self._flows.get(flow, []))
 
-    def put(self, line: Line, waiter: Waiter) -> None:
+    def put(self, flow: FlowKey, waiter: Waiter) -> None:
         """Add a request by its age. One that was admitted before needs no second admission."""
-        insort(self._lines.setdefault(line, []), waiter, key=attrgetter("arrived_at"))
-        self.models[line.model] += 1
+        insort(self._flows.setdefault(flow, []), waiter, key=attrgetter("arrived_at"))
+        self.models[flow.model] += 1
         self.length += 1
 
     def serve(self, now: float) -> None:
-        """Release the requests that are gone or late, then those for which there is room, line by line."""
+        """Release the requests that are gone or late, then those for which there is room, flow by flow."""
         leaving = [
-            (line, waiter, False)
-            for line, waiters in self._lines.items()
+            (flow, waiter, False)
+            for flow, waiters in self._flows.items()
             for waiter in waiters
             if now >= waiter.deadline or waiter.is_gone()
         ]
-        for line, waiter, _ in leaving:
-            self._remove(line, waiter)
+        for flow, waiter, _ in leaving:
+            self._remove(flow, waiter)
         blocked: set[Hashable] = set()
-        turns = list(self._lines)
-        for line in turns:  # a line that was served is appended for another turn
-            served = self._claim(self._lines[line], blocked, now)
+        turns = list(self._flows)
+        for flow in turns:  # a flow that was served is appended for another turn
+            served = self._claim(self._flows[flow], blocked, now)
             if served is not None:
-                leaving.append((line, served, True))
-                self._remove(line, served)
-                if line in self._lines:
-                    self._lines[line] = self._lines.pop(line)
-                    turns.append(line)
+                leaving.append((flow, served, True))
+                self._remove(flow, served)
+                if flow in self._flows:
+                    self._flows[flow] = self._flows.pop(flow)
+                    turns.append(flow)
         for _, waiter, claimed in leaving:  # last, because a request that continues can come back
             waiter.leave(now, claimed=claimed)
 
@@ -125,13 +125,13 @@ class FairQueue:
                 blocked.add(waiter.candidate_set)
         return None
 
-    def _remove(self, line: Line, waiter: Waiter) -> None:
-        self._lines[line].remove(waiter)
-        if not self._lines[line]:
-            del self._lines[line]
-        self.models[line.model] -= 1
-        if not self.models[line.model]:
-            del self.models[line.model]
+    def _remove(self, flow: FlowKey, waiter: Waiter) -> None:
+        self._flows[flow].remove(waiter)
+        if not self._flows[flow]:
+            del self._flows[flow]
+        self.models[flow.model] -= 1
+        if not self.models[flow.model]:
+            del self.models[flow.model]
         self.length -= 1
 
 

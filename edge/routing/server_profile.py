@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import Final
 
-from edge.routing.cache_record import CacheRecord
+from edge.routing.cache_detector import PrefixCacheDetector
 
 _USUAL_TOKENS_PER_BYTE: Final = 0.25
 _MAX_BYTES_PER_TOKEN: Final = 10  # a larger body is mostly images or audio
@@ -55,7 +55,7 @@ class ServerProfile:
         self.token_s = _USUAL_TOKEN_S
         self.reports_cache = False
         self.timed_prefills = 0
-        self.cache = CacheRecord()
+        self.cache = PrefixCacheDetector()
         self._measured_at = -math.inf
         self._foreign_hit_at = -math.inf
         self._fill = 0.0

@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from typing import Final
 
 from edge.routing.affinity import lp, weighted_rendezvous
-from edge.routing.demand import Demand
 from edge.routing.load import Backend
 from edge.routing.load_view import LoadView
+from edge.routing.prompt_estimate import PromptEstimate
 from grid.contract.overlay import Candidate
 
 # A prefill also holds up the running batch. With this many requests in it, each token counts twice.
@@ -40,23 +40,23 @@ _MIN_SLOWNESS: Final = 2.0
 
 def token_costs(candidates: Sequence[Candidate], view: LoadView, home_key: bytes | None) -> list[float]:
     """Return each candidate's cost, in tokens."""
-    demand = view.demand
+    estimate = view.estimate
     backends = [view.backend(each) for each in candidates]
     queues = [view.load.waiting_tokens(each, view.now) for each in backends]
     slowness = _slowness(backends, view.now)
     savings = _savings(candidates, backends, view, home_key)
-    openings = _free_openings(backends, view)
+    openings = _discounted_prefix_bytes(backends, view)
 
     count = len(candidates)
     mean_weight = sum([each.weight for each in candidates]) / count
     tokens_per_byte = sum([each.profile.tokens_per_byte for each in backends]) / count
     penalty = _REPEAT_PENALTY * (1 + sum(queues) / count / _CONGESTED_TOKENS)
     best_saving = max(savings)
-    own_bytes = max(1, demand.size - demand.popular)
+    own_bytes = max(1, estimate.size - estimate.popular)
 
     costs: list[float] = []
     for at, candidate in enumerate(candidates):
-        uncached = (demand.size - openings[at] - savings[at]) * tokens_per_byte
+        uncached = (estimate.size - openings[at] - savings[at]) * tokens_per_byte
         repeated = (best_saving - savings[at]) * tokens_per_byte
         ahead = queues[at] * mean_weight / candidate.weight
         prefill = (ahead + uncached) * slowness[at] + penalty * repeated
@@ -70,8 +70,8 @@ def _savings(
     candidates: Sequence[Candidate], backends: list[Backend], view: LoadView, home_key: bytes | None
 ) -> list[float]:
     """Return the bytes after the popular opening that each candidate is expected to have cached."""
-    demand = view.demand
-    savings = [float(max(0, _held(each, demand) - demand.popular)) for each in backends]
+    estimate = view.estimate
+    savings = [float(max(0, _held(each, estimate) - estimate.popular)) for each in backends]
     if home_key is None:
         return savings
     seen = max(savings)
@@ -82,10 +82,10 @@ def _savings(
     home = candidates.index(weighted_rendezvous(home_key, candidates, frames))
     if is_alone:
         home = _with_cache_room(home, candidates, backends, view.now)
-    if backends[home].key in demand.cacheless:
+    if backends[home].key in estimate.cacheless:
         return savings
-    unseen = demand.size - demand.popular - seen
-    expected = demand.trust * (_HOME_SHARE_UNSEEN * unseen + _HOME_SHARE_SEEN * seen)
+    unseen = estimate.size - estimate.popular - seen
+    expected = estimate.trust * (_HOME_SHARE_UNSEEN * unseen + _HOME_SHARE_SEEN * seen)
     is_small_gain = 0 < seen <= expected < seen + _MIN_GUESSED_GAIN_BYTES
     if is_small_gain:
         expected = _HOME_SHARE_SEEN * seen
@@ -115,23 +115,23 @@ def _with_cache_room(home: int, candidates: Sequence[Candidate], backends: list[
     return fills.index(min(fills))
 
 
-def _free_openings(backends: list[Backend], view: LoadView) -> list[int]:
+def _discounted_prefix_bytes(backends: list[Backend], view: LoadView) -> list[int]:
     """Return the bytes of the popular opening that do not count against each backend.
 
     A further copy serves many later requests. If one request had to pay for it, that server would stay idle.
     """
-    demand = view.demand
-    held = [min(_held(each, demand), demand.popular) for each in backends]
-    if not demand.needs_copy:
+    estimate = view.estimate
+    held = [min(_held(each, estimate), estimate.popular) for each in backends]
+    if not estimate.needs_copy:
         return held
-    holders = [each for at, each in enumerate(backends) if held[at] == demand.popular]
+    holders = [each for at, each in enumerate(backends) if held[at] == estimate.popular]
     if not any(view.load.in_flight(each) for each in holders):
         return held
-    return [0 if each.key in demand.cacheless else demand.popular for each in backends]
+    return [0 if each.key in estimate.cacheless else estimate.popular for each in backends]
 
 
-def _held(backend: Backend, demand: Demand) -> int:
-    return 0 if backend.key in demand.cacheless else demand.held.get(backend.key, 0)
+def _held(backend: Backend, estimate: PromptEstimate) -> int:
+    return 0 if backend.key in estimate.cacheless else estimate.held.get(backend.key, 0)
 
 
 def _slowness(backends: list[Backend], now: float) -> list[float]:

@@ -1,4 +1,4 @@
-"""Feed health checks to the health board, and report the board's states in the log and the metrics."""
+"""Feed health checks to the health registry, and report the registry's states in the log and the metrics."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable
 
 from edge.routing.health import ServerHealth, State
-from edge.routing.health_board import HealthBoard
+from edge.routing.health_registry import HealthRegistry
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.connector import Connector
 from edge.wire.load_balancing import panics
@@ -18,21 +18,21 @@ _UNABLE = (State.FAILING, State.DOWN)
 
 
 class HealthReport:
-    """The listener of one process's health board and health checks.
+    """The listener of one process's health registry and health checks.
 
     stands_for_breaker: whether to feed the circuit breaker's metric too, as the short form does.
     """
 
     def __init__(
         self,
-        board: HealthBoard,
+        registry: HealthRegistry,
         metrics: EdgeMetrics,
         connector: Connector,
         now: Callable[[], float],
         stands_for_breaker: Callable[[], bool],
     ) -> None:
         self._stands_for_breaker = stands_for_breaker
-        self._board = board
+        self._registry = registry
         self._metrics = metrics
         self._connector = connector
         self._now = now
@@ -59,14 +59,14 @@ class HealthReport:
         if not endpoint.healthy:
             self._connector.check_connections(endpoint)
         if healthy:
-            self._board.restore(cluster.name, "passed a health check")
+            self._registry.restore(cluster.name, "passed a health check")
         elif not cluster.panicking:
-            self._board.mark_down(cluster.name, "failed its health checks", self._now())
+            self._registry.mark_down(cluster.name, "failed its health checks", self._now())
 
     def states(self) -> dict[tuple[str, ...], float]:
         """Return the samples of the gauge: how many of each cluster's models are in each state."""
         counts: dict[tuple[str, ...], float] = {}
-        for server in self._board.troubled.values():
+        for server in self._registry.troubled.values():
             if server.state is not State.SERVING:
                 labels = (server.cluster, server.state.value)
                 counts[labels] = counts.get(labels, 0.0) + 1.0

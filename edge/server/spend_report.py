@@ -6,9 +6,9 @@ import logging
 from collections.abc import Iterator, Sequence
 
 from edge.filters.usage.journal import Journal
-from edge.money.books import Statement
-from edge.money.caps import heirs
+from edge.money.caps import matching_payees
 from edge.money.tariffs import UNPRICED, Payee, Tariff
+from edge.money.transaction import CommitResult
 from edge.telemetry.metrics import EdgeMetrics
 
 log = logging.getLogger("edge.usage")
@@ -25,7 +25,7 @@ class SpendReporter:
         metrics.spending = self._read_spending
         metrics.spending_caps = self._read_caps
 
-    def warn_of_lost_spend(self, journal: Journal, statement: Statement) -> None:
+    def warn_of_lost_spend(self, journal: Journal, statement: CommitResult) -> None:
         """Compare a new *statement* with the journal's last one, and with its tariffs."""
         if not any(tariff.spending.has_cap for tariff in journal.tariffs) or not statement.spend:
             return
@@ -40,7 +40,7 @@ class SpendReporter:
         for (_, payee), usd in statement.month.items():
             if usd < _CENT or payee.billed_as == UNPRICED or payee in self._uncounted:
                 continue
-            if not heirs(payee, statement.spend):
+            if not matching_payees(payee, statement.spend):
                 self._uncounted.add(payee)
                 log.warning("earlier spending counts towards no cap", extra={"model": payee.model})
 

@@ -12,8 +12,8 @@ from pathlib import Path
 
 from edge.filters.usage.filter import Usage
 from edge.filters.usage.journal import Journal
-from edge.money.books import commit
-from edge.money.presence import Presence
+from edge.money.liveness_lock import LivenessLock
+from edge.money.transaction import commit
 from edge.money.usage_file import UsageFileError, read_totals
 from edge.server.runtime_config import RuntimeConfig
 from edge.server.spend_report import SpendReporter
@@ -33,7 +33,7 @@ class UsageSaver:
         self._wall = wall
         self._journals: list[Journal] = []
         self._reporter = SpendReporter(self._journals, metrics)
-        self._presences: dict[Journal, Presence] = {}
+        self._presences: dict[Journal, LivenessLock] = {}
         self._failing: set[Path] = set()
         self._is_stopped = False
         self._is_due = asyncio.Event()
@@ -52,8 +52,8 @@ class UsageSaver:
         try:
             await self._save_until_stopped()
         finally:
-            for presence in self._presences.values():
-                presence.close()
+            for liveness_lock in self._presences.values():
+                liveness_lock.close()
 
     async def _save_until_stopped(self) -> None:
         while True:
@@ -75,7 +75,7 @@ class UsageSaver:
 
     async def _save(self, journal: Journal, file: Path) -> None:
         if journal not in self._presences:
-            self._presences[journal] = Presence(file)
+            self._presences[journal] = LivenessLock(file)
         batch = journal.take_batch(self._wall())
         try:
             statement = await asyncio.to_thread(commit, file, self._presences[journal], batch)

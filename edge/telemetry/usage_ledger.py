@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from edge.money.usage_file import Account, Amounts
+from edge.money.usage_file import Amounts, UsageKey
 from edge.telemetry.token_usage import UsageReader
 
 OTHER: Final = "*"
@@ -51,7 +51,7 @@ class UsageLedger:
         if is_paid:
             row[6] += row[1] + row[2] - before
 
-    def restore(self, account: Account, amounts: Amounts, since: float) -> None:
+    def restore(self, account: UsageKey, amounts: Amounts, since: float) -> None:
         """Add the totals of an earlier process."""
         paid = amounts.input_tokens + amounts.output_tokens if account.is_paid else 0
         row = [

@@ -41,7 +41,7 @@ class Timeouts:
 
 
 @dataclass(frozen=True, slots=True)
-class Caps:
+class PoolLimits:
     """Connection pool limits.
 
     connections: per cluster, after which requests get 503; None is unlimited.
@@ -149,7 +149,7 @@ class Cluster:
         *,
         authority: str | None = None,
         timeouts: Timeouts = Timeouts(),
-        caps: Caps = Caps(),
+        caps: PoolLimits = PoolLimits(),
         balancing: Balancing | None = None,
         tls: UpstreamTls | None = None,
     ) -> None:

@@ -14,7 +14,7 @@ from forge.api.history.linearizability import check_linearizable
 from forge.api.inputs import unique_values
 from forge.api.lab import Lab, open_lab
 from forge.api.observations import FaultSpan, Request, TimelineEvent
-from forge.api.report.drawing import PAGE_STYLE, Lane, draw_timeline
+from forge.api.report.drawing import PAGE_STYLE, Lane, TimelineRow, draw_timeline
 from forge.api.traffic import Traffic
 from forge.app.monitor.monitor import Monitor
 from forge.app.monitor.views import Details, Item, ItemHealth, LogTail, Snapshot
@@ -50,6 +50,7 @@ __all__ = [
     "ResourceStatus",
     "Snapshot",
     "TimelineEvent",
+    "TimelineRow",
     "Traffic",
     "Write",
     "check_linearizable",

@@ -170,13 +170,13 @@ class Faults:
         began = time.time()
         for one in schedule:
             inject = getattr(self, one.kind.replace("-", "_"))
-            with inject(self._aim(one.target), **one.settings):
+            with inject(self._resolve_target(one.target), **one.settings):
                 time.sleep(one.hold_s)
             time.sleep(one.rest_s)
         self._timeline.warn(self._timeline.undisturbed(began))
         return seed
 
-    def _aim(self, target: Target) -> str:
+    def _resolve_target(self, target: Target) -> str:
         __tracebackhide__ = True
         if isinstance(target, str):
             return target

@@ -26,7 +26,7 @@ from forge.spec.model import Cluster, Environment
 from forge.spec.services import Service
 from forge.spec.steps import ForEachStep, Step
 from forge.stack.expand import leaf_steps
-from forge.stack.file_order import StepLinks
+from forge.stack.file_order import StepDependencies
 from forge.stack.late_certificates import late_keys, with_late_certificates
 from forge.stack.load_balancer import may_install_cni, needs_load_balancer
 from forge.stack.service_env import env_sources
@@ -57,7 +57,7 @@ def with_dependencies(
 ) -> dict[Key, Desired]:
     """Fill in each resource's `needs` and `follows`. `steps` lists every cluster's steps in apply order."""
     producers = _capture_producers(steps)
-    links = StepLinks(spec, steps)
+    links = StepDependencies(spec, steps)
     outputs = [*_material_paths(spec), *links.written_files()]
     found: dict[Key, _Edges] = {key: _Edges() for key in desired}
     for key in desired:

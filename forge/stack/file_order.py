@@ -23,7 +23,7 @@ from forge.spec.rules.step_links import (
 from forge.stack.expand import leaf_steps
 
 
-class StepLinks:
+class StepDependencies:
     """The links of a lab's `steps`, which lists every cluster's in apply order."""
 
     def __init__(self, spec: Environment, steps: Sequence[tuple[Key, StepResource]]) -> None:

@@ -13,7 +13,7 @@ _FLAGS = {"peers": "--peer", "duration": "--for"}
 
 
 @dataclass(frozen=True, slots=True)
-class Offer:
+class FaultButton:
     """action: unique among an item's offers. arguments: those after `praxis-forge fault`."""
 
     action: str
@@ -38,7 +38,7 @@ class Choice:
 @dataclass(frozen=True, slots=True)
 class Group:
     title: str
-    offers: Sequence[Offer]
+    offers: Sequence[FaultButton]
     choices: Sequence[Choice] = ()
 
 
@@ -52,7 +52,9 @@ _LOSS = Choice("percent", "Loss", (("10", "10%"), ("2", "2%"), ("50", "50%")))
 def offers(lab: Snapshot, item_id: str, chosen: Mapping[str, str]) -> list[Group]:
     """The offers for an item, or for the whole lab if the id is empty."""
     if lab.phase == "up" and not item_id and any(item.faults for item in lab.items):
-        return [Group("Faults", [Offer("restore", "Restore all", ("restore", "--all"), Faults.restore)])]
+        return [
+            Group("Faults", [FaultButton("restore", "Restore all", ("restore", "--all"), Faults.restore)])
+        ]
     item = lab.item(item_id)
     if lab.phase != "up" or item is None:
         return []
@@ -76,7 +78,7 @@ def _modes(item: Item) -> tuple[str, ...]:
     return ("stop",) if item.kind == "cluster" and item.attached else ()
 
 
-def _network(lab: Snapshot, item: Item, chosen: Mapping[str, str]) -> tuple[list[Offer], list[Choice]]:
+def _network(lab: Snapshot, item: Item, chosen: Mapping[str, str]) -> tuple[list[FaultButton], list[Choice]]:
     if item.kind == "link":
         (target, peer), choices = item.ends, []
         first, second = (end.partition("/")[2] for end in item.ends)
@@ -104,13 +106,15 @@ def _peers(lab: Snapshot, item: Item) -> Iterator[tuple[str, str]]:
             yield other.id, other.name
 
 
-def _restore(name: str) -> Offer:
-    return Offer(f"restore {name}", "Restore", ("restore", name), lambda fault: fault.restore(name))
+def _restore(name: str) -> FaultButton:
+    return FaultButton(f"restore {name}", "Restore", ("restore", name), lambda fault: fault.restore(name))
 
 
-def _injection(mode: str, target: str, **settings: str) -> Offer:
+def _injection(mode: str, target: str, **settings: str) -> FaultButton:
     """settings: by their names in `Faults`; empty for the default."""
     given = {name: value for name, value in settings.items() if value}
     flags = (word for name, value in given.items() for word in (_FLAGS.get(name, f"--{name}"), value))
     keywords = {name: float(value) if name == "percent" else value for name, value in given.items()}
-    return Offer(mode, mode.title(), (mode, target, *flags), lambda f: getattr(f, mode)(target, **keywords))
+    return FaultButton(
+        mode, mode.title(), (mode, target, *flags), lambda f: getattr(f, mode)(target, **keywords)
+    )

@@ -22,7 +22,7 @@ from forge.errors import ForgeError, OperationFailed
 from forge.render.problems import error_text
 from forge.threads import in_background
 from forge.ui import guards
-from forge.ui.offers import Offer, offers
+from forge.ui.offers import FaultButton, offers
 
 _STATIC = Path(__file__).parent / "static"
 _MEDIA_TYPES = {".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
@@ -109,7 +109,7 @@ class _Page:
             for group in offers(self._monitor.snapshot(0), query.get("id", ""), query)
         ]
 
-    def _command(self, offer: Offer) -> str:
+    def _command(self, offer: FaultButton) -> str:
         return self._hint(shlex.join(("praxis-forge", "fault", *offer.arguments)))
 
     async def _fault(self, request: web.Request) -> web.Response:

@@ -29,7 +29,7 @@ def read_trust(folder: GridFolder) -> NetworkTrust:
         try:
             trust = NetworkTrust.model_validate(yaml.safe_load(data)["trust"], extra="forbid")
         except ValidationError as invalid:
-            _refuse_mistyped_gate(folder, invalid)
+            _refuse_invalid_trust(folder, invalid)
             raise
         if not authorities(trust.ca_bundle):
             raise ValueError
@@ -43,7 +43,7 @@ def read_trust(folder: GridFolder) -> NetworkTrust:
     return trust
 
 
-def _refuse_mistyped_gate(folder: GridFolder, invalid: ValidationError) -> None:
+def _refuse_invalid_trust(folder: GridFolder, invalid: ValidationError) -> None:
     """Name an unknown field or a faulty grant. Dropping either would leave a site trusted."""
     for error in invalid.errors():
         where = f"{folder.root / GRID_VALUES}: trust.{'.'.join(map(str, error['loc']))}"

@@ -65,7 +65,7 @@ class GossipMesh(Protocol):
         """Set the local site's spend by network, for the next `publish`."""
         ...
 
-    def rival_updates(self) -> int:
+    def name_conflict_updates(self) -> int:
         """Count the membership updates in which another process took over this site's name."""
         ...
 

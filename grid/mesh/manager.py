@@ -178,8 +178,8 @@ class MeshManager:
                 return False
         return True
 
-    def rival_updates(self) -> int:
-        return sum(session.node.view.counts["rival_updates"] for session in self._sessions.values())
+    def name_conflict_updates(self) -> int:
+        return sum(session.node.view.counts["name_conflict_updates"] for session in self._sessions.values())
 
     def statuses(self) -> Mapping[str, MeshStatus]:
         now = self.now()

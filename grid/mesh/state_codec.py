@@ -38,7 +38,7 @@ _Measure = Annotated[float, msgspec.Meta(ge=0)] | None
 _Requests = Annotated[int, msgspec.Meta(ge=0, le=MAX_CONCURRENCY)]
 # Two decimals are enough for ranking and make updates less frequent.
 _DIGITS = 2
-# An access label for operators that lack the residency gate of external providers. Decoding drops it.
+# An access label for operators that lack the residency constraint of external providers. Decoding drops it.
 EGRESS_GUARD = (f"{GROUP}/external-egress", "allow")
 
 

@@ -32,8 +32,8 @@ from grid.contract.overlay import (
 from grid.contract.write import digest_of, routed_text
 from grid.overlay.limits import allocate_slots, pack_to_size, trim_to_size
 from grid.overlay.target import OverlayTarget, RenderedOverlay
+from grid.scoring.constraints import Refusal
 from grid.scoring.distance import TierCache
-from grid.scoring.gates import Refusal
 from grid.scoring.load_weight import STEPS
 from grid.scoring.offer import Offer
 from grid.scoring.rank import Ranking, RankingContext, RankingPolicy, ScoredOffer, rank

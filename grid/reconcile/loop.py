@@ -50,7 +50,7 @@ class ReconcileLoop:
     last: Decision | None = None
     reconciled_at: float = 0.0
     _term: int | None = None
-    _rival_updates: int = 0
+    _name_conflict_updates: int = 0
     _cpu_s: float = 0.0
 
     async def run(self) -> None:
@@ -97,9 +97,9 @@ class ReconcileLoop:
         if self._term not in {None, self.elector.term}:
             return False
         if self.elector.is_leader:
-            self._rival_updates = self.mesh.rival_updates()
+            self._name_conflict_updates = self.mesh.name_conflict_updates()
             return True
-        return self._term is not None and self.mesh.rival_updates() <= self._rival_updates
+        return self._term is not None and self.mesh.name_conflict_updates() <= self._name_conflict_updates
 
     def _step_down(self) -> None:
         """Drop leader state and stop probing. A new leader restores its state from the API."""

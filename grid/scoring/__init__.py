@@ -1,1 +1,1 @@
-"""Rank providers by health, admission, hard gates, locality and load. No I/O."""
+"""Rank providers by health, admission, hard constraints, locality and load. No I/O."""

@@ -18,8 +18,8 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from grid.contract.overlay import ADMISSION_ORDER, TIER_ORDER, Admission, Tier
+from grid.scoring.constraints import Refusal, admitted, refuse
 from grid.scoring.distance import TierCache
-from grid.scoring.gates import Refusal, admitted, refuse
 from grid.scoring.offer import Freshness, GatewayView, Offer
 from grid.scoring.signals import LOCALITY, BackendKind, Weights
 
@@ -44,7 +44,7 @@ class RankingPolicy:
 
 
 class ScoredOffer(NamedTuple):
-    """An offer that passed the gates, with the components of its sort key."""
+    """An offer that passed the constraints, with the components of its sort key."""
 
     offer: Offer
     admission: Admission
@@ -54,7 +54,7 @@ class ScoredOffer(NamedTuple):
 
 
 class RejectedOffer(NamedTuple):
-    """An offer and the gate that rejected it."""
+    """An offer and the constraint that rejected it."""
 
     offer: Offer
     refusal: Refusal
@@ -84,7 +84,7 @@ class RankingContext:
 class Ranking:
     """One capability's eligible offers, best first, and the excluded ones.
 
-    refused: offers rejected by a gate, sorted by stable id.
+    refused: offers rejected by a constraint, sorted by stable id.
     duplicates: offers with the same stable id as a ranked one. The most open wins, then the first by name.
 
     Sort keys are not stored: for ten gateways they would take a tenth of the operator's memory.

@@ -218,7 +218,7 @@ class MembershipView:
             return
         # Yield the name only to a live instance. If that one fails, take the name back.
         if update.instance != self.me.instance and update.state is MemberState.ALIVE:
-            self.counts["rival_updates"] += 1
+            self.counts["name_conflict_updates"] += 1
             if not self._may_refute_instance(update, now):
                 return
         self.set_local_state(self.me.address, update.incarnation + 1, now)

@@ -100,7 +100,7 @@ class Gauge:
         return family
 
 
-class Tally:
+class ObservationBuffer:
     """A buffer of histogram observations. Writers call `fold` when it grows, and so does each scrape."""
 
     __slots__ = ("_bounds", "_row", "values")
@@ -133,7 +133,7 @@ class Histogram:
     def __init__(self, name: str, help_: str, *labels: Label, bounds: tuple[float, ...] = SECONDS) -> None:
         self.name, self.help, self.labels, self.bounds = name, help_, labels, bounds
         self._rows: dict[tuple[str, ...], list[float]] = {}
-        self._tallies: dict[tuple[str, ...], Tally] = {}
+        self._buffers: dict[tuple[str, ...], ObservationBuffer] = {}
 
     def observe(self, value: float, *labels: str) -> None:
         row = self._rows.get(labels) or self._row(labels)
@@ -150,19 +150,19 @@ class Histogram:
 
         return observe
 
-    def tally(self, *labels: str) -> Tally:
+    def buffer(self, *labels: str) -> ObservationBuffer:
         """Return the observation buffer for *labels*, for paths where `observe` is too slow."""
         key = restrict_labels(self.labels, labels)
-        if key not in self._tallies:
-            self._tallies[key] = Tally(self._row(key), self.bounds)
-        return self._tallies[key]
+        if key not in self._buffers:
+            self._buffers[key] = ObservationBuffer(self._row(key), self.bounds)
+        return self._buffers[key]
 
     def _row(self, labels: tuple[str, ...]) -> list[float]:
         return self._rows.setdefault(restrict_labels(self.labels, labels), [0.0] * (len(self.bounds) + 2))
 
     def family(self) -> Metric:
         family = HistogramMetricFamily(self.name, self.help, labels=[label.name for label in self.labels])
-        for tally in self._tallies.values():
+        for tally in self._buffers.values():
             tally.fold()
         for labels, row in self._rows.items():
             family.add_metric(labels, list(self._cumulative(row)), row[-1])

@@ -12,11 +12,11 @@ from edge.config.problems import ConfigRejected
 from edge.config.spending import Spending
 from edge.key_store import create_key, list_keys, revoke_keys
 from edge.main import main
-from edge.money.books import Batch, commit
 from edge.money.caps import Claim, Verdict
-from edge.money.presence import Presence
+from edge.money.liveness_lock import LivenessLock
 from edge.money.tariffs import Payee, Tariff
-from edge.money.usage_file import Account, Amounts, add_usage, read_totals
+from edge.money.transaction import Batch, commit
+from edge.money.usage_file import Amounts, UsageKey, add_usage, read_totals
 from tests.kit.backends import backend
 from tests.kit.edges import built, write
 from tests.kit.model_servers import ModelServer
@@ -28,7 +28,7 @@ PRICE = {"input_price": 10_000, "output_price": 20_000}
 OUTPUT_PRICE = {"input_price": 0, "output_price": 10_000}
 MODEL = "models: [{name: m, servers: ['http://127.0.0.1:1']}]\n"
 PAYEE = Payee("llama", "vendor")
-ACCOUNT = Account("2027-02-10", "alice", "", "llama", is_paid=True)
+ACCOUNT = UsageKey("2027-02-10", "alice", "", "llama", is_paid=True)
 
 
 def usage(folder, capfd, *arguments):
@@ -188,15 +188,15 @@ def test_a_cap_counts_its_day_or_month_also_in_a_file_without_payees(tmp_path, s
     file = tmp_path / "usage.db"
     for account in (ACCOUNT._replace(day=spent_on), ACCOUNT._replace(model="other")):
         add_usage(file, {account: Amounts(usd=5)})
-    with closing(Presence(file)) as process:
+    with closing(LivenessLock(file)) as process:
         assert verdicts(file, process, claim(1, **{cap: 5})) == [verdict]
 
 
 def test_processes_take_turns_under_a_cap_and_a_dead_one_keeps_only_its_charge(tmp_path):
     file = tmp_path / "usage.db"
     first, second, third = (claim(4, arrived_at, usd_per_day=4) for arrived_at in (1, 2, 3))
-    with closing(Presence(file)) as patient, closing(Presence(file)) as busy:
-        with closing(Presence(file)) as dying:
+    with closing(LivenessLock(file)) as patient, closing(LivenessLock(file)) as busy:
+        with closing(LivenessLock(file)) as dying:
             assert verdicts(file, dying, first) == [Verdict.ADMITTED]
             assert verdicts(file, patient, second) == [Verdict.WAIT]
         assert verdicts(file, busy, third) == [Verdict.WAIT]
@@ -207,7 +207,7 @@ def test_processes_take_turns_under_a_cap_and_a_dead_one_keeps_only_its_charge(t
 
 
 def test_several_processes_add_to_one_private_file(tmp_path):
-    file, account = tmp_path / "usage.db", Account("2027-01-31", "it's; a\ttenant", "", "m", is_paid=False)
+    file, account = tmp_path / "usage.db", UsageKey("2027-01-31", "it's; a\ttenant", "", "m", is_paid=False)
     for _ in range(2):
         add_usage(file, {account: Amounts(1, 2, 3)})
     assert read_totals(file) == {account: Amounts(2, 4, 6)}

@@ -32,7 +32,7 @@ from tests.kit.worlds import NOW, lab, provider_site, settle
 NETWORKS, SITES, EDGES = ("red", "blue"), ("provider-east", "provider-west"), ("edge-a", "edge-b")
 CONTROL = "edge-control"
 READERS = {"GridNetwork": read_network, "GridSite": read_site, "InferenceProvider": read_provider}
-GATES = {"tenant_regions": {"eu-only": ["eu"]}, "tenant_external_egress": {"inside": "deny"}}
+CONSTRAINTS = {"tenant_regions": {"eu-only": ["eu"]}, "tenant_external_egress": {"inside": "deny"}}
 TENANTS = ("anyone", "eu-only", "inside")
 
 
@@ -162,7 +162,7 @@ def run_providers(grid, topologies):
 
 def served(stored, filters):
     """Yield each (network, gateway, tenant, site, provider) that a request can reach."""
-    bench, restrictions = FilterHarness(), Options(overlay_file="/overlay.json", **GATES).restrictions()
+    bench, restrictions = FilterHarness(), Options(overlay_file="/overlay.json", **CONSTRAINTS).restrictions()
     for overlay in (each.overlay for each in stored):
         whole = index(overlay, {each.cluster for each in overlay.candidates}, NOW)
         for tenant in TENANTS:

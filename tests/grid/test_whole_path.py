@@ -1,4 +1,4 @@
-"""No prompt reaches a server that a gate forbids, from the invitation to the provider gateway's own check.
+"""No prompt reaches a server that a constraint forbids, from the invitation to the provider gateway's own check.
 
 Each seed joins three sites with grid-admin. Then cluster names collide, sites lie, leave and are revoked, and
 operators restart. After each event, every request is followed to the address that the edge would dial, and
@@ -166,7 +166,7 @@ class Grid:
         pytest.param(range(2), by_helm, id="through helm", marks=pytest.mark.apiserver),
     ],
 )
-def test_no_prompt_reaches_a_server_that_a_gate_forbids(tmp_path, seeds, chart):
+def test_no_prompt_reaches_a_server_that_a_constraint_forbids(tmp_path, seeds, chart):
     seen = Counter()
     for seed in seeds:
         print("seed", seed)  # noqa: T201

@@ -14,7 +14,7 @@ from edge.wire.faults import LocalFault
 from edge.wire.handler import Peer
 from edge.wire.limits import Limits
 from edge.wire.listener import Listener
-from edge.wire.pool import Caps, Cluster, Endpoint, Timeouts, UpstreamTls
+from edge.wire.pool import Cluster, Endpoint, PoolLimits, Timeouts, UpstreamTls
 
 
 @dataclass
@@ -68,12 +68,12 @@ def cluster(
     *ports: int,
     name: str = "backend",
     timeouts: Timeouts | None = None,
-    caps: Caps | None = None,
+    caps: PoolLimits | None = None,
     tls: UpstreamTls | None = None,
 ) -> Cluster:
     """Build a cluster of loopback endpoints."""
     endpoints = [Endpoint("127.0.0.1", port) for port in ports]
-    return Cluster(name, endpoints, timeouts=timeouts or Timeouts(), caps=caps or Caps(), tls=tls)
+    return Cluster(name, endpoints, timeouts=timeouts or Timeouts(), caps=caps or PoolLimits(), tls=tls)
 
 
 @asynccontextmanager

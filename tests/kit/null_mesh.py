@@ -40,7 +40,7 @@ class NullMesh:
     def has_synced(self):
         return True
 
-    def rival_updates(self):
+    def name_conflict_updates(self):
         return 0
 
     def publish(self, *given):

@@ -13,12 +13,12 @@ from edge.filters.grid_route.state import Balancing, RoutingState
 from edge.filters.grid_route.targets import CEILING, RouteTarget
 from edge.routing.bindings import BindingOutcome
 from edge.routing.decision import Reason
-from edge.routing.demand import Demand, PrefixDemand
 from edge.routing.load import ActiveAttempt
 from edge.routing.load_view import LoadView
 from edge.routing.placement import Session
 from edge.routing.prefix import read_prompt
-from edge.routing.queue import Line
+from edge.routing.prompt_estimate import PrefixEstimate, PromptEstimate
+from edge.routing.queue import FlowKey
 from edge.routing.select import RouteQuery
 from edge.routing.snapshot import Snapshot
 from edge.wire.faults import Cause, RemoteFault
@@ -64,7 +64,7 @@ class BalancedFailover(RequestFailover):
         self.arrived_at = self._began_at
         self.deadline = self._began_at + balancing.timeout_s
         self.candidate_set: Hashable = None
-        self._demand = Demand(len(exchange.request.body))
+        self._estimate = PromptEstimate(len(exchange.request.body))
         self._refused: tuple[str, ...] = ()
         self._reason: Reason | None = None
         self._error: Exception | None = None
@@ -117,7 +117,7 @@ class BalancedFailover(RequestFailover):
             if self._attempts is not None:  # time in the queue is not time spent on attempts
                 self._attempts = self._attempts.renewed(self._unreached, now + self._routing.within_s)
                 self._unreached = ()
-            self._demand.refresh()
+            self._estimate.refresh()
             self._reason = self._place(now)
         except Exception as error:  # noqa: BLE001 - raised in `_answer`, so that only this request fails
             self._error = error
@@ -151,7 +151,7 @@ class BalancedFailover(RequestFailover):
         index = self._balancing.prefixes
         if index is None or self._session is not None:
             return
-        if self._demand.size < self._balancing.prefix_min_bytes:
+        if self._estimate.size < self._balancing.prefix_min_bytes:
             return
         route = self._snapshot.routes.get((INFERENCE_MODEL, self._model))
         if route is None or len(route.candidates) < 2:
@@ -162,7 +162,7 @@ class BalancedFailover(RequestFailover):
         prompt = read_prompt(self._routing.rules.secrets[0], scope, self._model, self._exchange.request.body)
         if prompt is not None:
             cacheless = self._view().cacheless(route.candidates)
-            self._demand = PrefixDemand(prompt, index, self._model, len(route.candidates), cacheless)
+            self._estimate = PrefixEstimate(prompt, index, self._model, len(route.candidates), cacheless)
 
     def _would_overtake(self) -> bool:
         """Return whether requests wait for this model, or for another one at the same servers."""
@@ -188,10 +188,10 @@ class BalancedFailover(RequestFailover):
         routing, exchange, scheduler = self._routing, self._exchange, self._balancing.scheduler
         self._target = exchange.cluster = exchange.candidate = exchange.upstream = None
         exchange.is_external = exchange.is_unjudged = False
-        line = Line(exchange.tenant or "", self._model, self._update_candidate_set(now))
+        flow = FlowKey(exchange.tenant or "", self._model, self._update_candidate_set(now))
         if self._queued_s >= 0:
-            scheduler.queue.put(line, self)
-        elif scheduler.queue.admit(line, self, self._balancing.max_queued, now):
+            scheduler.queue.put(flow, self)
+        elif scheduler.queue.admit(flow, self, self._balancing.max_queued, now):
             routing.decision_counts[Reason.QUEUED].value += 1
         else:
             return self._shed()
@@ -222,7 +222,7 @@ class BalancedFailover(RequestFailover):
     def _query(self) -> RouteQuery:
         query = super()._query()
         query.load = self._view()
-        query.prefix = self._demand.home_key
+        query.prefix = self._estimate.home_key
         query.may_rebind = self._just_bound
         return query
 
@@ -236,7 +236,7 @@ class BalancedFailover(RequestFailover):
             self._refused,
             balancing.draw,
             (),
-            self._demand,
+            self._estimate,
             balancing.server_ceilings,
         )
 
@@ -246,7 +246,7 @@ class BalancedFailover(RequestFailover):
         exchange, candidate, request = self._exchange, target.candidate, self._exchange.request
         backend = self._view().backend(candidate)
         attempt = ActiveAttempt(self._balancing.load, backend, now, asks_for_stream(request.body))
-        attempt.count_prompt(self._demand)
+        attempt.count_prompt(self._estimate)
         if target.cluster in self._balancing.server_ceilings and not target.is_hop:
             attempt.count_for_model(target.stable_id)
         exchange.active_attempt = attempt

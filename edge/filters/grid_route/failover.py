@@ -7,7 +7,7 @@ from typing import Final
 
 from edge.chain import Exchange, Response, refuse
 from edge.filters.failure_policy import BY_CAUSE
-from edge.filters.grid_route.in_force import catch_up
+from edge.filters.grid_route.in_force import move_to_current_config
 from edge.filters.grid_route.refusals import over_budget
 from edge.filters.grid_route.state import RoutingState
 from edge.filters.grid_route.targets import (
@@ -141,8 +141,8 @@ class RequestFailover:
             return None
         failed, now = self._target.candidate, routing.now()
         policy, budget = BY_CAUSE[fault.cause], routing.retry_budget
-        routing.judge.on_unsent(self._exchange, fault)
-        if routing.judge.awaits_proof(self._exchange, fault):
+        routing.outliers.on_unsent(self._exchange, fault)
+        if routing.outliers.awaits_proof(self._exchange, fault):
             self._circuit_open += (failed.stable_id,)
         elif fault.cause is Cause.DECLINED or fault.cause is Cause.FULL or fault.is_limited:
             self._declined += (failed.stable_id,)
@@ -171,7 +171,7 @@ class RequestFailover:
     def _catch_up(self) -> Response | None:
         """Take the identity, configuration and overlay that hold now. Return any refusal by them."""
         exchange = self._exchange
-        outcome = catch_up(exchange, self._routing)
+        outcome = move_to_current_config(exchange, self._routing)
         if isinstance(outcome, Response):
             return outcome
         if not self._adopt(outcome):
@@ -256,10 +256,10 @@ class RequestFailover:
             routing.metrics.selections.add(target.candidate.name, target.candidate.site)
         else:
             target.selected.value += 1
-        board = routing.judge.board
-        if board.troubled:
-            board.start_trial(target.cluster, now)
-            board.start_trial(target.stable_id, now, exchange.tenant)
+        registry = routing.outliers.registry
+        if registry.troubled:
+            registry.start_trial(target.cluster, now)
+            registry.start_trial(target.stable_id, now, exchange.tenant)
         if (self._snapshot.is_derived or self._is_renamed) and exchange.model is not None:
             self._name_model(target.candidate.name)
         self._target = target
@@ -275,7 +275,7 @@ class RequestFailover:
         exchange.is_external = target.candidate.external is True
         if routing.retried_clusters or exchange.take_back is not None:
             may_retry = target.cluster in routing.retried_clusters and not self._is_pinned
-            exchange.take_back = routing.judge.did_no_work if may_retry else None
+            exchange.take_back = routing.outliers.did_no_work if may_retry else None
         exchange.request.fields.pop(b"origin", None)  # Ollama and Anthropic refuse requests from web pages
         if exchange.is_external and not target.is_hop:
             for name in CLIENT_DETAILS:

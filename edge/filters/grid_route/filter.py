@@ -18,12 +18,12 @@ from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.failure_policy import discourage_long_retry
 from edge.filters.grid_route.balanced import start_failover
 from edge.filters.grid_route.decision_log import DecisionFormatter
-from edge.filters.grid_route.in_force import catch_up
-from edge.filters.grid_route.judge import Judge, ProbeMemory
+from edge.filters.grid_route.in_force import move_to_current_config
 from edge.filters.grid_route.mcp_catalog import ToolCatalog
 from edge.filters.grid_route.mcp_endpoint import McpEndpoint
 from edge.filters.grid_route.models_endpoint import AllowedModels, list_response, model_response
 from edge.filters.grid_route.options import AffinityOptions, Options, StoredResponseOptions
+from edge.filters.grid_route.outlier_detector import OutlierDetector, ProbeMemory
 from edge.filters.grid_route.queue_scheduler import QueueScheduler
 from edge.filters.grid_route.refusals import over_budget, refusal
 from edge.filters.grid_route.shared_bindings import BindingBacklog, SharedBindings
@@ -118,7 +118,7 @@ class GridRoute(_FilterMetadata):
             routing.shared = _share_bindings(routing, context)
         if options.spread == "least_request":
             routing.balancing = _build_balancing(options, context)
-            routing.judge.load = routing.balancing.load
+            routing.outliers.load = routing.balancing.load
         stored, responses = options.stored_responses or StoredResponseOptions(), None
         has_secret = affinity is not None and bool(affinity.secret_file)
         if stored.enabled and (has_secret or options.stored_responses is not None):
@@ -192,7 +192,7 @@ class GridRoute(_FilterMetadata):
 
     def _hand_over(self, exchange: Exchange, session: Session | None) -> Response | None:
         """Let the filter of the configuration in force route the request."""
-        routing = catch_up(exchange, self.routing)
+        routing = move_to_current_config(exchange, self.routing)
         if isinstance(routing, Response):
             return routing
         chain = exchange.configuration
@@ -203,14 +203,14 @@ class GridRoute(_FilterMetadata):
         return refuse(exchange, 503, "configuration_changed", retry_after_s=1)
 
     def on_stream(self, exchange: Exchange) -> None:
-        self.routing.judge.on_first_event(exchange)
+        self.routing.outliers.on_first_event(exchange)
 
     def on_end(self, exchange: Exchange) -> None:
-        self.routing.judge.on_end(exchange)
+        self.routing.outliers.on_end(exchange)
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
         """Judge the server. If no provider was reached, ask the client to retry."""
-        self.routing.judge.on_reply(exchange, reply)
+        self.routing.outliers.on_reply(exchange, reply)
         if reply.status in (429, 503) and not reply.local:
             discourage_long_retry(reply, self.routing.wall())
         if exchange.unsent and reply.local:
@@ -303,7 +303,7 @@ def _build_state(
     return RoutingState(
         PlacementRules(policy, read_secrets(options, context), limits),
         state.get_or_create(filter_id, SessionBindings, SessionBindings),
-        Judge(state.health, overlays, view, memory, state.outbound, context.now, context.wall),
+        OutlierDetector(state.health, overlays, view, memory, state.outbound, context.now, context.wall),
         view,
         restrictions,
         frozenset(options.provider_hop_clusters).union(

@@ -7,7 +7,7 @@ from edge.exchange import Hooks
 from edge.filters.grid_route.state import RoutingState
 
 
-def catch_up(exchange: Exchange, routing: RoutingState) -> RoutingState | Response:
+def move_to_current_config(exchange: Exchange, routing: RoutingState) -> RoutingState | Response:
     """Move *exchange* to the chain in force and return that chain's routing, or return a refusal."""
     chain = exchange.configuration.in_force()
     if not isinstance(chain, Chain):

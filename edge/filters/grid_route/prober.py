@@ -12,8 +12,8 @@ from edge.chain import Chain
 from edge.filters.failure_policy import BY_CAUSE
 from edge.filters.grid_route.probe_request import ProbeTarget, build_probe
 from edge.routing.error_text import error_event, event_result, status_result
-from edge.routing.health import BRIEFLY_S, Evidence, Result, ServerHealth, State
-from edge.routing.health_board import HealthBoard
+from edge.routing.health import BRIEFLY_S, AttemptReport, Result, ServerHealth, State
+from edge.routing.health_registry import HealthRegistry
 from edge.routing.load import Load
 from edge.wire.faults import Cause
 from edge.wire.own_request import Outbound, OwnRequest
@@ -35,7 +35,7 @@ class Prober:
     def __init__(
         self,
         target: ProbeTarget,
-        board: HealthBoard,
+        registry: HealthRegistry,
         streams: Collection[str],
         outbound: Outbound,
         now: Callable[[], float],
@@ -43,7 +43,7 @@ class Prober:
         self.target = target
         self.load: Load | None = None
         self._key = target.stable_id
-        self._board = board
+        self._registry = registry
         self._streams = streams
         self._outbound = outbound
         self._now = now
@@ -57,7 +57,7 @@ class Prober:
 
     @property
     def _server(self) -> ServerHealth:
-        return self._board.server(self._key, self.target.cluster, self.target.model)
+        return self._registry.server(self._key, self.target.cluster, self.target.model)
 
     @property
     def is_idle(self) -> bool:
@@ -94,7 +94,7 @@ class Prober:
         self._timer = asyncio.get_running_loop().call_later(patience_s, self._on_late)
         self._send(self.target.paths(), None)
 
-    def _send(self, paths: list[bytes], first_failure: Evidence | None) -> None:
+    def _send(self, paths: list[bytes], first_failure: AttemptReport | None) -> None:
         connector = self._outbound.connector
         built = build_probe(self.target, paths[0], self._now)
         if connector is None or built is None:
@@ -108,12 +108,12 @@ class Prober:
         self,
         count: int,
         other_paths: list[bytes],
-        first_failure: Evidence | None,
+        first_failure: AttemptReport | None,
         outcome: int | Cause,
         body: bytes,
     ) -> None:
         if isinstance(outcome, int):  # it can be reached, so it is no longer down for any of its models
-            self._board.restore(self.target.cluster, "answered a probe")
+            self._registry.restore(self.target.cluster, "answered a probe")
         event = error_event(body)
         is_answered = isinstance(outcome, int) and outcome < 300 and not event
         if count != self._count:  # a late probe
@@ -143,7 +143,7 @@ class Prober:
         result = BY_CAUSE[cause].result
         if result is Result.SILENCE:
             self._conclude_silence()
-        elif result is Result.ERROR or (result is Result.UNREACHABLE and self._server.is_cut_off):
+        elif result is Result.ERROR or (result is Result.UNREACHABLE and self._server.is_circuit_open):
             self._conclude(self._failure(result, cause.value))
         else:  # a client's request finds out without harm whether the server can be reached
             self._conclude(None, "could not be probed")
@@ -172,10 +172,10 @@ class Prober:
             return backend.is_streaming(self._key)
         return self.load.has_work_from_before(backend, self._sent_at)
 
-    def _failure(self, result: Result, cause: str) -> Evidence:
-        return Evidence(result, f"{cause} to a probe", self._sent_at)
+    def _failure(self, result: Result, cause: str) -> AttemptReport:
+        return AttemptReport(result, f"{cause} to a probe", self._sent_at)
 
-    def _conclude(self, failure: Evidence | None, cause: str = "passed a probe") -> None:
+    def _conclude(self, failure: AttemptReport | None, cause: str = "passed a probe") -> None:
         self._count += 1
         if self._timer is not None:
             self._timer.cancel()
@@ -191,5 +191,5 @@ class Prober:
             server.clear(cause)
         else:
             server.probe_failed(failure, self._now())
-        self._board.publish(self._key, server)
+        self._registry.publish(self._key, server)
         self.wake()

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 
 from edge.filters.grid_route.decision_log import DecisionFormatter
-from edge.filters.grid_route.judge import Judge
+from edge.filters.grid_route.outlier_detector import OutlierDetector
 from edge.filters.grid_route.queue_scheduler import QueueScheduler
 from edge.filters.grid_route.shared_bindings import SharedBindings
 from edge.filters.grid_route.targets import ModelTargets, RouteTarget, TargetCache, build_target
@@ -67,7 +67,7 @@ class RoutingState:
 
     rules: PlacementRules
     bindings: SessionBindings
-    judge: Judge
+    outliers: OutlierDetector
     view: OverlayView
     restrictions: Restrictions | None
     hops: frozenset[str]
@@ -121,16 +121,16 @@ class RoutingState:
     def place(self, snapshot: Snapshot, query: RouteQuery, session: Session | None, now: float) -> Placement:
         """Select a candidate, avoiding troubled servers if another is eligible. *now* is monotonic."""
         usable = not self.rejects or self.serves(snapshot)
-        board = self.judge.board
-        if board.troubled:
-            board.expire(self.overlays.listed_at, now)
-        may_avoid = board.troubled or query.declined or query.circuit_open
+        registry = self.outliers.registry
+        if registry.troubled:
+            registry.expire(self.overlays.listed_at, now)
+        may_avoid = registry.troubled or query.declined or query.circuit_open
         route = snapshot.routes.get((query.kind, query.name)) if may_avoid else None
         if route is None:
             return place(snapshot, query, session, self.rules, self.bindings, now, usable=usable)
         if query.load is not None:
-            query.load.suspects = suspects(route, board)
-        *stricter, loosest = exclusions(route, query, self.rules.policy, board, now)
+            query.load.suspects = suspects(route, registry)
+        *stricter, loosest = exclusions(route, query, self.rules.policy, registry, now)
         for avoided in stricter:
             narrower = replace(query, tried=(*query.tried, *avoided))
             placed = place(snapshot, narrower, session, self.rules, self.bindings, now, usable=usable)
@@ -142,7 +142,7 @@ class RoutingState:
     def cached_targets(self, snapshot: Snapshot, model: str) -> ModelTargets | None:
         """Return the model's cached decisions, or None if health or expiry could change them."""
         cache = self._cache
-        if cache.snapshot is not snapshot or self.judge.board.troubled or self.rejects:
+        if cache.snapshot is not snapshot or self.outliers.registry.troubled or self.rejects:
             return None
         return cache.by_model.get(model)
 
@@ -158,7 +158,7 @@ class RoutingState:
             return
         if self._cache.snapshot is not snapshot:
             self._cache = TargetCache(snapshot)
-        if chosen.selected is None or self.judge.board.troubled or query.kind != INFERENCE_MODEL:
+        if chosen.selected is None or self.outliers.registry.troubled or query.kind != INFERENCE_MODEL:
             return
         cache = self._cache
         cache.by_id[chosen.stable_id] = chosen

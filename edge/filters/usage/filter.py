@@ -24,7 +24,7 @@ from edge.filters.usage.journal import Journal, day_of, first_of_month
 from edge.filters.usage.options import Options, read_tariffs
 from edge.money.caps import Claim, Verdict
 from edge.money.tariffs import ANY_EXTERNAL, UNPRICED, Tariff
-from edge.money.usage_file import Account, Amounts, UsageFileError, is_writable, read_spent
+from edge.money.usage_file import Amounts, UsageFileError, UsageKey, is_writable, read_spent
 from edge.routing.decision import Reason
 from edge.telemetry.model_calls import runs_model
 from edge.wire.errors import SPENDING_RETRY_S
@@ -117,8 +117,8 @@ class Usage(_FilterMetadata):
 
     def _begin_paid(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> Response | None:
         """Refuse the attempt at a cap. Below one, it waits until its reservation is in the file."""
-        account = self._account(exchange, is_paid=True)
-        if self.journal.is_capped(tariff, account.day):
+        usage_key = self._usage_key(exchange, is_paid=True)
+        if self.journal.is_capped(tariff, usage_key.day):
             return self._refuse_at_cap(exchange, tariff)
         meter.begin_paid(exchange.request, tariff.output_limit)
         self.journal.begin(exchange, tariff)
@@ -126,7 +126,7 @@ class Usage(_FilterMetadata):
             return None
         reserved_usd = tariff.price.most_micro_usd(*meter.most_tokens(exchange.request)) / 1e6
         charged_usd = tariff.spending.cost(*meter.unseen_tokens())
-        claim = Claim(tariff, account, reserved_usd, charged_usd, self._wall())
+        claim = Claim(tariff, usage_key, reserved_usd, charged_usd, self._wall())
         # A request that only spilled here can wait for our own servers instead.
         wait_s = 0 if exchange.decision is Reason.SPILL else self.options.wait_secs
         self.journal.wait(exchange, claim, wait_s, partial(self._resume, exchange, meter, tariff))
@@ -171,14 +171,14 @@ class Usage(_FilterMetadata):
         amounts = Amounts(1, tokens[0], tokens[1], meter.cache_read, meter.cache_write, sum(meter.estimated))
         if tariff is None:
             amounts.usd = meter.reported_usd or 0.0
-            self.journal.add(self._account(exchange, is_paid=exchange.is_external), amounts, UNPRICED)
+            self.journal.add(self._usage_key(exchange, is_paid=exchange.is_external), amounts, UNPRICED)
         else:
             amounts.usd = meter.micro_usd(tokens, tariff.price) / 1e6
-            self.journal.add(self._account(exchange, is_paid=True), amounts, tariff.payee.billed_as)
+            self.journal.add(self._usage_key(exchange, is_paid=True), amounts, tariff.payee.billed_as)
 
-    def _account(self, exchange: Exchange, *, is_paid: bool) -> Account:
+    def _usage_key(self, exchange: Exchange, *, is_paid: bool) -> UsageKey:
         key_id = "" if exchange.api_key is None else exchange.api_key[:_KEY_ID_BYTES].hex()
-        return Account(day_of(self._wall()), exchange.tenant or "", key_id, exchange.model or "", is_paid)
+        return UsageKey(day_of(self._wall()), exchange.tenant or "", key_id, exchange.model or "", is_paid)
 
     def _tariff_in_force(self, exchange: Exchange) -> Tariff | Response:
         """Return the attempt's tariff in the configuration that holds now, or the refusal by that."""

@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from edge.chain import Exchange
-from edge.money.books import Batch, Statement
 from edge.money.caps import Claim, Costs, Spend, Verdict
 from edge.money.tariffs import Payee, Tariff
-from edge.money.usage_file import Account, Amounts
+from edge.money.transaction import Batch, CommitResult
+from edge.money.usage_file import Amounts, UsageKey
 
 _MAX_UNSAVED_ROWS: Final = 100_000
 _OTHER: Final = "*"
@@ -43,13 +43,13 @@ class Journal:
     def __init__(self, file: Path | None) -> None:
         self.file = file
         self.tariffs: list[Tariff] = []
-        self.statement = Statement("", {}, {}, {})
+        self.statement = CommitResult("", {}, {}, {})
         self.capped: set[Payee] = set()
         self.save_soon: Callable[[], None] | None = None
         self._running: dict[Exchange, Tariff | None] = {}
         self._waiting: dict[Exchange, _Waiter] = {}
         self._admitted: dict[Exchange, tuple[Claim, str]] = {}  # with the day of the charge
-        self._rows: dict[Account, Amounts] = {}
+        self._rows: dict[UsageKey, Amounts] = {}
         self._costs: Costs = {}
 
     @property
@@ -88,14 +88,16 @@ class Journal:
                 self._refund(*self._admitted.pop(exchange))
         return True
 
-    def add(self, account: Account, amounts: Amounts, billed_as: str) -> None:
+    def add(self, usage_key: UsageKey, amounts: Amounts, billed_as: str) -> None:
         if self.file is None:
             return
-        if account not in self._rows and len(self._rows) >= _MAX_UNSAVED_ROWS:
-            account = account._replace(tenant=_OTHER, key="", model=account.model if amounts.usd else _OTHER)
-        self._rows.setdefault(account, Amounts()).add(amounts)
+        if usage_key not in self._rows and len(self._rows) >= _MAX_UNSAVED_ROWS:
+            usage_key = usage_key._replace(
+                tenant=_OTHER, key="", model=usage_key.model if amounts.usd else _OTHER
+            )
+        self._rows.setdefault(usage_key, Amounts()).add(amounts)
         if amounts.usd:
-            key = (account.day, Payee(account.model, billed_as))
+            key = (usage_key.day, Payee(usage_key.model, billed_as))
             self._costs[key] = self._costs.get(key, 0.0) + amounts.usd
 
     def take_batch(self, wall: float) -> Batch:
@@ -108,14 +110,14 @@ class Journal:
         self._costs = {}
         return batch
 
-    def on_saved(self, statement: Statement) -> None:
+    def on_saved(self, statement: CommitResult) -> None:
         self.statement = statement
         self._announce(statement.verdicts)
 
     def on_unsaved(self, batch: Batch) -> None:
         """Keep the batch for the next try. Its requests cannot leave: a restart would forget their cost."""
-        for account, amounts in batch.rows.items():
-            self._rows.setdefault(account, Amounts()).add(amounts)
+        for usage_key, amounts in batch.rows.items():
+            self._rows.setdefault(usage_key, Amounts()).add(amounts)
         for key, usd in batch.costs.items():
             self._costs[key] = self._costs.get(key, 0.0) + usd
         self._announce(dict.fromkeys(batch.claims, Verdict.UNSAVED))
@@ -142,7 +144,7 @@ class Journal:
 
     def _refund(self, claim: Claim, day: str) -> None:
         self.add(
-            claim.account._replace(day=day), Amounts(usd=-claim.charged_usd), claim.tariff.payee.billed_as
+            claim.usage_key._replace(day=day), Amounts(usd=-claim.charged_usd), claim.tariff.payee.billed_as
         )
         self._ask_to_save()
 

@@ -41,7 +41,7 @@ _Axis = Callable[[float], float]
 
 
 @dataclass(frozen=True, slots=True)
-class Lane:
+class TimelineRow:
     """A row of a timeline. ticks: Unix times, drawn in red if *failed*. points: times with a short label."""
 
     name: str
@@ -50,10 +50,13 @@ class Lane:
     failed: bool = False
 
 
+Lane = TimelineRow  # its released name
+
+
 def draw_timeline(
-    title: str, start: float, end: float, lanes: Sequence[Lane], events: Sequence[TimelineEvent]
+    title: str, start: float, end: float, lanes: Sequence[TimelineRow], events: Sequence[TimelineEvent]
 ) -> str:
-    """Return an `<svg>` of the lanes between two Unix times, with a line across them for each event."""
+    """Return an `<svg>` of the rows in *lanes* between two Unix times, with a line for each event."""
     span = max(0.001, end - start)
 
     def x(at: float) -> float:
@@ -61,8 +64,8 @@ def draw_timeline(
 
     height = _y(len(lanes)) + 36 + len(events) * _LINE
     drawn = [f'<svg viewBox="0 0 {_WIDTH} {height}" role="img" aria-label="{escape(title)}">']
-    for row, lane in enumerate((*lanes, Lane("faults"))):
-        drawn += _lane(lane, _y(row), _FAILED if lane.failed else _COLORS[row % len(_COLORS)], x)
+    for index, row in enumerate((*lanes, TimelineRow("faults"))):
+        drawn += _row(row, _y(index), _FAILED if row.failed else _COLORS[index % len(_COLORS)], x)
     step = next((s for s in (1, 2, 5, 10, 30, 60, 300) if span / s <= 15), 3600)
     for second in range(0, int(span) + 1, step):
         at = x(start + second)
@@ -77,13 +80,13 @@ def _y(row: int) -> int:
     return _ROW * (row + 1)
 
 
-def _lane(lane: Lane, y: int, color: str, x: _Axis) -> Iterator[str]:
+def _row(row: TimelineRow, y: int, color: str, x: _Axis) -> Iterator[str]:
     """Ticks are one path, because thousands of elements render slowly. A label needs room, or is left out."""
-    yield f'<text x="{_LEFT - 10}" y="{y + 4}" text-anchor="end" class="row">{escape(lane.name)}</text>'
+    yield f'<text x="{_LEFT - 10}" y="{y + 4}" text-anchor="end" class="row">{escape(row.name)}</text>'
     yield f'<line x1="{_LEFT}" x2="{_WIDTH - _RIGHT}" y1="{y}" y2="{y}" class="base"/>'
-    if path := "".join(f"M{x(at):.1f} {y - 7}v14" for at in lane.ticks):
+    if path := "".join(f"M{x(at):.1f} {y - 7}v14" for at in row.ticks):
         yield f'<path d="{path}" stroke="{color}" stroke-width="1.5" fill="none"/>'
-    points = sorted((x(at), label) for at, label in lane.points)
+    points = sorted((x(at), label) for at, label in row.points)
     for (at, label), (following, _) in pairwise((*points, (math.inf, ""))):
         yield f'<circle cx="{at:.1f}" cy="{y}" r="3.5" class="revision">'
         yield f"<title>{escape(label)}</title></circle>"

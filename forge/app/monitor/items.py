@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from forge.app.monitor.clusters import Workload, recorded_workloads
 from forge.app.monitor.drift import Drift, item_of
-from forge.app.monitor.reading import Result
+from forge.app.monitor.polled_value import Result
 from forge.app.monitor.services import LiveService
 from forge.app.monitor.views import Item, ItemHealth, Run
 from forge.plan.faults import FaultMode, FaultTarget, TargetType
@@ -23,7 +23,7 @@ Verdict = tuple[ItemHealth, str, str]
 
 
 @dataclass(frozen=True, slots=True)
-class Findings:
+class LabObservations:
     """Everything that the monitor has read about a lab, from which it makes the items of a snapshot.
 
     spec: None if forge.yaml is invalid.
@@ -51,7 +51,7 @@ class Findings:
         return self.run is not None and any(a.key == item_id for a in self.run.active)
 
 
-def items(found: Findings) -> Iterator[Item]:
+def items(found: LabObservations) -> Iterator[Item]:
     """Yield each cluster, workload and service with its health and its active faults.
 
     A fault that takes its target down is named after that target, and replaces its health. Others, such as a
@@ -98,7 +98,7 @@ def host_addresses(spec: EnvironmentSpec | None, state: State, item: Item) -> It
                 yield f"{forward.name} (forward)", local.endpoint
 
 
-def _drift(found: Findings, item_id: str) -> tuple[str, ...]:
+def _drift(found: LabObservations, item_id: str) -> tuple[str, ...]:
     return tuple(
         text if str(key) == item_id else f"{key}: {text}"
         for key, texts in (found.drift.found if found.drift else {}).items()
@@ -107,7 +107,7 @@ def _drift(found: Findings, item_id: str) -> tuple[str, ...]:
     )
 
 
-def _clusters(found: Findings) -> Iterator[Item]:
+def _clusters(found: LabObservations) -> Iterator[Item]:
     for name in found.names("cluster"):
         item_id, result = f"cluster/{name}", found.clusters.get(name, Result())
         cluster = Item(item_id, "cluster", name, *_cluster(found, name, result), _drift(found, item_id))
@@ -118,7 +118,7 @@ def _clusters(found: Findings) -> Iterator[Item]:
         yield from _workloads(found, cluster, result.value)
 
 
-def _cluster(found: Findings, name: str, result: Result[tuple[Workload, ...]]) -> Verdict:
+def _cluster(found: LabObservations, name: str, result: Result[tuple[Workload, ...]]) -> Verdict:
     record = found.state.resources.get(Key("cluster", name))
     if found.is_changing(f"cluster/{name}"):
         return ItemHealth.STARTING, _activity(record), ""
@@ -139,7 +139,7 @@ def _activity(record: Recorded | None) -> str:
     return "removing" if record and record.phase is RecordPhase.REMOVING else "starting"
 
 
-def _workloads(found: Findings, cluster: Item, live: tuple[Workload, ...] | None) -> Iterator[Item]:
+def _workloads(found: LabObservations, cluster: Item, live: tuple[Workload, ...] | None) -> Iterator[Item]:
     """The live workloads, and those that a step applied and that are gone or cannot be read."""
     unseen = ItemHealth.UNKNOWN, "unknown", "its cluster has not answered"
     record = found.state.resources.get(Key("cluster", cluster.name))
@@ -175,7 +175,7 @@ def _workloads(found: Findings, cluster: Item, live: tuple[Workload, ...] | None
         )
 
 
-def _services(found: Findings) -> Iterator[Item]:
+def _services(found: LabObservations) -> Iterator[Item]:
     for name in found.names("service"):
         key = Key("service", name)
         item = Item(str(key), "service", name, *_service(found, key), _drift(found, str(key)))
@@ -186,7 +186,7 @@ def _services(found: Findings) -> Iterator[Item]:
         yield replace(item, caption=next(host_addresses(found.spec, found.state, item))[1], attached=attached)
 
 
-def _service(found: Findings, key: Key) -> Verdict:
+def _service(found: LabObservations, key: Key) -> Verdict:
     record = found.state.resources.get(key)
     if found.is_changing(str(key)):
         return ItemHealth.STARTING, _activity(record), ""

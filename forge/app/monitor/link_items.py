@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from forge.app.monitor.items import Findings
+from forge.app.monitor.items import LabObservations
 from forge.app.monitor.views import Item, ItemHealth
 from forge.plan import links
 from forge.plan.faults import FaultMode
@@ -12,7 +12,7 @@ from forge.plan.impairment import CLEAR, CUT, Impairment, LinkResource
 from forge.plan.values import Key
 
 
-def link_items(found: Findings) -> Iterator[Item]:
+def link_items(found: LabObservations) -> Iterator[Item]:
     """The links that `up` has applied, with the faults on top."""
     ends = [Key(kind, name) for kind in links.END_KINDS for name in found.names(kind)]
     paths = dict(links.topology(found.state.resources, found.state.faults).paths)

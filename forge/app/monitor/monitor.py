@@ -23,11 +23,11 @@ from forge.app.monitor import timeline
 from forge.app.monitor.clusters import LOG_LINES, ClusterReader, Workload
 from forge.app.monitor.drift import Drift, dependencies, read_drift
 from forge.app.monitor.files import WatchedFiles
-from forge.app.monitor.items import Findings, host_addresses, items, workload_id
+from forge.app.monitor.items import LabObservations, host_addresses, items, workload_id
 from forge.app.monitor.link_items import link_items
 from forge.app.monitor.masking import Masker
 from forge.app.monitor.merged_log import merged_lines
-from forge.app.monitor.reading import Reading, Result, describe
+from forge.app.monitor.polled_value import PolledValue, Result, describe
 from forge.app.monitor.services import LiveService, ServiceReader, learn_environments
 from forge.app.monitor.views import Details, Item, ItemHealth, LogTail, Notice, Snapshot
 from forge.app.reconcile.desired import RuntimeFactories, load_desired_state
@@ -62,13 +62,13 @@ class _Session:
         self.adapters = Adapters(lab, state.runtime, state.owner)
         self.host = open_host(state.runtime, lab.state_dir)
         self.service_reader = ServiceReader(self.host, masker)
-        self.services: Reading[dict[Key, LiveService]] = Reading(_HEALTH_AT_LEAST_EVERY_S)
-        self.clusters: dict[str, tuple[ClusterReader, Reading[tuple[Workload, ...]]]] = {}
-        self.drift: Reading[Drift] = Reading(_DRIFT_AT_LEAST_EVERY_S)
+        self.services: PolledValue[dict[Key, LiveService]] = PolledValue(_HEALTH_AT_LEAST_EVERY_S)
+        self.clusters: dict[str, tuple[ClusterReader, PolledValue[tuple[Workload, ...]]]] = {}
+        self.drift: PolledValue[Drift] = PolledValue(_DRIFT_AT_LEAST_EVERY_S)
         self.desired: Mapping[Key, Desired] = {}
         self.needs: tuple[tuple[str, str], ...] = ()
 
-    def readings(self) -> list[Reading[Any]]:
+    def readings(self) -> list[PolledValue[Any]]:
         return [self.services, *(reading for _, reading in self.clusters.values())]
 
 
@@ -210,7 +210,7 @@ class Monitor:
         stamp = _BUSY if holder else files.stamp
         session = self._refresh(state, stamp, wait_s)
         drift = session.drift.result if session and session.drift.result.stamp == stamp else Result()
-        findings = Findings(
+        findings = LabObservations(
             files.spec,
             state,
             timeline.current_run(files.activity, holder),
@@ -261,7 +261,7 @@ class Monitor:
         names = [r.key.name for r in records if r.phase is RecordPhase.CREATED or stamp != _BUSY]
         session.clusters = {
             name: session.clusters.get(name)
-            or (ClusterReader(name, session.adapters, self._masker), Reading(_HEALTH_AT_LEAST_EVERY_S))
+            or (ClusterReader(name, session.adapters, self._masker), PolledValue(_HEALTH_AT_LEAST_EVERY_S))
             for name in names
         }
         pause_s = max(_HEALTH_EVERY_S, len(names) * _PAUSE_PER_CLUSTER_S)
@@ -285,7 +285,7 @@ class Monitor:
     def _free_text(self, text: str) -> str:
         return "" if self._files.config_error else self.mask(text)
 
-    def _notices(self, phase: str, found: Findings, drift_error: str) -> Iterator[Notice]:
+    def _notices(self, phase: str, found: LabObservations, drift_error: str) -> Iterator[Notice]:
         files = self._files
         if files.state_error:
             excerpt = self.mask(error_text(files.state_error))
@@ -314,7 +314,7 @@ class Monitor:
             yield Notice(ItemHealth.UNKNOWN, "Drift cannot be checked", self.mask(drift_error))
 
 
-def _result(reading: Reading[T]) -> Result[T]:
+def _result(reading: PolledValue[T]) -> Result[T]:
     return Result(error="it has not answered for 10 s or more") if reading.is_overdue else reading.result
 
 

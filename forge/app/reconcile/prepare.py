@@ -14,7 +14,7 @@ from forge.app.reconcile.desired import (
 )
 from forge.app.reconcile.live_updates import LiveUpdates, with_rebuilds
 from forge.app.reconcile.observed import ObservedState, observe_lab
-from forge.app.reconcile.recalled import recall_lab
+from forge.app.reconcile.recalled import state_without_refresh
 from forge.app.reconcile.restarts import RestartTracker
 from forge.app.reconcile.resume import with_resumed, without_reruns
 from forge.errors import UsageError
@@ -81,7 +81,7 @@ def prepare(  # noqa: PLR0913 - independent options
     adapters = factories.adapters(desired_state.runtime)
     held = faulted_uids(known.faults)
     live_state = ObservedState(host, adapters, known.owner, now(), recorded, held, known.key, known.faults)
-    recalled = recall_lab(live_state, desired_state.resources) if trust_records else None
+    recalled = state_without_refresh(live_state, desired_state.resources) if trust_records else None
     found = recalled or observe_lab(
         live_state,
         desired_state.resources,

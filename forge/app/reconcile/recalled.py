@@ -16,7 +16,7 @@ from forge.threads import parallel_map
 _WORKERS = 8
 
 
-def recall_lab(live: ObservedState, desired: Mapping[Key, Desired]) -> dict[Key, Observed] | None:
+def state_without_refresh(live: ObservedState, desired: Mapping[Key, Desired]) -> dict[Key, Observed] | None:
     """Return the lab as it was recorded, or None if anything but a live update is due.
 
     Services are inspected, since an earlier edit may have ended them.

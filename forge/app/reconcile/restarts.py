@@ -110,16 +110,16 @@ class RestartTracker:
         self._cancel, self._timeout_s = cancel, timeout_s
         for cluster in self._clusters.values():
             cluster.save_baseline()
-            cluster.pod_updates.on_terminating = self._hurry
+            cluster.pod_updates.on_terminating = self._cut_grace_period
             cluster.checks_new_pods = is_whole  # a part may lack what its pods need
         for key in self._built.keys() & self._observed.keys():
             self._live_state.lab.images.note_parents(self._built[key])
         for found in self._observed.values():
             self._services.record_mounts(found)
 
-    def _hurry(self, containers: list[Container]) -> None:
+    def _cut_grace_period(self, containers: list[Container]) -> None:
         if containers:
-            in_background(partial(self._live_state.lab.containers.kill_if_deaf, containers))
+            in_background(partial(self._live_state.lab.containers.kill_if_ignoring_sigterm, containers))
 
     def reload(self, image: Key, progress: Progress) -> None:
         """Copy an image's pending live update into the programs that reload. Call it before the build."""
@@ -210,7 +210,7 @@ class RestartTracker:
             with suppress(ForgeError):  # the kubelet ends them in any case
                 containers += self._clusters[name].outdated_containers(partial(lab.kube, name))
         if containers:
-            lab.containers.kill_if_deaf(containers)
+            lab.containers.kill_if_ignoring_sigterm(containers)
 
     def await_services(self) -> None:
         """Let pods that restarted in place rejoin their Services. In a rollout, the old pods cover that."""

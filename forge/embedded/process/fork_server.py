@@ -81,7 +81,7 @@ class Imports:
         if module := sys.modules.get("multiprocessing.process"):
             module.current_process().authkey = os.urandom(32)
 
-    def suit(self, env: dict[str, str]) -> bool:
+    def matches_env(self, env: dict[str, str]) -> bool:
         """Whether the imports would have read the same values from *env*."""
         return all(env.get(name) == value for name, value in self._variables.items())
 
@@ -164,7 +164,7 @@ def _become(program: str, imports: Imports, server: int, given: list[int]) -> No
         job = json.loads(lines.readline())
         # Python sets LC_CTYPE at start-up in the C locale.
         env = job["env"] | {name: os.environ[name] for name in ("LC_CTYPE",) if name in os.environ}
-        if os.getppid() != server or not imports.suit(env):
+        if os.getppid() != server or not imports.matches_env(env):
             os._exit(1)
         if job["groups"] is not None:
             os.setgroups(job["groups"])

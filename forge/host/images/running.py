@@ -71,7 +71,7 @@ class RunningContainers:
             return error.reason
         return ""
 
-    def kill_if_deaf(self, containers: Collection[Container]) -> None:
+    def kill_if_ignoring_sigterm(self, containers: Collection[Container]) -> None:
         by_node = _by_node(containers)
 
         def kill_on(node: str) -> None:

@@ -22,6 +22,6 @@ class Containers(Protocol):
         """Apply a layer to the containers, and then send the signals. Return why that failed, if it did."""
         ...
 
-    def kill_if_deaf(self, containers: Collection[Container]) -> None:
+    def kill_if_ignoring_sigterm(self, containers: Collection[Container]) -> None:
         """Kill those of the terminating pod containers that do not handle SIGTERM. Takes some seconds."""
         ...

@@ -217,7 +217,7 @@ class _ValuesFile(File):
 
 
 def _check_dropped_data(task: StepTask, step: HelmStep, objects: ReleaseObjects) -> None:
-    """Ask the gate about the objects with data that the chart no longer has, since helm deletes them."""
+    """Ask the deletion policy about objects with data that left the chart, since helm deletes them."""
     holding = delete.with_data(objects.strays(()), task.kube)
     if holding and objects.release in task.view.releases_after(task.resource):
         # The view has the chart with the values of the release's last step.

@@ -44,7 +44,7 @@ def admit_providers(
             site = sites.get((capacity.site, remote, grace))
             if site is None:
                 site = _site_context(context, capacity, remote=remote, grace=grace)
-                site = _doubt_death(site, last, now, isolated=isolated)
+                site = _suspect_if_isolated(site, last, now, isolated=isolated)
                 if last is not None and last.site_context == site:
                     site = last.site_context
                 sites[capacity.site, remote, grace] = site
@@ -71,7 +71,7 @@ def _is_isolated(context: NetworkContext) -> bool:
     return peers > 1
 
 
-def _doubt_death(
+def _suspect_if_isolated(
     site: SiteContext, last: ProviderAdmission | None, now: float, *, isolated: bool
 ) -> SiteContext:
     """Treat a site that an isolated operator declared dead as a suspect, for as long as a report lasts.

@@ -78,7 +78,7 @@ def settle_names(
     """Return a gateway's offers without those whose contested cluster name leads to another site.
 
     If the operator does not render a name's address, the name may lead to any of its users. Each of its
-    offers then gets the gates of them all. *stored* has the candidates that stand in for silent sites.
+    offers then gets the constraints of them all. *stored* has the candidates that stand in for silent sites.
     """
     if not contested:
         return offers
@@ -91,7 +91,7 @@ def settle_names(
         kept = []
         for offer in group:
             if offer.cluster in bounds:
-                kept.append(_with_gates_of(offer, bounds[offer.cluster]))
+                kept.append(_with_constraints_of(offer, bounds[offer.cluster]))
             elif owners.get(offer.cluster, offer.place.site) == offer.place.site:
                 kept.append(offer)
         settled[capability] = kept
@@ -129,14 +129,14 @@ def _site_in_name(name: str, sites: Collection[str]) -> str:
 
 
 def _strictest(users: Sequence[Offer]) -> Offer:
-    """Return an offer with the gates of all *users*."""
+    """Return an offer with the constraints of all *users*."""
     strictest = users[0]
     for offer in users[1:]:
-        strictest = _with_gates_of(strictest, offer)
+        strictest = _with_constraints_of(strictest, offer)
     return strictest
 
 
-def _with_gates_of(offer: Offer, other: Offer) -> Offer:
+def _with_constraints_of(offer: Offer, other: Offer) -> Offer:
     residence = offer.runs_at.narrowed(other.runs_at.region, other.runs_at.sovereignty_zone)
     access = tuple(sorted({*offer.access, *other.access}))
     external = offer.external

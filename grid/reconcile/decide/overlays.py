@@ -26,7 +26,7 @@ from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey, by_capa
 from grid.reconcile.decide.retention import RetainedCandidates, add_stored_offers, routable_sites
 from grid.reconcile.decide.sites import GATEWAY_UNREACHABLE
 from grid.reconcile.observed_state import ObservedState, StoredOverlay
-from grid.scoring.gates import refuse
+from grid.scoring.constraints import refuse
 from grid.scoring.offer import GatewayView
 from grid.scoring.rank import RankingPolicy
 

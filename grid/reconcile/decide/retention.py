@@ -103,7 +103,7 @@ def add_stored_offers(
 ) -> Offers:
     """Add offers for stored candidates whose providers have not reported since the operator started.
 
-    routable: the sites that pass the trust gate.
+    routable: the sites that pass the trust constraint.
     """
     known = {(offer.place.site, offer.cluster) for same in offers.values() for offer in same}
     found = {capability: list(same) for capability, same in offers.items()}

@@ -1,7 +1,7 @@
-"""Keep providers that yield the same candidate from leading around each other's gates.
+"""Keep providers that yield the same candidate from leading around each other's constraints.
 
 A candidate is a kind, name, site and cluster. Its site's gateway picks the provider behind it, and knows
-nothing about the gates of the gateway that sent the request.
+nothing about the constraints of the gateway that sent the request.
 """
 
 from __future__ import annotations
@@ -33,16 +33,19 @@ def shared_candidates(capacities: Iterable[ProviderCapacity]) -> SharedCandidate
 
 
 def sharing_warnings(shared: SharedCandidates) -> dict[str, str]:
-    """Return a warning for each provider that shares a candidate with one that has other gates."""
+    """Return a warning for each provider that shares a candidate with one that has other constraints."""
     warnings: dict[str, str] = {}
     for (_, name, _, _), same in shared.items():
-        by_gates = {_gates(each): each for each in same}
+        by_constraints = {_constraints(each): each for each in same}
         for each in same:
-            other = next((one for gates, one in by_gates.items() if gates != _gates(each)), None)
+            other = next(
+                (one for constraints, one in by_constraints.items() if constraints != _constraints(each)),
+                None,
+            )
             if other is None:
                 continue
             effect = (
-                "so gateways must pass the gates of both"
+                "so gateways must pass the constraints of both"
                 if other.network == each.network
                 else f"in network {other.network}, which older gateways and manual routes cannot tell apart"
             )
@@ -53,7 +56,7 @@ def sharing_warnings(shared: SharedCandidates) -> dict[str, str]:
     return warnings
 
 
-def _gates(capacity: ProviderCapacity) -> tuple[object, ...]:
+def _constraints(capacity: ProviderCapacity) -> tuple[object, ...]:
     return capacity.network, capacity.access, capacity.external, capacity.region, capacity.sovereignty_zone
 
 
@@ -77,8 +80,8 @@ def routable_capacities(
     return list(own.values()), problems
 
 
-def with_shared_gates(offers: Sequence[Offer]) -> tuple[Offer, ...]:
-    """Give each offer of one capability the gates of all the providers to which its candidate may lead."""
+def with_shared_constraints(offers: Sequence[Offer]) -> tuple[Offer, ...]:
+    """Give each offer of one capability the constraints of every provider behind its candidate."""
     if len(offers) == len({offer.stable_id for offer in offers}):
         return tuple(offers)
     by_id = defaultdict(list)

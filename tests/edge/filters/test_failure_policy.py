@@ -191,10 +191,12 @@ async def test_a_probe_through_the_provider_gateway_decides_whether_to_pay(hops,
         own = await hops.add_provider(answer, token="secret")
         paid = await hops.add_backend()
         await hops.start_edge(filters=[BREAKER], candidates=own_and_paid(), route={"spread": spread})
-        board = hops.edge.process.state.health
+        registry = hops.edge.process.state.health
         for _ in range(4):
             await hops.post(body=BAD)
-            await eventually(lambda: not any(each.suspicion for each in board.troubled.values()), "a verdict")
+            await eventually(
+                lambda: not any(each.suspicion for each in registry.troubled.values()), "a verdict"
+            )
         assert bool(paid.received) == is_broken
         assert await hops.statuses(1, tenant=b"other") == [200]
         assert bool(paid.received) == is_broken

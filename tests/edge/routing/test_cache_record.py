@@ -2,12 +2,12 @@
 
 import pytest
 
-from edge.routing.cache_record import CacheRecord, without_cache
+from edge.routing.cache_detector import PrefixCacheDetector, without_cache
 
 
 def record(events):
     """Each letter is a reported hit (R), a timed hit (T) or a miss (m)."""
-    found = CacheRecord()
+    found = PrefixCacheDetector()
     for event in events:
         if event == "T":
             found.add_timing(1.0)

@@ -3,12 +3,12 @@
 import pytest
 
 from edge.routing.error_text import error_event, event_result, status_result
-from edge.routing.health import BRIEFLY_S, Evidence, Result, ServerHealth, State
-from edge.routing.health_board import HealthBoard
+from edge.routing.health import BRIEFLY_S, AttemptReport, Result, ServerHealth, State
+from edge.routing.health_registry import HealthRegistry
 
 
 def seen(result, **more):
-    return Evidence(result, result.value, **{"sent_at": 0.0, "tenant": "acme", **more})
+    return AttemptReport(result, result.value, **{"sent_at": 0.0, "tenant": "acme", **more})
 
 
 KEYLESS = {"tenant": None, "is_only_tenant": True}
@@ -44,9 +44,9 @@ PROBED_ERROR = seen(Result.ERROR, can_probe=True)
         pytest.param([seen(Result.ABANDONED)] * 50, State.SERVING, False, id="hang-ups, without probes"),
     ],
 )  # fmt: skip
-def test_what_the_evidence_amounts_to(evidence, state, is_suspect):
+def test_what_the_evidence_amounts_to(report, state, is_suspect):
     server = ServerHealth("own", "llama")
-    for each in evidence:
+    for each in report:
         server.observe(each, 1.0)
     assert (server.state, server.suspicion is not None) == (state, is_suspect)
 
@@ -61,24 +61,27 @@ def test_an_answer_that_was_asked_for_before_the_failure_does_not_undo_it():
 
 
 def test_refusals_and_answers_in_turn_are_one_busy_spell():
-    board, changes = HealthBoard(), []
-    board.on_change = lambda server, _: changes.append(server.state)
-    server = board.server("id", "own", "llama")
+    registry, changes = HealthRegistry(), []
+    registry.on_change = lambda server, _: changes.append(server.state)
+    server = registry.server("id", "own", "llama")
     for tenth, result in enumerate([Result.SHED, Result.SUCCESS] * 50 + [Result.SUCCESS] * 20):
         server.observe(seen(result, sent_at=tenth / 10), tenth / 10)
-        board.publish("id", server)
+        registry.publish("id", server)
     assert changes == [State.BUSY, State.SERVING]
-    assert not board.troubled
+    assert not registry.troubled
 
 
 def test_one_request_at_a_time_tries_a_server_that_was_down():
-    board = HealthBoard()
-    server = board.server("own", "own")
+    registry = HealthRegistry()
+    server = registry.server("own", "own")
     server.observe(seen(Result.UNREACHABLE), 0.0)
-    board.publish("own", server)
-    assert [board.avoided_as("own", at) for at in (0.0, BRIEFLY_S)] == [State.DOWN, State.SERVING]
-    board.start_trial("own", BRIEFLY_S)
-    assert [board.avoided_as("own", at) for at in (BRIEFLY_S, 2 * BRIEFLY_S)] == [State.DOWN, State.SERVING]
+    registry.publish("own", server)
+    assert [registry.avoided_as("own", at) for at in (0.0, BRIEFLY_S)] == [State.DOWN, State.SERVING]
+    registry.start_trial("own", BRIEFLY_S)
+    assert [registry.avoided_as("own", at) for at in (BRIEFLY_S, 2 * BRIEFLY_S)] == [
+        State.DOWN,
+        State.SERVING,
+    ]
 
 
 @pytest.mark.parametrize(

@@ -9,11 +9,11 @@ from hypothesis import strategies as st
 
 from edge.routing.affinity import AffinitySecret
 from edge.routing.decision import Reason
-from edge.routing.demand import PrefixDemand
 from edge.routing.load import ActiveAttempt, Load
 from edge.routing.load_view import LoadView
 from edge.routing.prefix import read_prompt
 from edge.routing.prefix_index import PrefixIndex
+from edge.routing.prompt_estimate import PrefixEstimate
 from edge.routing.select import RouteQuery, SelectionPolicy, Spread, select
 from grid.contract.overlay import Admission, Tier
 from tests.kit.routing import KIND, MODEL, SITES, candidate, snapshot
@@ -117,11 +117,11 @@ def test_a_short_conversation_stays_while_its_system_prompt_becomes_popular(scop
         messages = [{"role": "user", "content": f"part {at} of topic {topic}"} for at in range(2 * turn + 1)]
         body = json.dumps({"system": "You write code.", "messages": messages}).encode()
         prompt = read_prompt(AffinitySecret(b"secret"), scope, MODEL, body)
-        demand = PrefixDemand(prompt, index, MODEL, 4, ())
-        view = LoadView(world.load, frozenset(), 0.0, (), world.chance.random, (), demand)
-        query = RouteQuery(KIND, MODEL, load=view, prefix=demand.home_key)
+        estimate = PrefixEstimate(prompt, index, MODEL, 4, ())
+        view = LoadView(world.load, frozenset(), 0.0, (), world.chance.random, (), estimate)
+        query = RouteQuery(KIND, MODEL, load=view, prefix=estimate.home_key)
         cluster = select(snapshot(*world.listed), query, POLICY).candidate.cluster
-        demand.send_to(cluster)
+        estimate.send_to(cluster)
         return cluster
 
     servers = [{server_of(topic, turn) for turn in range(3)} for topic in range(20)]

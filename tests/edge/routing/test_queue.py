@@ -6,12 +6,12 @@ from dataclasses import dataclass
 
 import pytest
 
-from edge.routing.queue import FairQueue, Line
+from edge.routing.queue import FairQueue, FlowKey
 
 
 @dataclass(eq=False)
 class Request:
-    line: Line
+    flow: FlowKey
     arrived_at: float
     deadline: float = 1e9
     candidate_set: str = ""
@@ -21,12 +21,12 @@ class Request:
         self.is_refused = not claimed
 
 
-def waiting_after(lines, limit):
+def waiting_after(flows, limit):
     queue = FairQueue()
-    requests = [Request(line, now) for now, line in enumerate(lines)]
+    requests = [Request(flow, now) for now, flow in enumerate(flows)]
     for request in requests:
-        request.is_refused = not queue.admit(request.line, request, limit, request.arrived_at)
-    waiting = [request.line for request in requests if not request.is_refused]
+        request.is_refused = not queue.admit(request.flow, request, limit, request.arrived_at)
+    waiting = [request.flow for request in requests if not request.is_refused]
     assert queue.length == len(waiting)
     return waiting
 
@@ -42,8 +42,8 @@ def waiting_after(lines, limit):
     ],
 )
 def test_the_tenant_with_the_most_requests_gives_way(arrivals, waiting):
-    lines = [Line(*word) for word in arrivals.split()]
-    assert waiting_after(lines, limit=4) == [Line(*word) for word in waiting.split()]
+    flows = [FlowKey(*word) for word in arrivals.split()]
+    assert waiting_after(flows, limit=4) == [FlowKey(*word) for word in waiting.split()]
 
 
 @pytest.mark.parametrize("seed", range(10))
@@ -51,5 +51,5 @@ def test_tenants_that_keep_asking_get_equal_shares_however_many_models_they_use(
     draw = random.Random(seed)
     models = {"a": 1, "b": 3, "c": 40}
     tenants = ["c"] * 20 + draw.choices("abc", [1, 1, 6], k=300)
-    lines = [Line(tenant, str(draw.randrange(models[tenant]))) for tenant in tenants]
-    assert Counter(line.tenant for line in waiting_after(lines, limit=12)) == {"a": 4, "b": 4, "c": 4}
+    flows = [FlowKey(tenant, str(draw.randrange(models[tenant]))) for tenant in tenants]
+    assert Counter(flow.tenant for flow in waiting_after(flows, limit=12)) == {"a": 4, "b": 4, "c": 4}

@@ -276,11 +276,9 @@ async def test_too_many_connections_over_all_listeners(tmp_path: Path) -> None:
         await first.get(made.url())
         async with httpx.AsyncClient(timeout=20) as second:
             await second.get(made.url())
-            await eventually(
-                lambda: made.server.overload_reason == "global_connections", "the gate is closed"
-            )
+            await eventually(lambda: made.server.overload_reason == "global_connections", "overload")
             assert (await second.get(made.url())).status_code == 503
-        await eventually(lambda: made.server.overload_reason is None, "the gate is open again")
+        await eventually(lambda: made.server.overload_reason is None, "the end of the overload")
         assert (await first.get(made.url())).status_code == 200
 
 

@@ -13,7 +13,7 @@ import pytest
 from edge.chain import Chain, Exchange, Request, Response, Step, Traits
 from edge.wire.faults import Cause, LocalFault
 from edge.wire.handler import Peer
-from edge.wire.pool import Caps, Cluster, Endpoint, Timeouts
+from edge.wire.pool import Cluster, Endpoint, PoolLimits, Timeouts
 from tests.kit.backends import OK, Received, Wire, always, backend, closed_ports
 from tests.kit.eventually import eventually
 from tests.kit.gateways import ChainService, SendTo, cluster, gateway
@@ -35,7 +35,7 @@ async def test_a_refused_connection_moves_a_post_to_the_next_endpoint() -> None:
 async def test_attempts_are_bounded() -> None:
     ports = [dead_port() for _ in range(5)]
     told: list[int] = []
-    made = cluster(*ports, caps=Caps(attempts=2))
+    made = cluster(*ports, caps=PoolLimits(attempts=2))
     made.watchers.append(lambda endpoint, ok: told.append(endpoint.port if not ok else 0))
     async with gateway(made) as edge, client(edge.port) as raw:
         assert (await raw.exchange(post(b"x"))).status == 502
@@ -104,7 +104,7 @@ async def test_an_unreachable_cluster_fails_over_to_the_next() -> None:
 async def test_each_cluster_has_its_own_attempts_and_all_together_are_bounded() -> None:
     told: list[int] = []
     with closed_ports(45) as ports:
-        clusters = [cluster(*ports[at : at + 5], caps=Caps(attempts=3)) for at in range(0, 45, 5)]
+        clusters = [cluster(*ports[at : at + 5], caps=PoolLimits(attempts=3)) for at in range(0, 45, 5)]
         for made in clusters:
             made.watchers.append(lambda endpoint, ok: told.append(endpoint.port if not ok else 0))
         async with gateway(*clusters) as edge, client(edge.port) as raw:
@@ -282,7 +282,7 @@ async def test_a_stream_that_keeps_going_is_not_cut_by_the_idle_time() -> None:
 async def test_connections_to_a_cluster_are_capped() -> None:
     async with (
         backend(_hanging) as upstream,
-        gateway(cluster(upstream.port, caps=Caps(connections=1))) as edge,
+        gateway(cluster(upstream.port, caps=PoolLimits(connections=1))) as edge,
         client(edge.port) as one,
         client(edge.port) as two,
     ):
@@ -296,7 +296,7 @@ async def test_connections_to_a_cluster_are_capped() -> None:
 async def test_idle_connections_age_out() -> None:
     async with (
         backend(OK) as upstream,
-        gateway(cluster(upstream.port, caps=Caps(idle_s=0.1))) as edge,
+        gateway(cluster(upstream.port, caps=PoolLimits(idle_s=0.1))) as edge,
         client(edge.port) as raw,
     ):
         await raw.exchange(get())

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from edge.wire.faults import Cause
 from edge.wire.load_balancing import LeastConnections, RoundRobin
-from edge.wire.pool import Caps, Cluster, Endpoint
+from edge.wire.pool import Cluster, Endpoint, PoolLimits
 
 
 class Fake:
@@ -26,8 +26,8 @@ class Fake:
         self.closed = True
 
 
-def _cluster(*hosts: str, caps: Caps | None = None) -> Cluster:
-    return Cluster("c", [Endpoint(host, 1) for host in hosts], caps=caps or Caps())
+def _cluster(*hosts: str, caps: PoolLimits | None = None) -> Cluster:
+    return Cluster("c", [Endpoint(host, 1) for host in hosts], caps=caps or PoolLimits())
 
 
 def _used(cluster: Cluster) -> Fake:
@@ -59,7 +59,7 @@ def test_unusable_ones_are_closed_on_the_way() -> None:
 
 
 def test_idle_ones_past_the_bound_are_closed() -> None:
-    cluster = _cluster("a", caps=Caps(idle=1))
+    cluster = _cluster("a", caps=PoolLimits(idle=1))
     one, two = _used(cluster), _used(cluster)
     assert cluster.give_back(one.endpoint, one)
     assert not cluster.give_back(two.endpoint, two)
@@ -68,14 +68,14 @@ def test_idle_ones_past_the_bound_are_closed() -> None:
 
 
 def test_a_full_cluster_refuses_and_counts_nothing() -> None:
-    cluster = _cluster("a", caps=Caps(connections=1))
+    cluster = _cluster("a", caps=PoolLimits(connections=1))
     _used(cluster)
     assert cluster.take() is Cause.FULL
     assert (cluster.open, cluster.endpoints[0].in_flight) == (1, 1)
 
 
 def test_an_idle_connection_elsewhere_makes_room() -> None:
-    cluster = _cluster("a", "b", caps=Caps(connections=1))
+    cluster = _cluster("a", "b", caps=PoolLimits(connections=1))
     connection = _used(cluster)
     cluster.give_back(connection.endpoint, connection)
     assert cluster.take() is cluster.endpoints[1]
@@ -134,7 +134,7 @@ def test_least_connections_takes_the_least_and_turns_among_equals() -> None:
 
 @given(st.lists(st.sampled_from(["take", "keep", "drop", "gone", "stale", "purge"]), max_size=80))
 def test_pool_counts_match_the_connections_in_use(moves: list[str]) -> None:
-    cluster = _cluster("a", "b", caps=Caps(connections=6, idle=2))
+    cluster = _cluster("a", "b", caps=PoolLimits(connections=6, idle=2))
     out: list[Fake] = []
     for move in moves:
         if move == "take":

@@ -194,7 +194,7 @@ def test_an_old_grid_file_brings_no_removed_ca_back(capsys):
         ({"grants": [{"site": "west", "labels": ["team"]}]}, "trust.grants.0.labels.0: "),
     ],
 )
-def test_update_trust_drops_no_mistyped_gate(capsys, fields, message):
+def test_update_trust_drops_no_mistyped_constraint(capsys, fields, message):
     admin("init east --host 10.0.0.1")
     set_trust(**fields)
     assert admin("update-trust east") == 1

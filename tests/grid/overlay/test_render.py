@@ -114,7 +114,7 @@ def test_candidates(offers: list[Offer], view: GatewayView, expected: list[str])
 
 
 def test_selection_tiers_preserve_policy_health_residency_and_location_ordering() -> None:
-    """The input is worst first. Nearer candidates rank higher, and those that fail a gate are omitted."""
+    """The input is worst first. Nearer candidates rank higher, and those that fail a constraint are omitted."""
     sovereign = GatewayView(SiteLocation("edge", "eu", "z", "eu"))
     places = [
         SiteLocation("unknown", "", "", "eu"),

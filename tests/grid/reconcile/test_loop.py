@@ -336,7 +336,7 @@ class RecordingMesh(NullMesh):
     def stop(self) -> None:
         self.stops += 1
 
-    def rival_updates(self) -> int:
+    def name_conflict_updates(self) -> int:
         return self.rivals
 
 

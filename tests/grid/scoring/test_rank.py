@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from grid.contract.overlay import ADMISSION_ORDER, TIER_ORDER, Admission, Tier
 from grid.scoring.admission import AdmissionReason
+from grid.scoring.constraints import Refusal
 from grid.scoring.distance import UNKNOWN_LOCATION, SiteLocation, distance
-from grid.scoring.gates import Refusal
 from grid.scoring.health import ProviderPhase
 from grid.scoring.offer import Freshness, GatewayView, Offer
 from grid.scoring.rank import DEAD_BAND, Ranking, RankingPolicy, RoutingOrder, ScoredOffer, rank

@@ -371,6 +371,6 @@ def test_a_node_takes_its_name_back_when_the_other_instance_fails(state: MemberS
     subject = node()
     for incarnation in (2, 4, 6):
         subject.receive(message(MessageKind.GOSSIP, updates=(here(incarnation, MemberState.ALIVE, 5),)), 0.1)
-    assert (subject.view.me.incarnation, subject.view.counts["rival_updates"]) == (5, 3)
+    assert (subject.view.me.incarnation, subject.view.counts["name_conflict_updates"]) == (5, 3)
     outputs = subject.receive(message(MessageKind.GOSSIP, updates=(here(6, state, 5),)), 0.2)
     assert events(outputs) == [SuspicionRefuted(7)]

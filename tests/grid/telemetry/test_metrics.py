@@ -65,8 +65,8 @@ def test_a_tally_is_scraped_as_if_each_value_had_been_observed(values: list[floa
     one_by_one = metrics.histogram("a_seconds", "A.", cluster)
     together = metrics.histogram("b_seconds", "B.", cluster)
     one_by_one.cell("east"), one_by_one.cell("other")
-    tally = together.tally("east")
-    assert together.tally("none of them") is together.tally("other")
+    tally = together.buffer("east")
+    assert together.buffer("none of them") is together.buffer("other")
     for value in values:
         one_by_one.observe(value, "east")
         tally.values.append(value)

@@ -66,7 +66,7 @@ class Operator:
         ),
         pytest.param(FULL, FULL | {"age_s": 40.0}, ["open", "closed"], id="and staleness"),
         pytest.param(FULL, {"signals": Signals()}, ["open", "closed"], id="and missing metrics"),
-        pytest.param(FULL | {"access": (("team", "a"),)}, DOWN, [None, None], id="and a hard gate"),
+        pytest.param(FULL | {"access": (("team", "a"),)}, DOWN, [None, None], id="and a hard constraint"),
     ],
 )
 def test_load_never_closes_the_last_healthy_provider(east, west, expected):
@@ -83,7 +83,7 @@ def test_load_never_closes_the_last_healthy_provider(east, west, expected):
         pytest.param({"age_s": 40.0}, {}, ["closed", "open"], id="another is open"),
         pytest.param({"drain": Drain.EXISTING_ONLY}, DOWN, ["closed", None], id="a drain stays"),
         pytest.param({"phase": ProviderPhase.DEGRADED}, DOWN, ["closed", None], id="so does illness"),
-        pytest.param({"access": (("team", "a"),)}, DOWN, [None, None], id="and a hard gate"),
+        pytest.param({"access": (("team", "a"),)}, DOWN, [None, None], id="and a hard constraint"),
     ],
 )
 def test_a_network_can_resort_to_any_healthy_provider(east, west, expected):

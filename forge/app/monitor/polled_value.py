@@ -31,7 +31,7 @@ class Result(Generic[T]):
     stamp: object = None
 
 
-class Reading(Generic[T]):
+class PolledValue(Generic[T]):
     """Not thread-safe, except for `result` and `wait`."""
 
     def __init__(self, longest_pause_s: float) -> None:

@@ -12,10 +12,10 @@ _FORGET_S: Final = 60.0  # a server that no request tries has probably left the 
 _MAX_SERVERS: Final = 2 * MAX_ALL_CANDIDATES
 
 
-class HealthBoard:
+class HealthRegistry:
     """The servers' states, which outlive a reload. Call `publish` after changing one.
 
-    troubled: the servers that are suspect or not serving. While it is empty, routing ignores the board.
+    troubled: the servers that are suspect or not serving. While it is empty, routing ignores the registry.
     tenants: the first two whose requests were judged, which tells whether there are several.
     on_change: told each change of state once, with the previous state.
     """

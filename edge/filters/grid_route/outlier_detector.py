@@ -1,4 +1,4 @@
-"""Collect the evidence of each attempt for the health board, and start the probes that it calls for."""
+"""Collect the evidence of each attempt for the health registry, and start the probes that it calls for."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from edge.filters.grid_route.probe_request import ProbeTarget, api_of
 from edge.filters.grid_route.prober import Prober
 from edge.routing.avoidance import is_own
 from edge.routing.error_text import error_event, event_result, status_result
-from edge.routing.health import Evidence, Result, State
-from edge.routing.health_board import HealthBoard
+from edge.routing.health import AttemptReport, Result, State
+from edge.routing.health_registry import HealthRegistry
 from edge.routing.load import Load
 from edge.routing.overlay_store import OverlayStore, OverlayView
 from edge.telemetry.model_calls import is_free
@@ -36,15 +36,15 @@ class ProbeMemory:
         self.streams: dict[Exchange, str] = {}
 
 
-class Judge:
-    """One grid_route's link to the health board. Each attempt is judged once.
+class OutlierDetector:
+    """One grid_route's link to the health registry. Each attempt is judged once.
 
     load: None unless the filter routes by least-request.
     """
 
     def __init__(
         self,
-        board: HealthBoard,
+        registry: HealthRegistry,
         overlays: OverlayStore,
         view: OverlayView,
         memory: ProbeMemory,
@@ -52,7 +52,7 @@ class Judge:
         now: Callable[[], float],
         wall: Callable[[], float],
     ) -> None:
-        self.board = board
+        self.registry = registry
         self.load: Load | None = None
         self._overlays = overlays
         self._view = view
@@ -75,8 +75,8 @@ class Judge:
             return False
         if self._probe_path(exchange):
             return True
-        self.board.note_tenant(exchange.tenant)
-        return fault.cause is Cause.TENANT_CIRCUIT_OPEN and len(self.board.tenants) > 1
+        self.registry.note_tenant(exchange.tenant)
+        return fault.cause is Cause.TENANT_CIRCUIT_OPEN and len(self.registry.tenants) > 1
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
         """Judge a failure, or a response that is not streamed, before the client can ask again."""
@@ -84,11 +84,11 @@ class Judge:
             if exchange.fault is not None:
                 self.on_unsent(exchange, exchange.fault)
             return
-        if self.board.troubled:
-            self.board.restore(exchange.cluster or "", "answered")
+        if self.registry.troubled:
+            self.registry.restore(exchange.cluster or "", "answered")
         if reply.status >= 300:
             self._record_refusal(exchange, reply, status_result(reply.status, exchange.excerpt))
-        elif self.board.troubled and not is_event_stream(reply.get(b"content-type")):
+        elif self.registry.troubled and not is_event_stream(reply.get(b"content-type")):
             self._note_progress(exchange, is_complete=False)
 
     def on_first_event(self, exchange: Exchange) -> None:
@@ -140,11 +140,11 @@ class Judge:
         key = exchange.candidate
         if key is None or not exchange.is_unjudged or is_free(exchange.request):
             return
-        server = self.board.server(key, exchange.cluster or "", exchange.model or "")
-        self.board.note_tenant(exchange.tenant)
+        server = self.registry.server(key, exchange.cluster or "", exchange.model or "")
+        self.registry.note_tenant(exchange.tenant)
         server.progress(exchange.sent_at, self._now(), is_complete=is_complete)
-        if self.board.troubled:
-            self.board.publish(key, server)
+        if self.registry.troubled:
+            self.registry.publish(key, server)
         if is_complete:
             server.good_path = exchange.probe_path
 
@@ -158,8 +158,8 @@ class Judge:
         model, path = exchange.model or "", self._probe_path(exchange)
         if result is Result.UNREACHABLE:
             key, model, path = cluster, "", b""
-        self.board.note_tenant(exchange.tenant)
-        evidence = Evidence(
+        self.registry.note_tenant(exchange.tenant)
+        report = AttemptReport(
             result,
             cause,
             exchange.sent_at,
@@ -167,13 +167,13 @@ class Judge:
             has_other_requests=result is Result.UNAVAILABLE and self._has_other_requests(exchange),
             can_probe=bool(path),
             retry_after_s=retry_after_s,
-            is_only_tenant=len(self.board.tenants) == 1,
+            is_only_tenant=len(self.registry.tenants) == 1,
         )
-        server = self.board.server(key, cluster, model)
-        server.observe(evidence, self._now())
+        server = self.registry.server(key, cluster, model)
+        server.observe(report, self._now())
         server.listed_at = self._overlays.listed_at.get(key, 0.0)
         exchange.was_shed = result is Result.UNAVAILABLE and server.state is State.BUSY
-        self.board.publish(key, server)
+        self.registry.publish(key, server)
         chain = exchange.configuration
         if path and isinstance(chain, Chain):
             self._probe(key, ProbeTarget(chain, key, cluster, model, path))
@@ -189,7 +189,7 @@ class Judge:
         key = exchange.candidate
         if key is None or self._outbound.connector is None or not self._may_probe(exchange):
             return b""
-        server = self.board.server(key, exchange.cluster or "", exchange.model or "")
+        server = self.registry.server(key, exchange.cluster or "", exchange.model or "")
         path = server.good_path or exchange.probe_path
         return path if api_of(path) else b""
 
@@ -210,7 +210,7 @@ class Judge:
         prober = memory.probers.get(key)
         if prober is None:
             memory.probers = {other: each for other, each in memory.probers.items() if not each.is_idle}
-            prober = Prober(target, self.board, memory.streams.values(), self._outbound, self._now)
+            prober = Prober(target, self.registry, memory.streams.values(), self._outbound, self._now)
             memory.probers[key] = prober
         prober.target = target
         prober.load = self.load

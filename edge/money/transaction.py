@@ -12,13 +12,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from edge.money.caps import Claim, Costs, Reservation, Spend, Verdict, decide, settled, spend_by_payee
-from edge.money.presence import Presence
+from edge.money.liveness_lock import LivenessLock
 from edge.money.tariffs import ANY_EXTERNAL, Payee
 from edge.money.usage_file import (
     ROUNDING_USD,
-    Account,
     Amounts,
     UsageFileError,
+    UsageKey,
     add_rows,
     spent_by_model,
     writing,
@@ -53,7 +53,7 @@ class Batch:
     """What one process brings to the transaction."""
 
     today: str
-    rows: dict[Account, Amounts]
+    rows: dict[UsageKey, Amounts]
     costs: Costs
     running: list[Reservation]
     claims: list[Claim]
@@ -61,7 +61,7 @@ class Batch:
 
 
 @dataclass(frozen=True, slots=True)
-class Statement:
+class CommitResult:
     """The transaction's result. month: what this month's ended requests cost, in all processes."""
 
     today: str
@@ -71,7 +71,7 @@ class Statement:
     is_new_file: bool = False
 
 
-def commit(file: Path, presence: Presence, batch: Batch) -> Statement:
+def commit(file: Path, liveness_lock: LivenessLock, batch: Batch) -> CommitResult:
     """Write all of *batch* or none. Blocks; raises UsageFileError."""
     is_new_file = not os.path.lexists(file)
     try:
@@ -79,19 +79,21 @@ def commit(file: Path, presence: Presence, batch: Batch) -> Statement:
             database.execute(_CREATE_SPENDING)
             database.execute(_CREATE_RESERVATIONS)
             _book(database, batch.rows, batch.costs)
-            statement = _check_and_reserve(database, presence, batch)
+            statement = _check_and_reserve(database, liveness_lock, batch)
     except OSError as error:
         raise UsageFileError(f"a lock file beside {file} cannot be used: {error.strerror}") from None
     return replace(statement, is_new_file=is_new_file)
 
 
-def _check_and_reserve(database: sqlite3.Connection, presence: Presence, batch: Batch) -> Statement:
+def _check_and_reserve(
+    database: sqlite3.Connection, liveness_lock: LivenessLock, batch: Batch
+) -> CommitResult:
     today = batch.today
     by_process = _read_reservations(database)
-    own_before = by_process.pop(presence.id, [])
+    own_before = by_process.pop(liveness_lock.id, [])
     reservations = list(batch.running)
     for process, theirs in by_process.items():
-        if presence.is_running(process):
+        if liveness_lock.is_running(process):
             reservations += theirs
         else:  # what its requests were charged stays
             database.execute(_RELEASE, (process,))
@@ -103,18 +105,18 @@ def _check_and_reserve(database: sqlite3.Connection, presence: Presence, batch: 
 
     for claim, verdict in verdicts.items():
         if verdict is Verdict.ADMITTED:
-            row = {claim.account._replace(day=today): Amounts(usd=claim.charged_usd)}
+            row = {claim.usage_key._replace(day=today): Amounts(usd=claim.charged_usd)}
             _book(database, row, {(today, claim.tariff.payee): claim.charged_usd})
     own = batch.running + added
     if own:
-        presence.announce()
+        liveness_lock.announce()
     if own != own_before:  # so that waiting writes nothing to the disk
-        database.execute(_RELEASE, (presence.id,))
-        database.executemany(_RESERVE, [(presence.id, day, *payee, *rest) for day, payee, *rest in own])
-    return Statement(today, month, spend, verdicts)
+        database.execute(_RELEASE, (liveness_lock.id,))
+        database.executemany(_RESERVE, [(liveness_lock.id, day, *payee, *rest) for day, payee, *rest in own])
+    return CommitResult(today, month, spend, verdicts)
 
 
-def _book(database: sqlite3.Connection, rows: dict[Account, Amounts], costs: Costs) -> None:
+def _book(database: sqlite3.Connection, rows: dict[UsageKey, Amounts], costs: Costs) -> None:
     add_rows(database, rows)
     database.executemany(_ADD_COST, [(day, *payee, usd) for (day, payee), usd in costs.items()])
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import IO
 
 
-class Presence:
+class LivenessLock:
     """This process at one usage file."""
 
     def __init__(self, usage_file: Path) -> None:

@@ -12,7 +12,7 @@ from edge.routing.prefix import Prompt
 from edge.routing.prefix_index import PrefixIndex
 
 
-class Demand:
+class PromptEstimate:
     """A request of which only the size is known. All sizes are bytes.
 
     held: by backend, how much of the prompt it probably holds if it has a cache.
@@ -40,7 +40,7 @@ class Demand:
         """Look the prompt up again, after a wait during which others were sent."""
 
 
-class PrefixDemand(Demand):
+class PrefixEstimate(PromptEstimate):
     """A request whose prompt has been matched against *index*. servers: how many serve its model."""
 
     def __init__(

@@ -1,4 +1,4 @@
-"""Hard gates reject offers in the documented order, regardless of score."""
+"""Hard constraints reject offers in the documented order, regardless of score."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ import pytest
 
 from grid.contract.overlay import Admission
 from grid.scoring.admission import AdmissionReason
+from grid.scoring.constraints import Refusal, admitted, refuse
 from grid.scoring.distance import UNKNOWN_LOCATION, SiteLocation
-from grid.scoring.gates import Refusal, admitted, refuse
 from grid.scoring.health import ProviderPhase
 from grid.scoring.offer import Freshness, GatewayProfile, GatewayView, Offer
 from tests.kit.offers import EDGE_EAST, offer
@@ -70,11 +70,11 @@ GOLD = (("tier", "gold"),)
         pytest.param(offer(admission=Admission.EXISTING_ONLY), EDGE_EAST, None, id="existing sessions only"),
     ],
 )
-def test_gates(what: Offer, view: GatewayView, refusal: Refusal | None) -> None:
+def test_constraints(what: Offer, view: GatewayView, refusal: Refusal | None) -> None:
     assert refuse(what, view) is refusal
 
 
-def test_the_first_gate_in_the_documents_order_gives_the_reason() -> None:
+def test_the_first_constraint_in_the_documents_order_gives_the_reason() -> None:
     hopeless = offer(
         access=GOLD,
         external=True,

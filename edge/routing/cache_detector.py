@@ -18,7 +18,7 @@ _MISS_SHARE: Final = 0.5
 _TIMED_HIT_SHARE: Final = 0.75
 
 
-class CacheRecord:
+class PrefixCacheDetector:
     """One server's recent hits and misses. score: above 0 if they speak for a cache, below 0 if against."""
 
     __slots__ = ("has_reports", "score")
@@ -46,7 +46,7 @@ class CacheRecord:
         self.score = max(_WORST_SCORE, self.score - 1)
 
 
-def without_cache(records: Mapping[str, CacheRecord]) -> set[str]:
+def without_cache(records: Mapping[str, PrefixCacheDetector]) -> set[str]:
     """Return those of one model's servers whose cache is off, or far too small.
 
     They are usually set up alike. So if their misses add up, only those that have shown a cache keep credit.
