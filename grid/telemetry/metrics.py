@@ -162,8 +162,8 @@ class Histogram:
 
     def family(self) -> Metric:
         family = HistogramMetricFamily(self.name, self.help, labels=[label.name for label in self.labels])
-        for tally in self._buffers.values():
-            tally.fold()
+        for buffer in self._buffers.values():
+            buffer.fold()
         for labels, row in self._rows.items():
             family.add_metric(labels, list(self._cumulative(row)), row[-1])
         return family

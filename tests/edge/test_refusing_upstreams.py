@@ -45,13 +45,13 @@ async def test_an_upstream_that_refuses_everything_is_avoided_until_it_answers(t
 @in_virtual_time
 async def test_one_clients_header_takes_no_server_out_of_service(tmp_path, refusal):
     async def answer(request, wire):
-        await wire.send(refusal if b"openai-organization" in request.fields else OK)
+        await wire.send(refusal if b"anthropic-beta" in request.fields else OK)
 
     async with Office(tmp_path) as office:
         bob = create_key(tmp_path / "keys.json", "bob")
         _, paid = await start(office, answer)
         for _ in range(8):
-            await office.ask("hi", b"OpenAI-Organization: mine")
+            assert (await office.ask("hi", b"Anthropic-Beta: not-granted")).status >= 400
         assert (await office.ask(key=bob)).status == 200
     assert prompts(paid) == []
 

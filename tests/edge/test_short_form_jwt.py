@@ -10,6 +10,7 @@ import pytest
 from aiohttp import test_utils, web
 
 from edge.config.problems import ConfigRejected
+from edge.key_store import create_key
 from edge.server.jwks_refresh import jwt_filters
 from tests.edge.filters.test_jwt_auth import KEYS, key_set
 from tests.edge.test_upstream_settings import proxy
@@ -86,11 +87,15 @@ async def test_keys_are_fetched_through_a_proxy(tmp_path, answer, expected):
     assert between.received[0].line.startswith(b"CONNECT localhost:")
 
 
-def test_keys_stay_valid_and_the_environments_proxy_applies(tmp_path):
-    (tmp_path / "keys.json").write_text(json.dumps({"keys": [{"tenant": "a", "sha256": "0" * 64}]}))
-    config = {"jwt": ISSUER, "keys_file": "keys.json", "models": MODELS}
-    (auth,) = jwt_filters(built(write(tmp_path, json.dumps(config))))
-    assert auth.followed_by == "api_key_auth"
+async def test_keys_stay_valid_beside_tokens(tmp_path):
+    key = create_key(tmp_path / "keys.json", "robot")
+    async with gateway(tmp_path, keys_file="keys.json") as send:
+        for sent, expected in [(key, 200), (token("ann"), 200), (f"{key}x", 401)]:
+            assert (await send({"x-api-key": sent})).status_code == expected
+
+
+def test_the_proxy_is_the_environments_by_default(tmp_path):
+    (auth,) = jwt_filters(built(write(tmp_path, json.dumps({"jwt": ISSUER, "models": MODELS}))))
     assert auth.options.proxy == "environment"
 
 

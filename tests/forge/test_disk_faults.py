@@ -252,8 +252,12 @@ def test_without_root_it_says_what_it_cannot_do_and_spares_mounted_folders(forge
     require_ext4(forge.folder)
     assert "`size` does not limit these volumes: data" in forge("up").stderr
     assert "needs root" in forge("fault", "disk-full", "a", check=2).stderr
-    run(forge, WRITE_SYNCED)
-    (forge.folder / "app/mine").write_text("unsynced")
-    assert "overwrites, renames and deletions survive" in forge("fault", "power-loss", "a").stderr
-    forge("up")
-    assert run(forge, "print(open('synced').read(), open('/app/mine').read())") == "old unsynced"
+    for attempt in range(3):  # any program on the machine may sync before the fault
+        run(forge, f"{WRITE_SYNCED}; open('new{attempt}', 'wb', 0).write(b'x')")
+        (forge.folder / "app/mine").write_text("unsynced")
+        assert "overwrites, renames and deletions survive" in forge("fault", "power-loss", "a").stderr
+        forge("up")
+        assert run(forge, "print(open('synced').read(), open('/app/mine').read())") == "old unsynced"
+        if run(forge, f"print(open('new{attempt}').read())") != "x":
+            return
+    pytest.fail("an unsynced write survived every power loss")

@@ -167,6 +167,8 @@ def test_a_service_has_the_files_of_a_fresh_build(app, docker, seed, main, servi
     app.configure(services=[{"name": "worker", "image": app.image, **service}])
     app("up")
     app.play(edits, lambda: [docker.exec(f"{app.folder.name}-worker", LISTING).out])
+    app.edit_source()
+    assert "live update of" in app("plan").stdout, "every edit was a full build"
 
 
 @pytest.mark.docker

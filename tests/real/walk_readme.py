@@ -98,7 +98,7 @@ def walk_the_gateway(user):
     """
     output = run_as(user, "gateway", script, {"praxis.yaml": config})
     assert output.count('"chat.completion"') == 2
-    assert "alice" in output
+    assert re.search(r"(?m)^alice .* llama +2 ", output), output
 
 
 @pytest.mark.parametrize("end", ENDS)

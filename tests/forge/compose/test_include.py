@@ -207,7 +207,10 @@ def test_the_manual_decides_every_key_of_a_service_in_composes_own_schema(make):
     start = program.rindex(b"{", 0, program.index(b'"compose_spec.json"'))
     schema, _ = json.JSONDecoder().raw_decode(program[start : start + 2**18].decode(errors="replace"))
     page = (ROOT / "docs/reference/compose.md").read_text()
-    sections = {text.split("\n")[0]: set(re.findall(r"\w+", text)) for text in page.split("\n## ")}
+    sections = {}
+    for text in page.split("\n## "):
+        code = " ".join(re.findall("`([^`]+)`", text))
+        sections[text.split("\n")[0]] = set(re.findall(r"\w+", code))
     accepted = set()
     for title, table in (("Supported keys", SUPPORTED), ("Ignored keys", IGNORED)):
         assert {path[-1] for path in key_paths(table)} <= sections[title]

@@ -29,7 +29,8 @@ OTHER = {"a": "b", "b": "a"}
 HALTS = ("kill a", "stop a", "pause a")
 NETWORK = ("partition a both", "partition a out", "partition a in", "delay a", "loss a")
 SETTINGS = {"delay": {"by": "20ms"}, "loss": {"percent": 2}}
-CORE = [("pause a", "kill b"), ("partition a both", "kill a"), ("partition a out",), ("stop a",)]
+CORE = [("pause a", "kill b"), ("partition a both", "kill a"), ("partition a out",), ("stop a",), ("kill a",)]
+NO_ANSWER = ("silent", "unreachable")
 SCENARIOS = [
     *((fault,) for fault in HALTS + NETWORK),
     *itertools.product(HALTS, NETWORK),
@@ -106,12 +107,17 @@ class Witnesses:
             return json.loads(answers.readline())
 
     def expect(self, expected, name, *command):
+        samples = []
+
         def matches():
             seen = self.ask(name, *command)
+            samples.append(seen)
             assert seen == expected, f"{name} {command}: {seen} instead of {expected}"
             return True
 
         self.lab.wait_until(matches, within="60s")
+        if expected in NO_ANSWER:  # a busy machine may lose an answer, but cannot invent one
+            assert all(seen in NO_ANSWER for seen in samples), f"{name} {command}: {samples}"
 
     def expect_answers(self, model):
         checks = []

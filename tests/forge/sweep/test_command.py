@@ -61,12 +61,12 @@ def test_an_expected_outage_passes(forge):
 @pytest.mark.slow
 def test_rows_after_a_lab_that_never_recovered_are_not_judged(forge):
     """The command stands for a client that stays broken once it has seen a fault."""
-    command = "--command=test ! -e broken || { echo gone >&2; exit 3; }"
-    with forge.running(*SWEEP, command, "--recovery=1s", "--hold=3s", "standby", "--skip=kill:*") as sweep:
-        eventually(lambda: forge.data("fault", "list")["faults"], bool)
-        (forge.folder / "broken").touch()
-        assert "exit code 3 gone" in sweep.communicate()[0]
-        assert sweep.returncode == 6
+    forge("up")
+    statuses = " ".join(f"/proc/{pid}/status" for pid in processes_left(forge.folder))
+    notice_a_pause = f"grep -qs '^State:.T' {statuses} && touch broken"
+    command = f"--command={notice_a_pause}; test ! -e broken || {{ echo gone >&2; exit 3; }}"
+    swept = forge(*SWEEP, command, "--recovery=1s", "standby", "--skip=kill:*", check=6)
+    assert "exit code 3 gone" in swept.stdout
     assert outcomes(forge) == {
         "pause:standby": "broken",
         "partition:standby": "not-judged",

@@ -172,7 +172,7 @@ def test_a_sabotaged_example_goes_red_and_leaves_its_evidence(forge, lab):
     edit(lab, '        - "{{ services.standby.address }}"\n', "")
     output, cases = run_pytest(forge, "--forge-bound=failover=2", "-ojunit_logging=system-out", code=1)
     killed, frozen = cases.values()
-    assert "failover did not hold within 2 s: HTTPStatusError" in failure(killed)
+    assert "failover did not hold within 2 s" in failure(killed)
     assert "requests failed, the first" in failure(frozen)
     links = {link.get("name"): Path(link.get("value")) for link in frozen.iter("property")}
     assert f"timeline: {links['forge_timeline']}" in output

@@ -9,6 +9,7 @@ import threading
 from contextlib import ExitStack, suppress
 from hashlib import sha256
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import product
 
 import httpx
 import pytest
@@ -149,6 +150,9 @@ def test_the_answers_and_the_usage_agree(tmp_path):
             if found != expected or found[0] != status:
                 differences.append(f"{method} {path}, {status}: {found}, but the short form has {expected}")
         assert not differences, "\n".join(differences)
+        for gateway, model in product((short, machine), SPELLINGS):
+            seen = gateway.post(CHAT, json={"model": model}).json()
+            assert (seen["path"], seen["key"]) == (f"/team{CHAT}" if model == "prefix" else CHAT, None)
         for name in ("short", "edge"):
             site.processes[name].terminate()
             site.processes[name].wait(60)
