@@ -17,7 +17,7 @@ PROBED_ERROR = seen(Result.ERROR, can_probe=True)
 
 
 @pytest.mark.parametrize(
-    ("evidence", "state", "is_suspect"),
+    ("reports", "state", "is_suspect"),
     [
         pytest.param([seen(Result.UNREACHABLE)], State.DOWN, False, id="no connection"),
         pytest.param([seen(Result.SHED)], State.BUSY, False, id="queue full"),
@@ -44,9 +44,9 @@ PROBED_ERROR = seen(Result.ERROR, can_probe=True)
         pytest.param([seen(Result.ABANDONED)] * 50, State.SERVING, False, id="hang-ups, without probes"),
     ],
 )  # fmt: skip
-def test_what_the_evidence_amounts_to(report, state, is_suspect):
+def test_what_the_evidence_amounts_to(reports, state, is_suspect):
     server = ServerHealth("own", "llama")
-    for each in report:
+    for each in reports:
         server.observe(each, 1.0)
     assert (server.state, server.suspicion is not None) == (state, is_suspect)
 
