@@ -36,6 +36,7 @@ class MixedHops(TwoHops):
         return SimpleNamespace(port=lambda: port)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])
 @pytest.mark.parametrize(
     ("old", "spread", "at_once"), [("edge", "round_robin", 3), ("site-0", "least_request", 1)]

@@ -36,6 +36,7 @@ def announced():
     return announce(models=[{"name": name} for name in MODELS])
 
 
+@pytest.mark.slow
 def test_the_provider_gateway_has_a_route_for_each(announced):
     assert len(announced[0].encode()) < 2**20
     assert sorted(route.model for route in parse_topology(announced[0].encode()).routes) == MODELS
@@ -101,6 +102,7 @@ print(parse(overlay).digest, len(parse(overlay).candidates), sum(len(c.models) f
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])
 def test_a_release_hears_them_all_and_accepts_the_overlay(announced, version, tmp_path):
     stored = announced[2].stored[0]
@@ -111,6 +113,7 @@ def test_a_release_hears_them_all_and_accepts_the_overlay(announced, version, tm
     assert found.split() == [stored.overlay.digest, "1024", "5000"]
 
 
+@pytest.mark.slow
 def test_release_020_accepts_the_packed_topology(announced, tmp_path):
     script = "import sys, grid.contract.topology as t; print(len(t.parse_topology(sys.stdin.buffer.read()).routes))"
     source = release.unpack(tmp_path, "0.2.0")

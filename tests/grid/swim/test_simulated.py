@@ -52,7 +52,7 @@ def has_lost(network: SimNetwork, site: str) -> bool:
     return all(site not in other.living() for other in network.up)
 
 
-@pytest.mark.parametrize("count", [2, 3, 8, 48])
+@pytest.mark.parametrize("count", [2, 3, 8, pytest.param(48, marks=pytest.mark.slow)])
 def test_every_living_node_is_alive_to_every_other(count: int) -> None:
     network = grown(count)
     network.run(60)
@@ -61,7 +61,7 @@ def test_every_living_node_is_alive_to_every_other(count: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("count", [2, 3, 8, 48])
+@pytest.mark.parametrize("count", [2, 3, 8, pytest.param(48, marks=pytest.mark.slow)])
 def test_a_death_is_found_by_all_within_the_published_bound(count: int) -> None:
     network = grown(count)
     victim = network.up[count // 2]
