@@ -94,8 +94,8 @@ PARALLEL := -n $(JOBS) --dist loadscope
 REAL     := docker or kind or apiserver or llama
 # In a network namespace with no way out; a missing tool is a failure, not a skip.
 ISOLATED := PRAXIS_TEST_SKIPS=fail tests/real/isolated $(PYTEST)
-# These mostly wait for one small cluster to boot, so two run at a time. Labs get the whole machine.
-DRIVER   := tests/forge/host/clusters/kind/test_driver.py tests/forge/host/clusters/test_leftovers_in_kind.py
+# Other KIND tests mostly wait for small clusters, so two run at a time. This lab needs the whole machine.
+GRID_LAB := tests/e2e/test_grid_edge_kind.py
 # The seeds of these share nothing, so they run in parallel.
 MODELS   := tests/real/convergence tests/forge/data_safety
 
@@ -113,8 +113,8 @@ real-tools: $(TOOLS) ## install Docker, kind, Kubernetes, helm and llama.cpp for
 
 test-real: real-tools ## run the tests on real Docker, kube-apiserver, helm, llama.cpp and KIND (as root)
 	$(ISOLATED) $(PARALLEL) --modules-marked=docker,apiserver,llama -m '(docker or apiserver or llama) and not (kind or long)'
-	$(ISOLATED) -n 2 -m 'kind and not long' $(DRIVER)
-	$(ISOLATED) --modules-marked=kind -m 'kind and not long' $(addprefix --ignore=,$(DRIVER))
+	$(ISOLATED) -n 2 --dist loadfile --modules-marked=kind -m 'kind and not long' --ignore=$(GRID_LAB)
+	$(ISOLATED) -m 'not long' $(GRID_LAB)
 
 test-readme: real-tools ## follow the README as another user, on the newest and the oldest versions that we declare (as root)
 	$(UV_ENV) $(PYTEST) -n 2 tests/real/walk_readme.py
@@ -123,6 +123,7 @@ test-long: $(TOOLS) ## run test, test-slow and the exhaustive tests
 	$(PYTEST) $(PARALLEL) --hypothesis-profile random -m 'not ($(REAL))'
 
 test-real-long: real-tools ## run the real-component tests that CI has no time for (as root)
+	$(BIN)/python -m tests.kind.fetch long
 	$(BIN)/python -m tests.real.vm
 	$(BIN)/python -m tests.real.stock_kernel
 	$(ISOLATED) --modules-marked=docker,kind,apiserver,llama -m 'long and ($(REAL))' $(addprefix --ignore=,$(MODELS))

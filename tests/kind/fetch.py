@@ -1,4 +1,6 @@
-"""Download the programs that tests need into the user's cache: `python -m tests.kind.fetch`.
+"""Download the programs that tests need into the user's cache: `python -m tests.kind.fetch [basic|long]`.
+
+`basic` stops at those of `make test-slow`, and `long` adds those of `make test-real-long`.
 
 Nothing installed on the machine changes. apt runs with private state on the machine's mirror and checks
 signatures as usual. Single binaries are moved into place by rename, so concurrent runs are safe.
@@ -354,12 +356,13 @@ def main() -> int:
         sys.stdout.write(f"nats: {nats_server()}\n")
         sys.stdout.write(f"podman: {unsupported() or podman()}\n")
         sys.stdout.write(f"compose: {unsupported() or compose()}\n")
-        sys.stdout.write(f"patroni: {unsupported() or patroni()}\n")
         sys.stdout.write(f"actionlint: {unsupported() or actionlint()}\n")
         sys.stdout.write(f"llama.cpp: {unsupported() or llama_server()}\n")
-        sys.stdout.write(f"ollama: {unsupported() or ollama()}\n")
         sys.stdout.write(f"MCP SDK: {unsupported() or mcp_sdk()}\n")
         sys.stdout.write(f"model: {unsupported() or model()}\n")
+        if sys.argv[1:] == ["long"]:
+            sys.stdout.write(f"patroni: {unsupported() or patroni()}\n")
+            sys.stdout.write(f"ollama: {unsupported() or ollama()}\n")
     except CannotFetch as reason:
         sys.stderr.write(f"{reason}\n")
         return 1
