@@ -87,6 +87,7 @@ class SupervisedProcess:
         self._quick_exits = 0
         self._port_error = ""
         self._stopping = False
+        self.was_stopped_while_running = False
         self._ended = asyncio.Event()
         self._ended.set()
         self._running_since = 0.0
@@ -101,6 +102,7 @@ class SupervisedProcess:
             return
         self._cancel_timer()
         self._stopping = False
+        self.was_stopped_while_running = False
         self._quick_exits = 0
         self._port_error = ""
         mounts.materialise(self.spec.root, self.spec.mounts)
@@ -126,6 +128,7 @@ class SupervisedProcess:
                 self._set(phase=ProcessPhase.STOPPED, detail="")
             return
         child = self._child
+        self.was_stopped_while_running = True
         if grace_s > 0:
             child.signal(signal.SIGTERM)
         self._timer = self._loop.call_later(grace_s, child.kill_group)

@@ -118,6 +118,9 @@ class Supervisor:
                 and process.status.phase is not ProcessPhase.RUNNING
                 and process.spec.publish == spec.publish
             ):
+                if process.was_stopped_while_running and "PATH" in process.spec.env:
+                    # The same program must come back, even if this caller has not activated its virtualenv.
+                    spec = replace(spec, env={**spec.env, "PATH": process.spec.env["PATH"]})
                 process.spec = spec
             self._start(process)
             return process.status

@@ -106,6 +106,21 @@ async def test_start_takes_new_settings_only_when_the_process_is_not_running(
     assert texts(supervisor)[-1] == "other"
 
 
+@pytest.mark.parametrize(("ending", "expected"), [("exec /bin/sleep 600", "/first"), ("exit 1", "/second")])
+async def test_a_stopped_process_keeps_its_path_and_a_crashed_one_takes_the_callers(
+    supervisor, tmp_path, ending, expected
+):
+    argv = ("/bin/sh", "-c", f"echo $PATH; {ending}")
+    supervisor.create(spec(tmp_path, argv, env={"PATH": "/first"}))
+    await soon(lambda: texts(supervisor) == ["/first"])
+    if ending == "exit 1":
+        await reaches(supervisor, ProcessPhase.FAILED)
+    await supervisor.stop("web", 0.0)
+    supervisor.start("web", spec(tmp_path, argv, env={"PATH": "/second"}))
+    await soon(lambda: len(texts(supervisor)) == 2)
+    assert texts(supervisor) == ["/first", expected]
+
+
 async def test_watchers_see_each_change_until_they_unsubscribe(
     supervisor: Supervisor, tmp_path: Path
 ) -> None:
