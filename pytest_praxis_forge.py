@@ -94,6 +94,8 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
     try:
         yield
     except (Exception, pytest.fail.Exception) as failure:
+        if _RUN in item.config.stash:
+            item.config.stash[_RUN].reword_hint(failure)
         with suppress(Exception):  # the test's own failure matters more
             if crashes := _crashes(item):
                 failure.add_note(crashes)

@@ -19,7 +19,9 @@ TEMPLATES = sorted(path.parent.name for path in ROOT.glob("environments/*/forge.
 def test_a_template_is_complete_and_overwrites_nothing(name, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     assert run(["config", "init", "--template", name]) == 0
-    assert "--config" not in capsys.readouterr().out
+    said = capsys.readouterr().out
+    assert "--config" not in said
+    assert all(path.name in said for path in tmp_path.iterdir())
     for mentioned in re.findall(r"\S*README.md", (tmp_path / "forge.yaml").read_text()):
         assert (tmp_path / mentioned).is_file()
     if not (tmp_path / "compose.yaml").exists():  # that needs Compose; tests/forge/sweep runs it

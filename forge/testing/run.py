@@ -26,6 +26,11 @@ _LAB = pytest.StashKey[Lab]()
 _TIMELINE, _LOGS = "forge_timeline", "forge_logs"
 
 
+def with_pytest_flags(message: str) -> str:
+    """Forge's hints name the flags of its own command."""
+    return re.sub(r"--runtime (?=docker|podman|embedded)", "--forge-runtime ", message)
+
+
 class Run:
     """Turns pytest's options and nodes into turns on shared labs."""
 
@@ -46,7 +51,7 @@ class Run:
             stack.enter_context(self._warnings.reported_for(node))
             problem = self._begin(node, stack)
             if problem:
-                pytest.fail(problem, pytrace=False)
+                pytest.fail(with_pytest_flags(problem), pytrace=False)
             yield node.stash[_LAB]
 
     def _begin(self, node: pytest.Item | pytest.Collector, stack: ExitStack) -> str:
@@ -81,6 +86,10 @@ class Run:
         if dead:
             self._say(f"starting {', '.join(dead)} again after a crash")
             lab.start(*dead)
+
+    def reword_hint(self, failure: BaseException) -> None:
+        if isinstance(failure, ForgeError):
+            failure.__notes__ = [with_pytest_flags(note) for note in getattr(failure, "__notes__", ())]
 
     def crashes(self, item: pytest.Item) -> str:
         """Describe the services that crashed during a test. In a module's turn, also start them again."""

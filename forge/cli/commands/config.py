@@ -91,6 +91,9 @@ def init(
         summary = f"wrote {lab.config}"
         if template is not None:
             files = template_files(template, lab.config)
+            others = {path.relative_to(lab.config.parent).parts[0] for path in files if path != lab.config}
+            if others:
+                summary += f", with {', '.join(sorted(others))}"
         elif compose_file is not None:
             files = {lab.config: compose_starter(name, compose_file).encode()}
             summary += f", which includes {compose_file}"

@@ -261,3 +261,9 @@ def test_a_warning_of_a_test_that_passes_reaches_the_summary_from_a_worker(forge
     (forge.folder / "test_failover.py").write_text(UNDISTURBED)
     output, _ = run_pytest(forge, "-n1")
     assert "LabWarning: no fault disturbed any call" in output.partition("warnings summary")[2]
+
+
+def test_a_hint_names_the_flag_that_pytest_takes(forge, lab):
+    edit(lab, "  services:\n", "  services:\n    - {name: unmapped, image: unmapped:1}\n")
+    output, _ = run_pytest(forge, code=1)
+    assert "use --forge-runtime docker" in output
