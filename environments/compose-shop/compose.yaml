@@ -13,7 +13,7 @@ services:
       replicas: 2
     environment:
       DATABASE_URL: postgresql://postgres@db/postgres
-      REDIS_URL: redis://cache
+      REDIS_HOST: cache
     depends_on:
       db:
         condition: service_healthy

@@ -1,6 +1,7 @@
 """A shop's front page. It needs PostgreSQL, and does without its visitor count when Redis is away."""
 
 import os
+import socket
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import psycopg
@@ -10,8 +11,10 @@ from redis.retry import Retry
 
 # The bug: nothing opens this connection again after PostgreSQL has closed it.
 database = psycopg.connect(os.environ["DATABASE_URL"], autocommit=True)
-cache = redis.Redis.from_url(
-    os.environ["REDIS_URL"], socket_timeout=0.1, socket_connect_timeout=0.1, retry=Retry(NoBackoff(), 0)
+# Resolved once: the lookup of a stopped container can take seconds, and no timeout below covers it.
+cache_address = socket.gethostbyname(os.environ["REDIS_HOST"])
+cache = redis.Redis(
+    cache_address, socket_timeout=0.1, socket_connect_timeout=0.1, retry=Retry(NoBackoff(), 0)
 )
 
 
