@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlencode
 
-from kubernetes.client import ApiClient, ApiException
+from kubernetes.client import ApiClient
 from urllib3.exceptions import HTTPError
 
 _TIMEOUT_S = 10.0
@@ -71,13 +71,19 @@ class ClusterClient:
         headers = {
             "Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json"
         }
-        request = self._client.param_serialize(
-            method, path, header_params=headers, body=body, auth_settings=["BearerToken"]
-        )
+        settings = self._client.configuration
+        for auth in settings.auth_settings().values():
+            headers[auth["key"]] = auth["value"]
         try:
-            response = self._client.call_api(*request, _request_timeout=_TIMEOUT_S)
-            data: bytes = response.read()
-        except (ApiException, HTTPError) as error:
+            response = self._client.rest_client.pool_manager.request(
+                method,
+                settings.host + path,
+                headers=self._client.default_headers | headers,
+                json=body,
+                timeout=_TIMEOUT_S,
+            )
+            data: bytes = response.data
+        except HTTPError as error:
             raise KubeRequestFailed(f"{method} {path}: {error}") from error
         if response.status == 404 and missing_ok:
             return b""

@@ -11,6 +11,7 @@ import os
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any
+from urllib.parse import urlencode
 
 import aiohttp
 import msgspec
@@ -171,30 +172,37 @@ class KubeClient:
         limits: aiohttp.ClientTimeout,
     ) -> aiohttp.ClientResponse:
         """Send a request and return the response with its body unread. Raises KubeError on failure."""
-        headers = {"Accept": _JSON, "Content-Type": content_type}
-        request = await self._api.param_serialize(
-            method,
-            path,
-            query_params=list(query.items()),
-            header_params=headers,
-            body=body,
-            auth_settings=["BearerToken"],
-        )
+        settings = self._api.configuration
+        headers = {**self._api.default_headers, "Accept": _JSON, "Content-Type": content_type}
+        for auth in (await settings.auth_settings()).values():
+            if auth["value"]:
+                headers[auth["key"]] = auth["value"]
+        url = settings.host + path + (f"?{urlencode(query)}" if query else "")
+        plain_body = self._api.sanitize_for_serialization(body)
         try:
-            reply = await self._api.rest_client.request(
-                *request[:3], body=request[3], _request_timeout=limits
+            response = await _send(
+                self._api, method, url, headers=headers, body=plain_body, _request_timeout=limits
             )
         except client.ApiException as error:
             raise KubeError(int(error.status or 0), str(error.reason)) from None
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             raise KubeError(0, type(error).__name__) from None
-        response: aiohttp.ClientResponse = reply.response
         if response.status >= 400:
             failure = await _api_error(response)
             if failure.status == 401:
                 await self._reload_credentials()
             raise failure
         return response
+
+
+async def _send(api: Any, method: str, url: str, **options: Any) -> aiohttp.ClientResponse:
+    """Return the response unread. Version 36 of the library must be asked for that, and 37 wraps it."""
+    response: aiohttp.ClientResponse
+    if client.__version__.startswith("36."):
+        response = await api.rest_client.request(method, url, _preload_content=False, **options)
+    else:
+        response = (await api.rest_client.request(method, url, **options)).response
+    return response
 
 
 async def connect(context: str = "", kubeconfig: str = "") -> KubeClient:

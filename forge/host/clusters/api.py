@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from kubernetes.client import ApiException
 from urllib3.exceptions import HTTPError, NewConnectionError
 from urllib3.exceptions import TimeoutError as RequestTimeout
 
@@ -44,13 +43,14 @@ class ClusterApi:
         return self._request("PUT", path, body, CONNECT_TIMEOUT_S)
 
     def _request(self, method: str, path: str, body: Any, timeout_s: float) -> tuple[int, Any]:
-        server, headers = self._context.server, {"Content-Type": "application/json"}
+        server = self._context.server
         try:
             with ContextApiClient(self._context) as client:
-                request = client.param_serialize(method, path, header_params=headers, body=body)
-                response = client.call_api(*request, _request_timeout=(timeout_s, timeout_s))
-                data = response.read()
-        except (ApiException, HTTPError, OSError, InvalidKubeconfig) as error:
+                url = client.configuration.host + path
+                response = client.rest_client.pool_manager.request(
+                    method, url, headers=client.default_headers, json=body, timeout=timeout_s
+                )
+        except (HTTPError, OSError, InvalidKubeconfig) as error:
             if "CERTIFICATE_VERIFY_FAILED" in str(error):
                 raise WrongCluster(f"{server} has a certificate from another CA") from error
             timed_out = isinstance(error, RequestTimeout) and not isinstance(error, NewConnectionError)
@@ -58,6 +58,6 @@ class ClusterApi:
         if response.status == 401:
             raise WrongCluster(f"{server} rejects Forge's client certificate")
         try:
-            return response.status, json.loads(data)
+            return response.status, json.loads(response.data)
         except ValueError:
             return response.status, None

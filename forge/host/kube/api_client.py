@@ -17,15 +17,14 @@ from urllib.request import getproxies_environment
 
 import urllib3
 from kubernetes.client import ApiClient, ApiException, Configuration
-from kubernetes.client.rest import RESTResponse, should_bypass_proxies
 from kubernetes.config.config_exception import ConfigException
 from kubernetes.config.kube_config import KubeConfigLoader
 
 from forge.host.kube.kubeconfig import InvalidKubeconfig, KubeContext
+from forge.host.kube.transport import CONNECT_TIMEOUT_S, KubectlTransport, proxy_for
 
-CONNECT_TIMEOUT_S = 5.0
-_READ_TIMEOUT_S = 30.0
-_NOT_PRINTABLE_IN_YAML = re.compile(r"[\x7f-\x9f\u2028\u2029\ud800-\udfff\ufeff\ufffe\uffff]")
+__all__ = ["CONNECT_TIMEOUT_S", "ContextApiClient", "connection_failure"]
+
 _LOADER_LOCK = threading.Lock()
 """The loader shares its temporary key files between all clients of a process."""
 
@@ -37,44 +36,32 @@ class ContextApiClient(ApiClient):
         """Raises InvalidKubeconfig."""
         try:
             configuration, tls = _load(context)
-            _configure_proxy(configuration)
             super().__init__(configuration)
+            _configure_proxy(configuration, context.cluster.get("proxy-url"))
             self._impersonation = tuple(_impersonation_headers(context.user))
+            self.rest_client.pool_manager = KubectlTransport(configuration, tls, self._impersonation)
         except ssl.SSLError:
             raise InvalidKubeconfig("a certificate or key is not valid PEM, or they do not match") from None
         except (ConfigException, OSError, ValueError, TypeError, AttributeError) as error:
             raise InvalidKubeconfig(str(error)) from None
         self.user_agent = "praxis-forge"
-        self.rest_client.pool_manager.connection_pool_kw["ssl_context"] = self._tls = tls
+        self._tls = tls
+
+    def close(self) -> None:
+        super().close()
+        self.rest_client.pool_manager.clear()  # version 36 leaves its connections open
 
     def websocket_options(self) -> tuple[str, dict[str, Any]]:
         """Return the server's URL, and the arguments with which aiohttp connects as this client does."""
         settings = self.configuration
         tokens = [(auth["key"], auth["value"]) for auth in settings.auth_settings().values() if auth["value"]]
-        is_exempt = settings.no_proxy and should_bypass_proxies(settings.host, settings.no_proxy)
         return settings.host.rstrip("/"), {
             "headers": [("User-Agent", self.user_agent), *tokens, *self._impersonation],
             "ssl": self._tls,
             "server_hostname": settings.tls_server_name or None,
-            "proxy": None if is_exempt else settings.proxy or None,
+            "proxy": proxy_for(settings),
             "proxy_headers": settings.proxy_headers,
         }
-
-    def call_api(
-        self,
-        method: str,
-        url: str,
-        header_params: Any = None,
-        body: Any = None,
-        post_params: Any = None,
-        _request_timeout: Any = None,
-    ) -> RESTResponse:
-        headers = urllib3.HTTPHeaderDict(header_params)
-        headers.extend(self._impersonation)
-        if headers.get("Content-Type") == "application/apply-patch+yaml":
-            body = _yaml_compatible_json(body)
-        timeout = _request_timeout or (CONNECT_TIMEOUT_S, _READ_TIMEOUT_S)
-        return super().call_api(method, url, headers, body, post_params, timeout)
 
 
 def connection_failure(error: BaseException) -> str:
@@ -87,12 +74,6 @@ def connection_failure(error: BaseException) -> str:
     return prefix + (str(getattr(error, "strerror", None) or error) or type(error).__name__)
 
 
-def _yaml_compatible_json(body: Any) -> bytes:
-    """Encode an apply patch. The server parses it as YAML, which rejects JSON's surrogate pairs."""
-    text = json.dumps(body, ensure_ascii=False)
-    return _NOT_PRINTABLE_IN_YAML.sub(lambda match: f"\\u{ord(match[0]):04x}", text).encode()
-
-
 def _load(context: KubeContext) -> tuple[Configuration, ssl.SSLContext]:
     if "://" not in context.server:  # kubectl uses plain HTTP then, and sends no credentials
         context = replace(context.with_server(f"http://{context.server}"), user={})
@@ -100,13 +81,14 @@ def _load(context: KubeContext) -> tuple[Configuration, ssl.SSLContext]:
         raise ValueError(f"the server is not an HTTP or HTTPS URL: {context.server}")
     user = {**context.user, "token": _token(context.user), "tokenFile": "", "auth-provider": "", "exec": ""}
     context = replace(context, cluster=_without_empty(context.cluster), user=_without_empty(user))
-    configuration = Configuration(proxy="", retries=False, connection_pool_maxsize=16)
+    configuration = Configuration()
     # The loader would keep keys in temporary files until exit, and a killed Forge would leave them behind.
     with _LOADER_LOCK, tempfile.TemporaryDirectory(prefix="praxis-") as directory:
         KubeConfigLoader(json.loads(context.text()), temp_file_path=directory).load_and_set(configuration)
         tls = _tls_context(configuration)
     configuration.ssl_ca_cert = configuration.cert_file = configuration.key_file = None
     configuration.refresh_api_key_hook = None
+    configuration.proxy = ""  # the library would fail on some that kubectl accepts
     return configuration, tls
 
 
@@ -141,9 +123,9 @@ def _tls_context(configuration: Configuration) -> ssl.SSLContext:
     return tls
 
 
-def _configure_proxy(configuration: Configuration) -> None:
+def _configure_proxy(configuration: Configuration, proxy: str | None) -> None:
     """Use `proxy-url` always, and HTTPS_PROXY unless NO_PROXY matches or the server is on this host."""
-    server, proxy = urlsplit(configuration.host), configuration.proxy
+    server = urlsplit(configuration.host)
     if proxy:
         configuration.no_proxy = ""
     elif not _is_local(server.hostname or ""):

@@ -29,7 +29,9 @@ _DISCOVERY_INTERVAL_S = 1.0
 _MAX_STREAM_S = 240
 
 # Watch builds a default client that it never connects, and would fail on an HTTP_PROXY without a scheme.
-Configuration.set_default(Configuration(proxy=""))
+_WITHOUT_PROXY = Configuration()
+_WITHOUT_PROXY.proxy = ""
+Configuration.set_default(_WITHOUT_PROXY)
 
 
 class ObjectWatch:
