@@ -21,7 +21,7 @@ unexport PYTHONDONTWRITEBYTECODE
 unexport PYTHONUNBUFFERED
 
 .DEFAULT_GOAL := help
-.PHONY: no-python help lab lab-down image lock compiled test-tools real-tools test test-slow test-real test-readme test-compiled test-long test-real-long lint docs site format bench bench-edge oracle clean
+.PHONY: no-python help lab lab-down image lock compiled test-tools real-tools test test-slow test-real test-readme test-floors test-compiled test-long test-real-long lint docs site format bench bench-edge oracle clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
@@ -118,6 +118,14 @@ test-real: real-tools ## run the tests on real Docker, kube-apiserver, helm, lla
 
 test-readme: real-tools ## follow the README as another user, on the newest and the oldest versions that we declare (as root)
 	$(UV_ENV) $(PYTEST) -n 2 tests/real/walk_readme.py
+
+FLOORS := $(VENV)/floors
+
+test-floors: $(TOOLS) ## run test with the lowest declared version of each dependency, on Python 3.11 or 3.12
+	$(MAKE) VENV=$(FLOORS) PYTHON=$(BIN)/python $(FLOORS)/.tools
+	$(UV_ENV) $(BIN)/uv pip compile --quiet --python $(FLOORS) --resolution lowest-direct pyproject.toml >$(FLOORS)/lowest.txt
+	$(UV_ENV) $(BIN)/uv pip install --quiet --python $(FLOORS) -r $(FLOORS)/lowest.txt
+	$(MAKE) VENV=$(FLOORS) test
 
 test-long: $(TOOLS) ## run test, test-slow and the exhaustive tests
 	$(PYTEST) $(PARALLEL) --hypothesis-profile random -m 'not ($(REAL))'

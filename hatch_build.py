@@ -34,8 +34,8 @@ _GROUP = "praxis_edge"
 _BUILD_REQUIREMENTS = (
     "mypy~=2.5.0",
     "setuptools>=69",
-    "httptools>=0.6.4",
-    "msgspec>=0.19",
+    "httptools>=0.8",
+    "msgspec>=0.21",
     "prometheus-client>=0.21",
     "pydantic>=2.9",
 )

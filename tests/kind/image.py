@@ -43,9 +43,9 @@ _ENTRYPOINTS = {
 
 
 def unsupported() -> str | None:
-    """Why this machine cannot run the node, if it cannot."""
+    """Why the suites do not use this node here, if so. On cgroup v2, only one small lab has tried it."""
     if Path("/sys/fs/cgroup/cgroup.controllers").exists():
-        return "this machine has cgroup v2, and the KIND test node needs v1"
+        return "this machine has cgroup v2, where the suites use the official KIND node"
     return fetch.unsupported()
 
 

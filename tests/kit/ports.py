@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from functools import cache
 
+import psutil
+
 _BLOCKS = range(19_000, 30_000, 100)  # below NodePorts and the kernel's ephemeral range
 
 
@@ -43,3 +45,8 @@ def _hold(port: int) -> int:
         held.bind(("127.0.0.1", port))
         atexit.register(stack.pop_all().close)
         return held.getsockname()[1]
+
+
+def sockets_of(pid: int) -> list:
+    """A process's TCP and UDP sockets. psutil's own method for that has another name before version 6."""
+    return [found for found in psutil.net_connections() if found.pid == pid]

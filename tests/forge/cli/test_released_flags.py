@@ -7,7 +7,6 @@ import subprocess
 import sys
 
 import pytest
-import typer
 
 from forge.cli.main import app
 from tests.kit import release
@@ -66,7 +65,7 @@ def test_released_command_lines_parse_the_same(tmp_path) -> None:
             for variable, value in variables.items():
                 patch.setenv(variable, value)
             if released is None:
-                with pytest.raises(typer.TyperException):
+                with pytest.raises(check=lambda error: getattr(error, "exit_code", None) == 2):
                     command.make_context("", list(argv))
                 continue
             found = json.loads(json.dumps(command.make_context("", list(argv)).params, default=str))

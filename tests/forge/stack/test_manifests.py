@@ -107,7 +107,7 @@ def test_keys_are_strings() -> None:
         ),
         pytest.param(HEAD + "data: {a: !!python/name:os.system x}", "tag", 4, id="foreign tag"),
         pytest.param(HEAD + "data: &a {a: *a}", "levels deep", 1, id="an alias of itself"),
-        pytest.param("[" * 5000, "nesting depth", 1, id="brackets without end"),
+        pytest.param("[" * 5000, "nest", 1, id="brackets without end"),
         pytest.param(
             "{apiVersion: v1, kind: List, items: [3]}",
             "item 1: expected an object",

@@ -8,12 +8,12 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import aiohttp
-import psutil
 import pytest
 
 from forge.api import open_lab
 from forge.cli.main import run
 from forge.ui.server import serving
+from tests.kit.ports import sockets_of
 from tests.kit.praxis_forge import Forge, processes_with
 from tests.kit.processes import eventually
 
@@ -164,7 +164,7 @@ def test_the_command_listens_on_loopback_and_gives_the_browser_a_private_file(fo
         url = process.stdout.readline().strip()
         token = url.partition("#token=")[2]
         assert len(token) >= 43
-        listening = psutil.Process(process.pid).net_connections()
+        listening = sockets_of(process.pid)
         assert [tuple(one.laddr) for one in listening] == [("127.0.0.1", urlsplit(url).port)]
         eventually(noted.exists, bool)
         page = Path(noted.read_text().strip().removeprefix("file://"))

@@ -7,7 +7,6 @@ import socket
 import ssl
 from contextlib import ExitStack, closing, suppress
 
-import psutil
 import pytest
 from aiohttp import web
 
@@ -20,6 +19,7 @@ from forge.host.kube.session import ApiSession
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.resources import ServiceTarget
 from tests.kit.certs import Authority
+from tests.kit.ports import sockets_of
 
 
 async def service(request):
@@ -115,7 +115,7 @@ async def test_closing_leaves_no_connection_to_an_api_server_that_is_silent(acce
     with ExitStack() as clients:
         with ExitStack() as stack:  # closing it blocks this loop, and so the server
             await asyncio.to_thread(connect, stack)
-        assert [c for c in psutil.Process().net_connections() if c.raddr and c.raddr.port == port] == []
+        assert [c for c in sockets_of(os.getpid()) if c.raddr and c.raddr.port == port] == []
 
 
 async def test_a_connection_that_arrives_as_the_forward_closes_is_closed(access):
@@ -139,7 +139,7 @@ async def test_closing_ends_the_connection_of_a_client_that_does_not_read(access
                 client.settimeout(1)
                 while True:
                     client.sendall(bytes(65536))
-            return [c for c in psutil.Process().net_connections() if c.laddr == address]
+            return [c for c in sockets_of(os.getpid()) if c.laddr == address]
 
     assert await asyncio.to_thread(stall) == []
 
@@ -152,4 +152,4 @@ async def test_an_interrupted_upload_leaves_no_connection_to_a_pod_that_does_not
                 while True:
                     await stream.write(bytes(65536))
         await asyncio.sleep(0)
-        assert [c for c in psutil.Process().net_connections() if c.raddr == address] == []
+        assert [c for c in sockets_of(os.getpid()) if c.raddr == address] == []

@@ -226,7 +226,7 @@ def test_an_expired_watch_relists() -> None:
     gone = json.dumps({"type": "ERROR", "object": {"code": 410, "reason": "Expired"}}).encode() + b"\n"
 
     def script(method: str, path: str, body: Any) -> tuple[int, Any]:
-        if "watch=true" in path:
+        if "watch=true" in path.lower():
             return 200, gone
         return 200, {"metadata": {"name": "a", "resourceVersion": str(next(versions))}}
 
