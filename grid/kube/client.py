@@ -10,7 +10,7 @@ import math
 import os
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from typing import Any
+from typing import Any, cast
 from urllib.parse import urlencode
 
 import aiohttp
@@ -197,12 +197,11 @@ class KubeClient:
 
 async def _send(api: Any, method: str, url: str, **options: Any) -> aiohttp.ClientResponse:
     """Return the response unread. Version 36 of the library must be asked for that, and 37 wraps it."""
-    response: aiohttp.ClientResponse
     if client.__version__.startswith("36."):
         response = await api.rest_client.request(method, url, _preload_content=False, **options)
     else:
         response = (await api.rest_client.request(method, url, **options)).response
-    return response
+    return cast("aiohttp.ClientResponse", response)
 
 
 async def connect(context: str = "", kubeconfig: str = "") -> KubeClient:

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 from urllib.parse import quote, unquote, urlsplit
 from urllib.request import getproxies_environment
 
@@ -39,7 +39,8 @@ class ContextApiClient(ApiClient):
             super().__init__(configuration)
             _configure_proxy(configuration, context.cluster.get("proxy-url"))
             self._impersonation = tuple(_impersonation_headers(context.user))
-            self.rest_client.pool_manager = KubectlTransport(configuration, tls, self._impersonation)
+            transport = KubectlTransport(configuration, tls, self._impersonation)
+            self.rest_client.pool_manager = cast("urllib3.PoolManager", transport)
         except ssl.SSLError:
             raise InvalidKubeconfig("a certificate or key is not valid PEM, or they do not match") from None
         except (ConfigException, OSError, ValueError, TypeError, AttributeError) as error:
@@ -48,7 +49,7 @@ class ContextApiClient(ApiClient):
         self._tls = tls
 
     def close(self) -> None:
-        super().close()
+        super().close()  # type: ignore[no-untyped-call]
         self.rest_client.pool_manager.clear()  # version 36 leaves its connections open
 
     def websocket_options(self) -> tuple[str, dict[str, Any]]:
