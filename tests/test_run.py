@@ -32,6 +32,8 @@ def run(folder, tests, *arguments, **env):
     (folder / "test_toy.py").write_text(f"{HEAD}\n{tests}\n")
     (folder / "test_other.py").write_text("def test_other(): open('other', 'a').write('x')")
     inherited = {k: v for k, v in os.environ.items() if not k.startswith(("PRAXIS_TEST", "PYTEST"))}
+    # In the shared folder, each run would delete what earlier test runs have left.
+    inherited["PYTEST_DEBUG_TEMPROOT"] = str(folder)
     done = subprocess.run(
         [sys.executable, "-m", "tests.run", "-p", "tests.kit.skips", "-rfE", *arguments],
         cwd=folder,

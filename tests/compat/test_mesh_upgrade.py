@@ -8,9 +8,13 @@ from tests.grid.test_three_clusters import soon
 from tests.kit import release
 from tests.kit.grids import EAST, WEST, grid
 
+OLDEST, *BETWEEN, NEWEST = release.COMMITS
+
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", release.COMMITS)
+@pytest.mark.parametrize(
+    "version", [OLDEST, NEWEST, *(pytest.param(version, marks=pytest.mark.long) for version in BETWEEN)]
+)
 async def test_a_rolling_upgrade(tmp_path, version):
     old = {"PYTHONPATH": str(release.unpack(tmp_path / "release", version)), "PYTHONSAFEPATH": "1"}
     offered = []

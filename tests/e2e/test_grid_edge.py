@@ -26,7 +26,7 @@ from tests.kit.praxis_forge import processes_with
 
 pytestmark = pytest.mark.slow
 
-LONG = ("affinity", "api_fallback", "residency", "operator_restart", "slow_links", "trust")
+LONG = ("affinity", "api_fallback", "residency", "operator_restart", "site_join", "slow_links", "trust")
 
 
 @pytest.fixture(scope="module")

@@ -113,6 +113,9 @@ def test_two_copies_run_side_by_side_and_export_masked_logs(forge):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    "forge", ["embedded", pytest.param("docker", marks=[pytest.mark.docker, pytest.mark.long])], indirect=True
+)
 def test_watch_applies_saved_files_and_survives_a_mistake(forge):
     with watching(forge, "up") as up:
 

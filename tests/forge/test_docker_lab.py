@@ -130,7 +130,7 @@ def _address_of_a_bridge() -> str:
         pytest.param((2, 5), id="a sample"),
     ],
 )
-@pytest.mark.parametrize("command", ["up", "down"])
+@pytest.mark.parametrize("command", ["up", pytest.param("down", marks=pytest.mark.long)])
 def test_killed_after_an_entry_of_the_journal(
     lab: Forge, docker: DockerApi, command: str, points: range
 ) -> None:

@@ -89,7 +89,9 @@ def lab(request, tmp_path):
     assert [c.name for c in engine.containers() if lab.folder.name in str(c.labels)] == []
 
 
-@pytest.mark.parametrize("lab", ["docker", "installed_docker"], indirect=True)
+@pytest.mark.parametrize(
+    "lab", ["docker", pytest.param("installed_docker", marks=pytest.mark.long)], indirect=True
+)
 def test_an_edit_is_a_layer_and_restarts_only_whom_it_concerns(lab):
     built, (web, worker) = lab.layers(), lab.ids()
     (lab.folder / "app/src/web/old/page.py").unlink()
@@ -114,6 +116,7 @@ def test_an_edit_is_a_layer_and_restarts_only_whom_it_concerns(lab):
     assert (lab.python("web", "open('/settings').read()"), lab.layers()) == ("two", built)
 
 
+@pytest.mark.long
 def test_a_failed_restart_is_reported_and_the_next_edit_mends_it(lab):
     built = lab.layers()
     lab.put("src/word.py", "raise SystemExit('no word today')")

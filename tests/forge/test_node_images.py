@@ -41,6 +41,7 @@ def build_upon(docker, base, instruction, tag):
     docker.run("build", f"--tag={tag}", "-", stdin=recipe, env={"DOCKER_BUILDKIT": "0"})
 
 
+@pytest.mark.long
 def test_a_node_boots_with_the_cached_images_and_takes_a_newer_one(docker, kind, tmp_path, monkeypatch):
     reference, name = f"praxis.test/{new_name()}:1", new_name()
     base = "praxis.test/node:with-a-store"  # as the official image has one

@@ -80,6 +80,7 @@ def assert_lab_works(forge):
 
 
 @pytest.mark.docker
+@pytest.mark.long  # the grid-edge lab on KIND has the same restrictions
 def test_docker_desktop(docker, make_lab, tmp_path):
     python_image(docker, IMAGE)
     forge = make_lab("auto", docker.environ() | without_linux_calls(tmp_path), services=[WEB])

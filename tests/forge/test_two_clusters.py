@@ -185,7 +185,7 @@ def test_the_graph_names_the_edge_between_the_clusters(empty: tuple[Forge, int])
     [
         pytest.param("cluster/west", signal.SIGKILL, id="a cluster is made, SIGKILL"),
         pytest.param("step/east/echo/03-wait", signal.SIGINT, id="a step waits, SIGINT"),
-        pytest.param("service/door", signal.SIGTERM, id="a service starts, SIGTERM"),
+        pytest.param("service/door", signal.SIGTERM, id="a service starts, SIGTERM", marks=pytest.mark.long),
     ],
 )
 def test_up_resumes_after_a_signal(empty: tuple[Forge, int], told: str, number: signal.Signals) -> None:

@@ -101,7 +101,7 @@ def test_an_images_volume_survives_every_replacement_until_down(lab, docker):
 
 
 @on_docker
-@pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])
+@pytest.mark.parametrize("version", ["0.1.0", pytest.param("0.2.0", marks=pytest.mark.long)])
 def test_a_released_container_keeps_its_anonymous_volume(lab, version, tmp_path):
     lab.write("a")
     released_up(lab, version, tmp_path / "release")

@@ -352,6 +352,7 @@ async def test_a_lost_site_gets_no_traffic(three: Grid) -> None:
     await soon(lambda: three.control.phase(WEST), "Unreachable")
 
 
+@pytest.mark.long
 async def test_a_site_with_a_lost_operator_and_live_gateway_keeps_sessions_for_a_while(
     three: Grid,
 ) -> None:

@@ -113,7 +113,7 @@ def lab(docker, kind, tmp_path_factory):
         forge("down")
 
 
-@pytest.mark.parametrize("name", ["deployment", "statefulset"])
+@pytest.mark.parametrize("name", ["deployment", pytest.param("statefulset", marks=pytest.mark.long)])
 def test_kill_gives_no_warning_and_no_restart(lab, name):
     before = lab.trace(name)
     assert len(lab.pids(name)) == 2

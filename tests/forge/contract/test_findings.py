@@ -25,7 +25,7 @@ IMAGES = {
     "redis-sentinel": lambda docker: program_image(docker, "redis:7.2", "sh", "redis-server"),
 }
 MARKS = {"postgres-failover": "lost", "etcd-reads": "stale", "redis-sentinel": "lost"}
-CORE = [("postgres-failover", "embedded"), ("etcd-reads", "embedded")]
+CORE = [("postgres-failover", "embedded")]
 
 
 def etcd():

@@ -244,7 +244,7 @@ def test_data_goes_only_as_announced(lab, seed, rounds):
     check_down_keeps_what_opens_kept_data(session)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("lab", ["embedded"], indirect=True)
 def test_the_property_fails_without_the_policy(lab):
     lab.forge = UngatedForge(lab.folder, lab.forge.env, lab.forge.timeout_s)

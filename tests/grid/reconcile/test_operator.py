@@ -66,7 +66,12 @@ def fingerprint(der: bytes) -> dict[str, list[str]]:
     return {"canonicalFingerprints": [hashlib.sha256(der).hexdigest()]}
 
 
-@pytest.fixture(params=["embedded", pytest.param("real", marks=pytest.mark.apiserver)])
+@pytest.fixture(
+    params=[
+        pytest.param("embedded", marks=pytest.mark.long),
+        pytest.param("real", marks=pytest.mark.apiserver),
+    ]
+)
 def real(request):
     return request.getfixturevalue("grid_control_plane") if request.param == "real" else None
 

@@ -81,6 +81,7 @@ class TestKindClusters(ClustersContract):
             with route:
                 assert [probe.is_pending(address, port) for port in (6443, 6444)] == [False, True]
 
+    @pytest.mark.long  # the grid-edge lab checks that `down` leaves nothing
     def test_removing_leaves_nothing_and_may_be_done_twice(
         self, create, look, clusters, make, docker, monkeypatch
     ):
@@ -127,6 +128,7 @@ class TestKindClusters(ClustersContract):
         assert docker.get("/containers/json", {"all": True}) == []
         assert not (tmp_path / "state" / "clusters" / "east").exists()
 
+    @pytest.mark.long
     def test_a_failed_creation_is_reported_and_leaves_nothing(
         self,
         create: Any,
