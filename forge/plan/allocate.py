@@ -138,11 +138,14 @@ def _subnet(request: AllocationRequest, recorded: Allocation, taken: Mapping[str
     for candidate in _candidates(request):
         if not any(map(candidate.overlaps, avoided)) and _overlap(candidate, taken) is None:
             return candidate
+    hint = "take down environments you no longer need"
+    if not traits_of(request.runtime).uses_loopback:
+        hint += ", or set spec.network.subnet"
     raise OperationFailed(
         "FG0601",
         f"no free subnet for environment {request.environment!r}",
         why=f"every candidate overlaps one of {len(taken)} subnets in use",
-        hint="take down environments you no longer need, or set spec.network.subnet",
+        hint=hint,
         changed=False,
     )
 
@@ -183,7 +186,9 @@ def _blocks(request: AllocationRequest, subnet: IPv4Network, kept: Mapping[str, 
             block = next(free, None)
             if block is None:
                 raise _subnet_full(
-                    f"no address block left for cluster {name!r}", f"{subnet} holds 15 clusters"
+                    f"no address block left for cluster {name!r}",
+                    f"{subnet} holds 15 clusters",
+                    "use at most 15 clusters on the embedded runtime, or pass `--runtime docker`",
                 )
             blocks[name] = block
     return blocks
@@ -235,6 +240,7 @@ def _first_free(
     raise _subnet_full(
         f"no room for the load-balancer addresses of cluster {name!r}",
         f"{subnet} already holds {len(used)} pools and cannot fit {size} more addresses",
+        "set a larger spec.network.subnet, such as a /20, or a smaller network.loadBalancer.poolSize",
     )
 
 
@@ -256,14 +262,8 @@ def _is_in(pool: str, block: str) -> bool:
     return all(IPv4Address(a) in network for a in _range(pool))
 
 
-def _subnet_full(what: str, why: str) -> UsageError:
-    return UsageError(
-        "FG0602",
-        what,
-        why=why,
-        hint="set a larger spec.network.subnet, such as a /20, or a smaller network.loadBalancer.poolSize",
-        changed=False,
-    )
+def _subnet_full(what: str, why: str, hint: str) -> UsageError:
+    return UsageError("FG0602", what, why=why, hint=hint, changed=False)
 
 
 def _candidates(request: AllocationRequest) -> Iterator[IPv4Network]:
@@ -303,11 +303,12 @@ def _addresses(request: AllocationRequest, subnet: IPv4Network, kept: Mapping[st
         if name not in addresses:
             address = next(free, None)
             if address is None:
+                is_size_fixed = traits_of(request.runtime).uses_loopback
                 raise OperationFailed(
                     "FG0602",
                     f"no address left for service {name!r}",
                     why=f"{subnet} has no more room for services",
-                    hint="set a larger spec.network.subnet",
+                    hint="use fewer services" if is_size_fixed else "set a larger spec.network.subnet",
                     changed=False,
                 )
             addresses[name] = address

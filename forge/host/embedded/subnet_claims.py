@@ -141,6 +141,6 @@ def _subnet_conflict(claim: SubnetClaim, other: SubnetClaim) -> OperationFailed:
         "FG0509",
         f"cannot create network {claim.name!r}",
         why=f"its subnet {claim.subnet} overlaps {other.subnet} of {other.holder}",
-        hint="remove spec.network.subnet so that Forge picks a free subnet",
+        hint="take that environment down, or run `down` and `up` here to get a free subnet",
         changed=False,
     )

@@ -65,6 +65,21 @@ def test_allocation_failures_are_reported(
     assert why in raised.value.why
 
 
+@pytest.mark.parametrize(
+    ("needs", "taken", "advice"),
+    [
+        pytest.param({}, {"127.0.0.0/8": "other labs"}, "take down", id="no free range"),
+        pytest.param({"embedded": tuple("abcdefghijklmnop")}, {}, "at most 15 clusters", id="16 clusters"),
+        pytest.param({"services": tuple(map(str, range(4096)))}, {}, "fewer services", id="4,096 services"),
+    ],
+)  # fmt: skip
+def test_the_embedded_runtime_does_not_advise_the_subnet_that_it_ignores(needs, taken, advice):
+    with pytest.raises(ForgeError) as raised:
+        allocate(AllocationRequest("lab", "embedded", network=True, **needs), Allocation(), taken)
+    assert advice in raised.value.hint
+    assert "spec.network.subnet" not in raised.value.hint
+
+
 def test_our_own_fixed_subnet_is_not_a_conflict() -> None:
     mine = Allocation("10.0.0.0/24", {})
     assert (
