@@ -215,9 +215,12 @@ def test_a_delay_holds_packets_back_and_a_loss_drops_some(witnesses):
         witnesses.ask("a", "send", stream, "late")
         witnesses.expect(["late"], "b", "received", stream)
         assert time.monotonic() - sent_at >= 2
-    with lab.fault.loss("a", percent=30):
-        for answer in (witnesses.addresses["a"], "silent"):
-            witnesses.expect(answer, "a", "datagram", witnesses.addresses["b"], False)
+    command = ("datagram", witnesses.addresses["b"], False)
+    with lab.fault.loss("a", percent=30), ThreadPoolExecutor(8) as pool:
+        answers = list(pool.map(lambda _: witnesses.ask("a", *command), range(400)))
+    # Each direction loses 30%, so 51% of the round trips fail: 204, give or take five standard deviations.
+    assert 154 <= answers.count("silent") <= 254
+    assert set(answers) == {"silent", witnesses.addresses["a"]}
 
 
 @pytest.mark.long
