@@ -63,6 +63,12 @@ def pytest_collection():
         gc.enable()
 
 
+@pytest.fixture(scope="session", autouse=True)
+def _private_kubectl_cache(tmp_path_factory):
+    """kubectl would otherwise leave a folder for each test's API server in ~/.kube."""
+    os.environ["KUBECACHEDIR"] = str(tmp_path_factory.mktemp("kubectl-cache"))
+
+
 # No deadlines, because a busy machine must not fail a test. Examples are seeded, so that results depend only
 # on the change. `make test-long` draws random ones, and a failure prints how to reproduce it.
 settings.register_profile("random", deadline=None, print_blob=True, derandomize=False)
