@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -11,6 +12,7 @@ import httpx
 from forge.api import Lab
 from forge.errors import UsageError
 from forge.host import command
+from forge.plan.no_proxy import exemptions
 
 Probe = Callable[[], None]
 _MAX_REDIRECTS = 10
@@ -66,7 +68,9 @@ def _get(transport: httpx.HTTPTransport, url: httpx.URL, timeout_s: float) -> No
 
 
 def run_command(line: str, timeout_s: float) -> None:
-    with command.start(("/bin/sh", "-c", line)) as running:
+    """Run a shell command, whose requests to this machine bypass any HTTP proxy."""
+    env = {**os.environ, **exemptions(os.environ, hosts=())}
+    with command.start(("/bin/sh", "-c", line), env) as running:
         output = running.output(timeout_s=timeout_s)
     if output.code != 0:
         last_line = output.text.rpartition("\n")[2]

@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from forge.api import open_lab
-from forge.sweep.probes import RequestFailed, parse_url, url_probe
+from forge.sweep.probes import RequestFailed, parse_url, run_command, url_probe
 from tests.kit.forked_forge import ForkedForge
 from tests.kit.ports import dead_port, free_port
 from tests.kit.praxis_forge import processes_left
@@ -132,6 +132,16 @@ def test_a_redirect_is_no_success_by_itself(forge, path, error):
         with url_probe(open_lab(forge.folder), url, 60) as probe, expectation:
             probe()
         server.shutdown()
+
+
+@pytest.mark.needs("curl")
+def test_a_command_reaches_this_machine_without_the_proxy(monkeypatch):
+    monkeypatch.setenv("http_proxy", f"http://127.0.0.1:{dead_port()}")
+    monkeypatch.setenv("no_proxy", "example.test")
+    with HTTPServer(("127.0.0.1", 0), Redirects) as server:
+        threading.Thread(target=server.handle_request, daemon=True).start()
+        with pytest.raises(RequestFailed, match="418"):
+            run_command(f"curl -fsS http://127.0.0.1:{server.server_port}/418", 60)
 
 
 @pytest.mark.long
