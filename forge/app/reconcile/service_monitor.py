@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Mapping
 from concurrent.futures import Future
@@ -23,6 +24,7 @@ from forge.plan.health_gate import (
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import HealthCheck, ProbeType, ServiceResource
+from forge.plan.runtimes import traits_of
 from forge.plan.values import Condition, Desired, Key, Observed, Phase
 from forge.probes.result import ProbeResult
 from forge.spec.redaction.logs import LogRedactor
@@ -34,6 +36,11 @@ _FIRST_POLL_S = 0.02
 _MAX_POLL_S = 0.2
 """Polling starts fast, as most programs start in milliseconds, and always sees an exit within a second."""
 _REINSPECT_S = 0.8
+_PORT_IN_USE = re.compile("address (already )?in use|EADDRINUSE", re.IGNORECASE)
+_SHARED_PORTS = (
+    "embedded services share this machine's ports, so a listener on 0.0.0.0 clashes with every other "
+    "listener on its port, even a published one: make each service listen on $POD_IP, or use another port"
+)
 
 
 class ServiceGates:
@@ -98,13 +105,12 @@ class ServiceGates:
             poll = min(poll * 1.5, _MAX_POLL_S)
 
     def _unhealthy(self, key: Key, resource: ServiceResource, gate: GateResult) -> Unhealthy:
+        lines = last_log_lines(self._host, key, resource)
+        hint = f"read its full log with: praxis-forge service logs {key.name}"
+        if traits_of(self._journal.state.runtime).uses_loopback and any(map(_PORT_IN_USE.search, lines)):
+            hint = f"{_SHARED_PORTS}; {hint}"
         return Unhealthy(
-            "FG0402",
-            f"{key} did not come up",
-            why=gate.detail,
-            hint=f"read its full log with: praxis-forge service logs {key.name}",
-            changed=True,
-            detail=last_log_lines(self._host, key, resource),
+            "FG0402", f"{key} did not come up", why=gate.detail, hint=hint, changed=True, detail=lines
         )
 
 

@@ -8,7 +8,7 @@ import signal
 from collections.abc import Iterable
 
 from forge.embedded.process import members, procfs
-from forge.embedded.process.socket_inodes import Address, Tables, find_inodes
+from forge.embedded.process.socket_inodes import Address, Tables, find_inodes, wildcard_listeners
 from forge.embedded.process.spec import ProcessStatus, is_container
 
 
@@ -36,6 +36,18 @@ def count_running(status: ProcessStatus) -> int:
     if status.pid is None or status.ticks is None:
         return 0
     return sum(not procfs.is_stopped(pid) for pid in members.find(status.pid, status.ticks))
+
+
+def is_served_by_another(leader: int, address: Address) -> bool:
+    """Whether connections to a run's *address* certainly go to another program's listener on 0.0.0.0."""
+    inodes = wildcard_listeners(address)
+    if not inodes:
+        return False
+    ticks = procfs.start_ticks(leader)
+    pids = [] if ticks is None else members.find(leader, ticks)
+    if any(map(_hides_its_files, pids)):
+        return False
+    return not OwnedSockets(pids).has_any(inodes)
 
 
 class OwnedSockets:
@@ -69,6 +81,15 @@ def _signal(status: ProcessStatus, number: int) -> None:
     if status.pid is not None and procfs.start_ticks(status.pid) == status.ticks:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(status.pid, number)
+
+
+def _hides_its_files(pid: int) -> bool:
+    """The kernel hides those of a process that has changed its user or gained a capability."""
+    try:
+        os.readlink(f"/proc/{pid}/cwd")  # noqa: PTH115
+    except OSError as error:
+        return isinstance(error, PermissionError)
+    return False
 
 
 def _descriptors(pid: int) -> set[str]:

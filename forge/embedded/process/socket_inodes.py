@@ -1,4 +1,4 @@
-"""Find the inode of a client's socket from its addresses.
+"""Find the inode of a socket from its addresses.
 
 sock_diag(7) looks one socket up in microseconds, and needs no privilege. A kernel without it has only the
 tables in /proc/net, which take milliseconds to read even when they are empty.
@@ -11,6 +11,7 @@ import os
 import socket
 import struct
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 from forge.embedded.process import procfs
@@ -59,13 +60,37 @@ def localhost_listeners() -> dict[int, set[int]]:
     """Return, by port, the inodes of the TCP sockets that take connections to localhost."""
     hosts = (_hex((_ANY, 0))[:8], _hex(("127.0.0.1", 0))[:8], _hex(("0.0.0.1", 0))[:8])  # the last is ::1
     found: dict[int, set[int]] = {}
+    for host, port, inode in _tcp_listeners():
+        if host.endswith(hosts):
+            found.setdefault(port, set()).add(inode)
+    return found
+
+
+def wildcard_listeners(address: Address) -> set[int]:
+    """Return the inodes of the TCP sockets on 0.0.0.0 or :: that take the connections to *address*.
+
+    There are none if a socket listens on that very address, because the kernel prefers it.
+    """
+    own_host = _hex(address)[:8]
+    found = set()
+    for host, port, inode in _tcp_listeners():
+        if port != address[1]:
+            continue
+        if host.endswith(own_host):
+            return set()
+        if int(host, 16) == 0:
+            found.add(inode)
+    return found
+
+
+def _tcp_listeners() -> Iterator[tuple[str, int, int]]:
+    """Yield the host, in the hexadecimal form of /proc/net, the port and the inode of each."""
     for name in ("tcp", "tcp6"):
         for line in procfs.read(f"/proc/net/{name}").decode().splitlines()[1:]:
             row = line.split()
             host, _, port = row[_LOCAL].partition(":")
-            if int(row[_STATE], 16) == _TCP_LISTEN and host.endswith(hosts):
-                found.setdefault(int(port, 16), set()).add(int(row[_INODE]))
-    return found
+            if int(row[_STATE], 16) == _TCP_LISTEN:
+                yield host, int(port, 16), int(row[_INODE])
 
 
 @functools.cache

@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
+from forge.embedded.process import sessions
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.spec import ProcessStatus
 from forge.errors import ForgeError, OperationFailed
@@ -14,6 +15,8 @@ from forge.host.embedded import processes, subnet_claims
 from forge.host.system import host_network
 from forge.plan.interfaces.host import PortHolder
 from forge.plan.resources import ServiceResource
+from forge.plan.values import Observed
+from forge.probes.result import ProbeResult
 
 
 def unclaimed_subnets_in_use(
@@ -74,3 +77,15 @@ def with_port_holder(
         return error
     why = f"{holder.bind}:{holder.port} is held by {holder.holder}"
     return OperationFailed(error.code, error.what, why=why, hint=error.hint, changed=False)
+
+
+def reject_foreign_answer(result: ProbeResult, service: Observed, address: str, port: int) -> ProbeResult:
+    """Fail a health check that another program answered, which would hide that the service cannot listen.
+
+    A service on the host network may check any port of this machine, as it may on an engine.
+    """
+    if not result.ok or service.pid is None or address == processes.HOST_ADDRESS:
+        return result
+    if sessions.is_served_by_another(service.pid, (address, port)):
+        return ProbeResult(ok=False, detail=f"another program answered, which listens on 0.0.0.0:{port}")
+    return result

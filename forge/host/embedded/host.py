@@ -231,9 +231,11 @@ class EmbeddedHost:
         address = processes.address(wanted)
         match check.type:
             case ProbeType.TCP:
-                return probe.tcp(address, check.port, check.timeout_s)
+                result = probe.tcp(address, check.port, check.timeout_s)
+                return conflicts.reject_foreign_answer(result, observed, address, check.port)
             case ProbeType.HTTP:
-                return probe.http(address, check.port, check.path, check.timeout_s)
+                result = probe.http(address, check.port, check.path, check.timeout_s)
+                return conflicts.reject_foreign_answer(result, observed, address, check.port)
             case ProbeType.IMAGE:
                 return ProbeResult(ok=False, detail="the embedded runtime reads no images")
             case ProbeType.EXEC:
