@@ -47,6 +47,11 @@ MODULES = {
         *("forge/api/lab.py", "forge/api/faults.py", "forge/api/history.py", "forge/api/linearizability.py"),
         *("forge/api/traffic.py", "forge/api/observations.py", "forge/testing/plugin.py"),
     ),
+    "0.5.0": (
+        *ALWAYS,
+        *("forge/api/lab.py", "forge/api/faults.py", "forge/api/history/__init__.py", "forge/api/traffic.py"),
+        *("forge/api/observations.py", "forge/testing/plugin.py"),
+    ),
 }
 PROGRAMS = (
     *("forge", "forge.embedded", "forge.embedded.process", "grid.reconcile.main", "grid.sync.main"),

@@ -8,7 +8,13 @@ from pathlib import Path
 
 import pytest
 
-COMMITS = {"0.1.0": "1ec2a10", "0.2.0": "a47c2d8", "0.3.0": "1c9654ef", "0.4.0": "4e28afab"}
+COMMITS = {
+    "0.1.0": "1ec2a10",
+    "0.2.0": "a47c2d8",
+    "0.3.0": "1c9654ef",
+    "0.4.0": "4e28afab",
+    "0.5.0": "6e5584b4",
+}
 ROOT = Path(__file__).resolve().parents[2]
 
 
