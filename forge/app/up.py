@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from forge.app import lab as labs
 from forge.app.adapters import Adapters, AdaptersFactory
+from forge.app.faults.ending import restore_fault
 from forge.app.lab import Lab
 from forge.app.reconcile import suspension
 from forge.app.reconcile.apply_plan import apply_plan
@@ -17,6 +18,7 @@ from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.link_sync import unsupported_link
 from forge.app.reconcile.preflight import preflight
 from forge.app.reconcile.prepare import PreparedPlan, prepare
+from forge.app.user_folders import folder_in_use
 from forge.errors import ForgeError, Unhealthy
 from forge.plan.deletion_policy import UP, DeletionPolicy
 from forge.plan.interfaces import resource_kind
@@ -92,7 +94,7 @@ def plan(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS) 
     if state is not None and state.suspension is not None:
         note("the lab is suspended, so it looks stopped to this plan; `up` resumes it and plans again")
     prepared = _prepare(lab, state, note, request)
-    missing = _unsupported(prepared) or _missing_tool(prepared)
+    missing = _unsupported(prepared) or _missing_tool(prepared) or folder_in_use(prepared)
     if missing is not None:
         note(f"warning: {missing.what}: {missing.why}; `up` will refuse to start")
     _preflight(prepared, note)
@@ -166,7 +168,7 @@ def up(
         prepared = _prepare(lab, state, listener.note, request, pull=cancel)
         listener.plan(prepared.plan)
         deletions = DeletionPolicy(command).admit(prepared.plan)
-        if missing := _unsupported(prepared) or _missing_tool(prepared):
+        if missing := _unsupported(prepared) or _missing_tool(prepared) or folder_in_use(prepared):
             raise missing
         _preflight(prepared, listener.note)
         return apply_plan(
@@ -175,6 +177,7 @@ def up(
             listener.event,
             listener.note,
             cancel,
+            restore_fault=restore_fault,
             parallel=request.parallel,
             timeout_s=request.timeout_s,
             reload=request.reload,

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from forge.errors import Place
 from forge.spec.checks import check
-from forge.spec.compose.project import ComposeReader
+from forge.spec.compose.project import ComposeReader, ProjectIdentity
 from forge.spec.compose.sources import DEFAULT_FILES, is_compose_file
 from forge.spec.files import Files, FolderFiles, NoFiles
 from forge.spec.inputs import substitute_inputs
@@ -55,6 +55,11 @@ class Loaded:
         for document in self.source.documents.values():
             variables.update(document.variables)
         return variables
+
+    @property
+    def compose_projects(self) -> list[ProjectIdentity]:
+        """The included Compose projects."""
+        return [document.project for document in self.source.documents.values() if document.project]
 
     @property
     def private_inputs(self) -> dict[str, str]:

@@ -7,6 +7,7 @@ forge/spec/rules.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from operator import not_
 from typing import Annotated, Any, Literal, Self
 
 from pydantic import Field, WithJsonSchema, model_validator
@@ -19,6 +20,7 @@ from forge.spec.fields import (
     ImageName,
     Integer,
     Label,
+    MountSource,
     NonBlank,
     RelativePath,
     Sha256,
@@ -155,6 +157,11 @@ class EnvironmentSpec(SpecModel):
     services: tuple[Service, ...] = Field(default=(), description="Services outside the clusters.")
     forwards: tuple[Forward, ...] = Field(default=(), description="Local ports that lead to Services.")
     volumes: tuple[NamedVolume, ...] = Field(default=(), description="Named volumes for services.")
+    shared_folders: tuple[MountSource, ...] = Field(
+        default=(),
+        exclude_if=not_,
+        description="Sources of mounts that services may write while the included Compose project does too.",
+    )
     images: tuple[Image, ...] = Field(default=(), description="Image builds, loads and embedded commands.")
     registry: Registry | None = Field(default=None, description="A local registry and pull-through caches.")
     certificates: Certificates | None = Field(default=None, description="Certificates to issue.")

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from forge.errors import Place
+from forge.spec.compose.project import ProjectIdentity
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, Span, at, child, dotted
 from forge.spec.parser.text import lines_of
 from forge.spec.problems import Problem, Severity
@@ -25,6 +26,7 @@ class Document:
     root: MapNode
     warnings: tuple[Problem, ...] = ()
     variables: Mapping[str, str] = field(default_factory=dict)
+    project: ProjectIdentity | None = None
 
 
 def file_name(main: str, included: str) -> str:

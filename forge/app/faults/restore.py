@@ -11,12 +11,13 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 
+from forge.app.faults.ending import restore_fault
 from forge.app.lab import Lab, now
-from forge.app.reconcile.apply_plan import restore_fault
 from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.link_sync import LinkSync
 from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.app.up import RunListener, RunOptions, up
+from forge.app.user_folders import FOLDER_IN_USE
 from forge.errors import ForgeError, Interrupted, LockHeld, OperationFailed
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import KIND as FAULT
@@ -119,7 +120,7 @@ def _restore(
     except (LockHeld, Interrupted):
         raise
     except ForgeError as error:
-        if has_begun:
+        if has_begun or error.code == FOLDER_IN_USE:
             raise
         reason = error.what
     except _EditedError as edit:

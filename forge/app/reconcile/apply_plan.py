@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-import threading
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
+from typing import Protocol
 
 from forge import catalog
-from forge.app.faults import workloads as workload_faults
 from forge.app.lab import Lab, now
 from forge.app.reconcile.desired import (
     plan_context,
     runtime_facts,
 )
-from forge.app.reconcile.executor import Executor, ExecutorContext, retry_transient
+from forge.app.reconcile.executor import Executor, ExecutorContext
 from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.link_sync import LinkSync
 from forge.app.reconcile.masking import contains_secret, masked
@@ -26,7 +25,6 @@ from forge.errors import ForgeError
 from forge.plan.deletion_policy import DeletionPolicy
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import KIND as FAULT
-from forge.plan.faults import Fault
 from forge.plan.fingerprint import has_other_key
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.progress import Cancel, Progress
@@ -34,11 +32,15 @@ from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult
 from forge.plan.reports.run import ActionEvent, RunOutcome
 from forge.plan.values import Action, Condition, Desired, Key, Owner, Phase, Plan, RecordPhase, Verb
 from forge.scheduler import SchedulerCallbacks, apply
-from forge.stack.drift import observe_objects
 from forge.state.registry import RegistryEntry, register
 
-_freeing = threading.Lock()
-"""Without it, two faults that end together would each leave a shared volume to the other."""
+
+class RestoreFault(Protocol):
+    """Ends the fault with this key, whose target kept running or lies in a cluster."""
+
+    def __call__(
+        self, journal: Journal, links: LinkSync, key: Key, context: ApplyContext, *, faults_remain: bool
+    ) -> None: ...
 
 
 def apply_plan(  # noqa: PLR0913 - independent options
@@ -48,6 +50,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
     note: Callable[[str], None],
     cancel: Cancel,
     *,
+    restore_fault: RestoreFault,
     parallel: int,
     timeout_s: float,
     reload: bool = False,
@@ -209,40 +212,6 @@ def _is_no_op(prepared: PreparedPlan) -> bool:
         desired_state.runtime,
         desired_state.allocation,
     )
-
-
-def restore_fault(
-    journal: Journal, links: LinkSync, key: Key, context: ApplyContext, *, faults_remain: bool = False
-) -> None:
-    """End a fault of a workload, a disk or the network. A workload's change is recorded, and is no drift."""
-    for fault in (f for f in journal.state.faults if f.key == key):
-        if fault.traffic is not None:
-            links.end(fault)
-            continue
-        if fault.volumes:
-            _free_disks(journal, fault, context)
-            continue
-        restore = partial(workload_faults.restore, fault, context, faults_remain=faults_remain)
-        if retry_transient(restore, context) is not None:
-            records = journal.state.resources.values()
-            refs = {ref for record in records for ref in record.objects if ref.uid == fault.uid}
-            journal.refresh_objects(observe_objects(context.kube(fault.target.cluster), refs))
-        journal.remove_fault(fault)
-
-
-def _free_disks(journal: Journal, fault: Fault, context: ApplyContext) -> None:
-    """End a `disk-full`. A volume that services share stays full until the last of their faults ends."""
-    with _freeing:
-        records = journal.state.resources
-        keys = records.keys() & fault.volumes
-        for other in journal.state.faults:
-            if other.name != fault.name:
-                keys -= set(other.volumes)
-        observed = context.host.observe(context.owner, {key: records[key].name for key in keys})
-        for key in keys & observed.keys():
-            if observed[key].size:
-                context.host.disks.free(observed[key])
-        journal.remove_fault(fault)
 
 
 def _clear_restored_faults(journal: Journal, prepared: PreparedPlan, outcome: RunOutcome) -> None:

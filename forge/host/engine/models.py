@@ -37,7 +37,7 @@ class ContainerInfo:
     stopped_by_user: reported by Podman only. volumes: mount path -> volume name. image: the reference that it
     was created from. manifest: (platform, digest) of the manifest that it runs, in the containerd store only.
     mounts: the path of each volume and bind mount. health_check: its image's, as the engine reports it.
-    mount_sources: mount path -> path on the engine's machine.
+    mount_sources: mount path -> path on the engine's machine. writable_sources: those that it can write.
     """
 
     id: str
@@ -58,6 +58,7 @@ class ContainerInfo:
     mounts: tuple[str, ...] = ()
     health_check: Mapping[str, Any] = field(default_factory=dict, repr=False)
     mount_sources: Mapping[str, str] = field(default_factory=dict)
+    writable_sources: tuple[str, ...] = ()
     tmpfs: tuple[str, ...] = ()
     stop_timeout_s: float = _STOP_TIMEOUT_S
 
@@ -95,6 +96,9 @@ class ContainerInfo:
             mounts=tuple(m["Destination"] for m in raw.get("Mounts") or ()),
             health_check=raw["Config"].get("Healthcheck") or {},
             mount_sources={m["Destination"]: m.get("Source") or "" for m in raw.get("Mounts") or ()},
+            writable_sources=tuple(
+                m["Source"] for m in raw.get("Mounts") or () if m.get("RW") and m.get("Source")
+            ),
             tmpfs=tuple(raw["HostConfig"].get("Tmpfs") or ()),
             stop_timeout_s=_STOP_TIMEOUT_S if stop_timeout is None else stop_timeout,
             image=raw["Config"].get("Image") or "",

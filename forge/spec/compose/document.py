@@ -13,7 +13,7 @@ from forge.spec.compose.images import images
 from forge.spec.compose.keys import RENAMED, refuse_unknown_keys
 from forge.spec.compose.mounts import named_volume
 from forge.spec.compose.networks import lab_subnet
-from forge.spec.compose.project import Fields, Project
+from forge.spec.compose.project import Fields, Project, ProjectIdentity
 from forge.spec.compose.services import service_entries
 from forge.spec.compose.sources import outline
 from forge.spec.files import Files
@@ -71,9 +71,9 @@ def compose_document(project: Project, texts: Mapping[str, str], main: str, file
         problems.append(Problem(found.code, found.severity, found.message, place, help=found.help))
     if any(problem.is_error for problem in problems):
         raise ConfigErrors(main, problems)
-    return Document(
-        "".join(texts.values()), MapNode(top, {"spec": spec}, {"spec": top}), tuple(problems), variables
-    )
+    root = MapNode(top, {"spec": spec}, {"spec": top})
+    identity = ProjectIdentity(project.model.get("name", ""), project.folder)
+    return Document("".join(texts.values()), root, tuple(problems), variables, identity)
 
 
 def _is_hidden(name: str, value: str) -> bool:

@@ -24,6 +24,14 @@ class ComposeRequest:
     env_files: tuple[str, ...] = ()
 
 
+@dataclass(frozen=True, slots=True)
+class ProjectIdentity:
+    """What the labels of a project's own containers say: its name, and the directory of its first file."""
+
+    name: str
+    folder: str
+
+
 class ComposeFailed(Exception):
     """Compose is missing, or refused the files. The message has no variable's value."""
 

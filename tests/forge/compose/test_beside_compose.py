@@ -168,3 +168,43 @@ def test_a_service_may_crash_until_it_starts_and_take_its_time_to_stop(lab):
     lab("up")
     lab("down")
     assert (lab.folder / "out/clean").exists()
+
+
+ON_FOLDERS = f"""
+services:
+  db:
+    image: {BOX}
+    command: [sh, -c, "hostname >>/data/writers; exec serve"]
+    volumes: ["./data:/data", "./conf:/conf:ro"]
+  web:
+    image: {BOX}
+    volumes: ["./src:/src"]
+"""
+
+
+def test_no_service_starts_on_a_folder_that_the_running_project_writes(lab):
+    write_files(lab.folder, {"compose.yaml": ON_FOLDERS, "data/writers": "", "conf/a": "", "src/a": ""})
+    (lab.folder / "link").symlink_to("data")
+    head = (lab.folder / "forge.yaml").read_text()
+    other_name = f"{lab.folder.name}-dev"
+    lab.docker("compose", "-p", other_name, "up", "--detach")
+    try:
+        refused = lab("up", check=2).stderr
+        assert "FG0843" in refused
+        assert "is using data, src" in refused
+        assert f"docker compose -p {other_name} stop" in refused
+        assert lab.docker("ps", "-aq", f"--filter=name={lab.folder.name}-db") == ""
+
+        spec = {"sharedFolders": [".", "./src/"]}
+        spec["services"] = [{"name": "extra", "image": BOX, "volumes": ["./link/below:/x", "./conf:/conf"]}]
+        write_files(lab.folder, {"forge.yaml": f"{head}spec: {json.dumps(spec)}"})
+        assert "is using data, link/below:" in lab("plan").stderr
+
+        write_files(lab.folder, {"forge.yaml": head + "spec: {sharedFolders: [./src]}"})
+        lab.docker("compose", "-p", other_name, "stop", "db")
+        lab("up")
+        lab("fault", "kill", "db")
+        lab.docker("compose", "-p", other_name, "start", "db")
+        assert "FG0843" in lab("fault", "restore", "--all", check=2).stderr
+    finally:
+        lab.docker("compose", "-p", other_name, "down", "--timeout=0")

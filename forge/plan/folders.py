@@ -1,0 +1,34 @@
+"""The user's own folders that services can write. No I/O."""
+
+from __future__ import annotations
+
+import posixpath
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+
+from forge.spec.services import Service
+
+
+@dataclass(frozen=True, slots=True)
+class FolderWriter:
+    """A running container of the user's Compose project, and a path on this machine that it can write."""
+
+    container: str
+    project: str
+    path: str
+
+
+def writable_sources(service: Service) -> list[str]:
+    """Return the paths of this machine that a service mounts for writing, as forge.yaml spells them."""
+    sources = [volume.source for volume in service.volumes if volume.source and not volume.read_only]
+    return list(dict.fromkeys(map(posixpath.normpath, sources)))
+
+
+def is_in_state(source: str) -> bool:
+    """Whether a mount's source lies in the lab's state directory, and so is not the user's."""
+    return PurePosixPath(source).parts[:1] == (".forge",)
+
+
+def overlap(first: str, second: str) -> bool:
+    """Whether two resolved paths are the same, or one lies inside the other."""
+    return PurePosixPath(first).is_relative_to(second) or PurePosixPath(second).is_relative_to(first)
