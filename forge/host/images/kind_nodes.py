@@ -74,8 +74,9 @@ def import_archive(
 def import_command(reference: str, snapshotter: str = _DEFAULT_SNAPSHOTTER) -> tuple[str, ...]:
     """Return the command that reads a saved image from its input, and unpacks it."""
     # An archive has no name for an image that was saved by digest, and often not even that digest.
-    naming = f"--index-name={qualify(reference)}" if "@" in reference else "--digests"
-    return ("ctr", "--namespace=k8s.io", "images", "import", f"--snapshotter={snapshotter}", naming, "-")
+    # `--digests` is left out: containerd 2.3 would add a name under which its CRI cannot find the image.
+    naming = [f"--index-name={qualify(reference)}"] if "@" in reference else []
+    return ("ctr", "--namespace=k8s.io", "images", "import", f"--snapshotter={snapshotter}", *naming, "-")
 
 
 def _images_after(output: CommandOutput, reference: str, node: Node) -> dict[str, str]:

@@ -62,3 +62,8 @@ def test_a_common_image_id_requires_all_nodes_to_agree(
     held: list[dict[str, str]], expected: str | None
 ) -> None:
     assert kind_nodes.common_id(held, "app:1") == expected
+
+
+def test_an_import_gives_a_tagged_image_no_further_name():
+    flags = [word for word in kind_nodes.import_command("app:dev") if word.startswith("--")]
+    assert flags == ["--namespace=k8s.io", "--snapshotter=overlayfs"]
