@@ -24,8 +24,11 @@ from forge.plan.values import Key, Observed
 
 def service(live: Observed, context: ApplyContext) -> None:
     """Remove a service, which may have written its first data since the plan was made."""
-    is_accepted = context.deletions.accepts_loss_of(live.key)  # which saves a slow look at its files
-    may_hold_data = is_accepted or bool(context.host.written_files(live))
+    if context.deletions.discards_layers and losses.has_layers(context.host.runtime):
+        may_hold_data = False
+    else:
+        is_accepted = context.deletions.accepts_loss_of(live.key)  # which saves a slow look at its files
+        may_hold_data = is_accepted or bool(context.host.written_files(live))
     context.deletions.check(Deletion(str(live.key), live.owner == context.owner, may_hold_data))
     if context.is_live_update:
         context.host.remove_service(live, STOP_GRACE_S)

@@ -16,8 +16,9 @@ from forge.app.lab import Lab
 from forge.app.reconcile.restart_steps import only_waits, waits_for_workloads
 from forge.app.up import RunListener, RunOptions, up
 from forge.errors import OperationFailed, Unhealthy
-from forge.plan.deletion_policy import UP
+from forge.plan.deletion_policy import SAVE, UP
 from forge.plan.interfaces.progress import Cancel
+from forge.plan.losses import list_files
 from forge.plan.reports.run import ActionEvent, ActionEventType, RunOutcome
 from forge.plan.resources import ImageResource
 from forge.plan.values import Key, Owner, Plan
@@ -28,13 +29,13 @@ from forge.threads import in_background
 _POLL_S = 0.02
 _SHORT_WAIT_S = 0.3
 """A wait that is met at once is not cancelled, because the actions after it would be skipped."""
-_SAVE = "up --watch"
 
 
 class LabWatcher:
     """Runs `up` and tracks its input files.
 
-    Only the first run is one that someone typed. A save may delete no data, and repeats no `--replace`.
+    Only the first run is one that someone typed. A save may delete no data but the containers' own
+    layers, and repeats no `--replace`.
     From one edit of sources to the next, it keeps the state and the adapters, with what they know of the
     clusters, nodes and images.
     """
@@ -47,6 +48,7 @@ class LabWatcher:
         self._adapters: dict[tuple[str, Owner], Adapters] = {}
         self._known_state: State | None = None
         self._contexts: list[str] = []
+        self._named_files: dict[Key, set[str]] = {}
 
     def up(self, listener: RunListener, cancel: Cancel) -> tuple[Plan, RunOutcome]:
         """Run once. If the outcome is cancelled although *cancel* is not set, a save has outdated the run."""
@@ -54,12 +56,19 @@ class LabWatcher:
         run = _Run(listener)
         in_background(partial(run.cancel_with, cancel))
         in_background(partial(run.cancel_when_outdated, self._files))
+        layer_files: dict[Key, tuple[str, ...]] = {}
 
         def on_plan(plan: Plan) -> None:
             self._track(plan)
+            layer_files.update((action.change.key, action.change.layer_files) for action in plan.actions)
             run.on_plan(plan)
 
-        tracking = RunListener(listener.note, on_plan, run.on_event, run.on_applied)
+        def on_event(event: ActionEvent) -> None:
+            if event.type is ActionEventType.STARTED and self._command == SAVE:
+                self._warn_once(event.key, layer_files.get(event.key, ()), listener)
+            run.on_event(event)
+
+        tracking = RunListener(listener.note, on_plan, on_event, run.on_applied)
         attempt = partial(up, self._lab, tracking, run.cancel, command=self._command)
         try:
             try:
@@ -74,7 +83,7 @@ class LabWatcher:
             raise
         finally:
             run.ended.set()
-            self._command = _SAVE
+            self._command = SAVE
             self._options = replace(self._options, replace=())
         if _is_lab_as_recorded(outcome):
             self._known_state = self._lab.store.read()
@@ -83,6 +92,17 @@ class LabWatcher:
     def wait(self, cancel: Cancel) -> list[Path]:
         """Return the changed files once they have stopped changing, or nothing if cancelled."""
         return self._files.wait(cancel)
+
+    def _warn_once(self, service: Key, files: tuple[str, ...], listener: RunListener) -> None:
+        """Name the files of a container's layer that no earlier save has named."""
+        named = self._named_files.setdefault(service, set())
+        new = [path for path in files if path not in named]
+        named.update(new)
+        if new:
+            listener.note(
+                f"warning: {service} wrote {list_files(new)} outside its volumes; "
+                "a save that replaces or removes its container deletes such files"
+            )
 
     def _recall(self, changed: list[Path]) -> State | None:
         """Return the last run's state if only sources have changed since. Otherwise forget that run."""

@@ -14,6 +14,7 @@ from forge.errors import NotOurs, UsageError
 from forge.plan.values import Change, Key, Plan
 
 UP: Final = "up"
+SAVE: Final = "up --watch"
 DOWN: Final = "down"
 CLUSTER_DELETE: Final = "cluster delete"
 POWER_LOSS: Final = "fault power-loss"
@@ -66,9 +67,16 @@ class DeletionPolicy:
     def may_lose_data(self) -> bool:
         return self.command == UP or self.command in _EXIST_TO_DELETE
 
+    @property
+    def discards_layers(self) -> bool:
+        """Whether a container's own layer is disposable, as it is to `docker compose watch`."""
+        return self.command == SAVE
+
     def admit(self, plan: Plan) -> DeletionPolicy:
         """Return the policy for this plan. Raises UsageError FG0874 if the command may not run it."""
         losing = [action.change for action in plan.actions if action.change.data_loss]
+        if self.discards_layers:
+            losing = [change for change in losing if not change.layer_files]
         likely = [change for change in losing if not change.is_loss_conditional]
         if likely and not self.may_lose_data:
             raise self._refusal(map(_describe, likely), changed=False)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import chain
 from typing import Final
 
 from forge.plan.objects import FILE, ObjectRef, StepOutput
+from forge.plan.runtimes import traits_of
 from forge.plan.values import Change, Key, Observed, Recorded, Verb
 
 _KINDS_WITH_DATA: Final = frozenset(
@@ -28,11 +30,13 @@ class Loss:
 
     name: of the thing, as in `Deletion`. phrase: for the plan's line.
     is_conditional: it is lost only if a value that the run computes turns out to differ.
+    layer_files: the files, if they are in a container's own layer.
     """
 
     name: str
     phrase: str
     is_conditional: bool = False
+    layer_files: tuple[str, ...] = ()
 
 
 def holds_data(ref: ObjectRef) -> bool:
@@ -64,18 +68,36 @@ def output_loss(step: Key, output: StepOutput) -> Loss | None:
     return None
 
 
-def service_loss(change: Change, files: Iterable[str]) -> Loss | None:
-    """Describe the *files* that a service wrote outside its mounts, which go with its container."""
-    paths = sorted(files)
-    if not paths:
-        return None
+def has_layers(runtime: str) -> bool:
+    """Whether a service's files outside its mounts are known to be in no volume.
+
+    The embedded runtime keeps no anonymous volumes and reads no VOLUME, so a database may be among them.
+    """
+    return traits_of(runtime).runs_images
+
+
+def list_files(paths: Sequence[str]) -> str:
     listed = ", ".join(paths[:_SHOWN_FILES])
     if len(paths) > _SHOWN_FILES:
         listed += f" and {len(paths) - _SHOWN_FILES} more"
-    phrase = f"deletes what it wrote outside its volumes: {listed}"
+    return listed
+
+
+def service_loss(change: Change, files: Iterable[str], runtime: str) -> Loss | None:
+    """Describe the *files* that a service wrote outside its mounts, which go with its container."""
+    paths = tuple(sorted(files))
+    if not paths:
+        return None
+    in_layer = paths if has_layers(runtime) else ()
+    phrase = f"deletes what it wrote outside its volumes: {list_files(paths)}"
     if change.verb is Verb.UPDATE:
-        return Loss(str(change.key), f"if it must be replaced, that {phrase}", is_conditional=True)
-    return Loss(str(change.key), phrase)
+        return Loss(
+            str(change.key),
+            f"if it must be replaced, that {phrase}",
+            is_conditional=True,
+            layer_files=in_layer,
+        )
+    return Loss(str(change.key), phrase, layer_files=in_layer)
 
 
 def resource_loss(key: Key, live: Observed) -> Loss | None:
@@ -107,4 +129,5 @@ def with_losses(
             data_loss=", and ".join(dict.fromkeys(loss.phrase for loss in losses)),
             lost=tuple(loss.name for loss in losses),
             is_loss_conditional=bool(losses) and all(loss.is_conditional for loss in losses),
+            layer_files=tuple(chain.from_iterable(loss.layer_files for loss in losses)),
         )

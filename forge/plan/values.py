@@ -253,6 +253,7 @@ class Change:
     UPDATE reconciles in place and may find nothing to do. WAIT only awaits the health gate; KEEP does
     nothing. data_loss: the stored data that it deletes, as a phrase. lost: the names of the things that hold
     that data. is_loss_conditional: they go only if a value that the run computes turns out to differ.
+    layer_files: the lost files, if they are all in a container's own layer.
     only_restarts: the step is unchanged, and is not applied again just because workloads restart.
     """
 
@@ -263,6 +264,7 @@ class Change:
     lost: tuple[str, ...] = field(default=(), compare=False)
     is_loss_conditional: bool = field(default=False, compare=False)
     only_restarts: bool = field(default=False, compare=False)
+    layer_files: tuple[str, ...] = field(default=(), compare=False)
 
 
 @dataclass(frozen=True, slots=True)

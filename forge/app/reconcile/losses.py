@@ -63,7 +63,8 @@ class LossFinder:
         ]
 
         def of_service(change: Change) -> list[Loss]:
-            loss = losses.service_loss(change, self._live.host.written_files(self._observed[change.key]))
+            host = self._live.host
+            loss = losses.service_loss(change, host.written_files(self._observed[change.key]), host.runtime)
             return [] if loss is None else [loss]
 
         with ThreadPoolExecutor() as pool:

@@ -39,3 +39,30 @@ def test_an_editors_files_are_no_input(tmp_path):
     for name in ("a.py~", "#a.py#", "a.py___jb_tmp___"):
         (tmp_path / name).touch()
     assert [name for name, _ in files.tree(".", DockerIgnore())] == sources
+
+
+def test_a_save_replaces_a_container_that_wrote_files_and_names_each_once(tmp_path):
+    lab = FakeLab(tmp_path)
+    lab.write(WEB)
+    watcher = LabWatcher(lab.lab, lab.request)
+    watcher.up(lab.listener, lab.cancel)
+    for number, written in enumerate([("/etc/a",), ("/etc/a",), ("/etc/a", "/etc/b")]):
+        (container,) = lab.machine.containers.values()
+        container.written = written
+        lab.write(file(f"name: web, args: [v{number}]"))
+        assert list(map(str, watcher.up(lab.listener, lab.cancel)[1].done)) == ["service/web"]
+    warnings = [note.partition(" outside")[0] for note in lab.notes if "outside its volumes" in note]
+    assert warnings == ["warning: service/web wrote /etc/a", "warning: service/web wrote /etc/b"]
+
+
+def test_a_save_keeps_the_files_of_an_embedded_service(tmp_path):
+    lab = FakeLab(tmp_path)
+    text = WEB.replace("docker", "embedded") + "  images: [{name: 'app:1', process: []}]"
+    lab.write(text)
+    watcher = LabWatcher(lab.lab, lab.request)
+    watcher.up(lab.listener, lab.cancel)
+    (service,) = lab.machine.containers.values()
+    service.written = ("/data/rows",)
+    lab.write(text.replace("serve", "edited"))
+    with pytest.raises(UsageError, match=r"FG0874.*/data/rows"):
+        watcher.up(lab.listener, lab.cancel)
