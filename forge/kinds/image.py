@@ -21,6 +21,7 @@ from forge.plan.ignore import DockerIgnore
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.live_update import EVERYTHING, rules_for
+from forge.plan.platforms import platform_of
 from forge.plan.resources import BuildRecipe, ImageResource, LiveRule, LiveSources, PullPolicy, Secret
 from forge.plan.values import Change, Desired, Key, Need, Observed
 from forge.spec.images import Build, Image, LiveUpdateRule, declared_name, qualify
@@ -65,7 +66,7 @@ def _desired(reference: str, image: Image | None, keys: dict[str, Key], context:
     """keys: the lab's images, by qualified reference."""
     build = None if image is None or image.build is None else _recipe(reference, image.build, context)
     pull = PullPolicy.MISSING if image is None else PullPolicy(image.pull)
-    resource = ImageResource(reference, pull, build=build, platform=image.platform if image else None)
+    resource = ImageResource(reference, pull, build=build, platform=platform_of(image, context))
     parents = map(qualify, build.parents if build else ())
     lab_parents = tuple(keys[parent] for parent in parents if parent in keys)
     return Desired(

@@ -14,6 +14,7 @@ from forge.plan.fingerprint import fingerprint
 from forge.plan.host_ports import port_bindings
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.no_proxy import lab_hosts
+from forge.plan.platforms import platform_of
 from forge.plan.registries import CacheVolume
 from forge.plan.resources import (
     CopiedFile,
@@ -133,8 +134,9 @@ def _resource(service: Service, spec: Environment, context: PlanContext) -> Serv
     image = next((i for i in spec.spec.images if i.name == service.image), None)
     mode = NetworkMode(service.network)
     flags = container_flags(service)
-    if image is not None and image.platform:
-        flags += (f"--platform={image.platform}",)
+    declared = {one.name: one for one in spec.spec.images}.get(declared_name(spec.spec.images, service.image))
+    if platform := platform_of(declared, context):
+        flags += (f"--platform={platform}",)
     if service.compose_defaults and service.health_check and service.health_check.type != "image":
         flags += (
             "--no-healthcheck",

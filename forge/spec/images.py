@@ -23,6 +23,7 @@ from forge.spec.fields import (
     field_error,
 )
 
+DEFAULT_PLATFORM_VARIABLE = "DOCKER_DEFAULT_PLATFORM"
 _RESTARTABLE = r"(service|deployment|statefulset|daemonset)/[a-z0-9.*-]{1,253}"
 
 
@@ -153,7 +154,8 @@ class Image(SpecModel):
     )
     platform: Annotated[Text, Field(pattern=r"^\w[\w./-]*$")] | None = Field(
         default=None,
-        description="Platform to pull, build and run, such as linux/amd64. Defaults to the engine's.",
+        description="Platform to pull, build and run, such as linux/amd64. Defaults to "
+        "`DOCKER_DEFAULT_PLATFORM` unless the image has `load`, and otherwise to the engine's.",
     )
     process: tuple[Text, ...] | None = Field(
         default=None,

@@ -20,6 +20,7 @@ from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 _MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
+_INDEX = "application/vnd.docker.distribution.manifest.list.v2+json"
 _CONFIG = "application/vnd.docker.container.image.v1+json"
 _LAYER = "application/vnd.docker.image.rootfs.diff.tar.gzip"
 _NOISE = 3 * 1024 * 1024
@@ -29,15 +30,26 @@ _DRIP = 48 * 1024
 class Registry:
     """A running registry.
 
-    reference: its only image. hold: while set, layer downloads never finish. sending: downloads in progress.
+    reference: its image, whose tag `multi` has two platforms. refusal: if set, the status that a client
+    without the login gets for an image, once it has a token.
+    hold: while set, layer downloads never finish. sending: downloads in progress.
     """
 
     def __init__(self, login: str | None) -> None:
         layer, content = _layer()
-        config = _config(layer)
-        manifest = _manifest(config, content)
-        self.blobs = {_digest(b): b for b in (config, content)}
-        self.manifests = {"v1": manifest, _digest(manifest): manifest}
+        self.blobs = {_digest(content): content}
+        self.manifests = {}
+        entries = []
+        for architecture in ("arm64", "amd64"):
+            config = _config(layer, architecture)
+            manifest = _manifest(config, content)
+            self.blobs[_digest(config)] = config
+            self.manifests |= {"v1": manifest, _digest(manifest): manifest}
+            platform = {"os": "linux", "architecture": architecture}
+            entries.append(_descriptor(_MANIFEST, manifest) | {"platform": platform})
+        index = json.dumps({"schemaVersion": 2, "mediaType": _INDEX, "manifests": entries}).encode()
+        self.manifests |= {"multi": index, _digest(index): index}
+        self.refusal: int | None = None
         self.login = login
         self.port = 0
         self.hold = threading.Event()
@@ -69,6 +81,10 @@ class Registry:
     def digest(self) -> str:
         return _digest(self.manifests["v1"])
 
+    @property
+    def challenge(self) -> str:
+        return f'Bearer realm="http://127.0.0.1:{self.port}/token"' if self.refusal else 'Basic realm="lab"'
+
     def lets_in(self, header: str | None) -> bool:
         if self.login is None:
             return True
@@ -93,6 +109,17 @@ def registry(login: str | None = None) -> Iterator[Registry]:
         server.server_close()
 
 
+def _login_answer(it: Registry, path: str, authorization: str | None) -> tuple[int, bytes] | None:
+    """Return a token or a refusal; None if the request may go on."""
+    if path.startswith("/token"):
+        return 200, json.dumps({"token": "member" if it.lets_in(authorization) else "guest"}).encode()
+    if it.refusal and authorization == "Bearer guest":
+        return it.refusal, b'{"errors":[{"code":"DENIED","message":"not for you"}]}'
+    if authorization != "Bearer member" and not it.lets_in(authorization):
+        return 401, b'{"errors":[{"code":"UNAUTHORIZED","message":"authentication required"}]}'
+    return None
+
+
 def _handler(it: Registry) -> type[BaseHTTPRequestHandler]:
     class Handler(BaseHTTPRequestHandler):
         default_request_version = "HTTP/1.0"  # containerd tries TLS first, and needs a status line to give up
@@ -100,13 +127,16 @@ def _handler(it: Registry) -> type[BaseHTTPRequestHandler]:
         def do_HEAD(self) -> None:
             self.do_GET()
 
+        def do_POST(self) -> None:
+            self._answer(404, b"{}")  # containerd then asks for its token with GET
+
         def do_GET(self) -> None:
-            if not it.lets_in(self.headers.get("Authorization")):
-                self._answer(401, b'{"errors":[{"code":"UNAUTHORIZED","message":"authentication required"}]}')
+            if early := _login_answer(it, self.path, self.headers.get("Authorization")):
+                self._answer(*early)
                 return
             name = self.path.rpartition("/")[2]
             if "/manifests/" in self.path and name in it.manifests:
-                self._answer(200, it.manifests[name], _MANIFEST)
+                self._answer(200, it.manifests[name], json.loads(it.manifests[name])["mediaType"])
             elif "/blobs/" in self.path and name in it.blobs:
                 self._answer(200, it.blobs[name], "application/octet-stream")
             else:
@@ -116,8 +146,8 @@ def _handler(it: Registry) -> type[BaseHTTPRequestHandler]:
             self.send_response(status)
             self.send_header("Docker-Distribution-Api-Version", "registry/2.0")
             if status == 401:
-                self.send_header("WWW-Authenticate", 'Basic realm="lab"')
-            if kind == _MANIFEST:
+                self.send_header("WWW-Authenticate", it.challenge)
+            if kind in (_MANIFEST, _INDEX):
                 self.send_header("Docker-Content-Digest", _digest(body))
             self.send_header("Content-Type", kind)
             self.send_header("Content-Length", str(len(body)))
@@ -166,17 +196,18 @@ def _layer() -> tuple[bytes, bytes]:
     return out.getvalue(), gzip.compress(out.getvalue(), 1)
 
 
-def _config(layer: bytes) -> bytes:
+def _config(layer: bytes, architecture: str) -> bytes:
     rootfs = {"type": "layers", "diff_ids": [_digest(layer)]}
-    config = {"architecture": "amd64", "os": "linux", "config": {"Cmd": ["x"]}, "rootfs": rootfs}
+    config = {"architecture": architecture, "os": "linux", "config": {"Cmd": ["x"]}, "rootfs": rootfs}
     return json.dumps(config).encode()
 
 
-def _manifest(config: bytes, layer: bytes) -> bytes:
-    def part(kind: str, content: bytes) -> dict[str, object]:
-        return {"mediaType": kind, "size": len(content), "digest": _digest(content)}
+def _descriptor(kind: str, content: bytes) -> dict[str, object]:
+    return {"mediaType": kind, "size": len(content), "digest": _digest(content)}
 
-    parts = {"config": part(_CONFIG, config), "layers": [part(_LAYER, layer)]}
+
+def _manifest(config: bytes, layer: bytes) -> bytes:
+    parts = {"config": _descriptor(_CONFIG, config), "layers": [_descriptor(_LAYER, layer)]}
     return json.dumps({"schemaVersion": 2, "mediaType": _MANIFEST, **parts}).encode()
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -24,6 +25,7 @@ from forge.plan.resources import ClusterResource, Driver, PortBinding
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Allocation, Desired, Key
 from forge.spec.flat_network import all_ranges
+from forge.spec.images import DEFAULT_PLATFORM_VARIABLE
 from forge.spec.load import Loaded
 from forge.spec.model import Environment
 from forge.state.model import State
@@ -114,7 +116,8 @@ def plan_context(
     facts = replace(facts, addresses=allocation.addresses, pools=allocation.pools)
     files = adapters.files.within(spec.spec.root) if _reads_files(spec) else None
     key = b"" if state is None else state.key
-    return PlanContext(str(lab.root), str(lab.state_dir), runtime, allocation, facts, files, key)
+    platform = os.environ.get(DEFAULT_PLATFORM_VARIABLE) or None
+    return PlanContext(str(lab.root), str(lab.state_dir), runtime, allocation, facts, files, key, platform)
 
 
 def _reads_files(spec: Environment) -> bool:

@@ -31,6 +31,7 @@ from forge.host.engine import errors
 from forge.host.engine.errors import EngineError
 from forge.host.engine.models import ContainerInfo, NetworkInfo, normalize_image_id
 from forge.plan.interfaces.progress import Cancel
+from forge.spec.images import DEFAULT_PLATFORM_VARIABLE
 
 _RESTART_S = 10.0
 """How long to wait for an engine that has responded before; a restart takes a few seconds."""
@@ -115,6 +116,13 @@ class Engine:
         """The variables that point another program, such as kind, at this engine."""
         return {"DOCKER_HOST": self._host} if self._host else {}
 
+    def client_environ(self) -> dict[str, str]:
+        """The environment of the client, without the user's default platform.
+
+        The plan gives each of the lab's images its platform. Nodes and Forge's helpers need the engine's own.
+        """
+        return {name: value for name, value in os.environ.items() if name != DEFAULT_PLATFORM_VARIABLE}
+
     def run(
         self,
         *args: str,
@@ -150,7 +158,7 @@ class Engine:
     ) -> CommandOutput:
         """Raises TimeoutExpired once the client has been killed, with any plugin that it started."""
         pipe = subprocess.PIPE
-        environ = {**os.environ, **(env or {})}
+        environ = {**self.client_environ(), **(env or {})}
         with subprocess.Popen(self.argv(*args), stdin=pipe, stdout=pipe, stderr=pipe, env=environ) as client:
             try:
                 out, err = client.communicate(stdin, timeout_s)
@@ -263,6 +271,22 @@ class Engine:
             if image_id := self.image_id(reference):
                 ids[reference] = image_id
         return ids
+
+    def has_platform(self, reference: str, platform: str) -> bool:
+        """Whether the engine can run an image on *platform* without a pull."""
+        image = self.image(reference)
+        if image is None:
+            return False
+        if platform == f"{image.get('Os')}/{image.get('Architecture')}":
+            return True
+        # A store may hold several platforms, and each has many spellings, so the engine is asked.
+        flags = (f"--platform={platform}", "--pull=never", "--network=none", "--entrypoint=none")
+        try:
+            container = self.run("container", "create", *flags, "--", reference)
+        except EngineError:
+            return False
+        self.query("remove a container", "container", "rm", "--volumes", container, skip_missing=True)
+        return True
 
     def manifest_digest(self, reference: str, platform: str) -> str | None:
         """Return the digest of an image's manifest for a platform; None if unknown, as before Docker 28.1."""

@@ -6,7 +6,6 @@ python-on-whales' build methods.
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
 from collections.abc import Callable
@@ -35,7 +34,7 @@ def build_image(engine: Engine, image: ImageResource, progress: Progress, cancel
         raise ValueError(f"image {reference} has no build recipe")
     _require_client(engine)
     argv = engine.argv("build", "--tag", reference, "--file", str(containerfile(reference, recipe)))
-    env = {**os.environ, **{name: value.reveal() for name, value in recipe.args.items()}}
+    env = {**engine.client_environ(), **{name: value.reveal() for name, value in recipe.args.items()}}
     if engine.is_podman:
         argv += ["--tag", qualify(reference)]  # Podman files a short name under localhost/; kind does not
     else:

@@ -1,7 +1,8 @@
 """Pull images, with progress and cancellation.
 
 The docker client prints byte counts only to a terminal, so python-on-whales cannot report them. A pull
-from a local Docker therefore uses httpx on its socket. The client handles registry logins and other engines.
+from a local Docker therefore uses httpx on its socket. That request has no login, so after any failure the
+client pulls, and its result counts. The client also handles other engines.
 """
 
 from __future__ import annotations
@@ -22,25 +23,26 @@ _REGISTRY_S = 600.0
 """The engine stays silent until the registry responds or the engine gives up on it."""
 
 _POLL_S = 0.1
-_NEEDS_LOGIN = ("denied", "unauthorized", "authentication required", "no basic auth", "toomanyrequests")
 _TRANSIENT = ("timeout", "TLS handshake", "connection reset", "EOF")
 
 
 def ensure_image(engine: Engine, image: ImageResource, progress: Progress, cancel: Cancel) -> str:
-    """Return the image's id, pulling it if it is missing. Raises OperationFailed FG0307."""
+    """Return the image's id, pulling it if it is missing for its platform. Raises OperationFailed FG0307."""
     reference = image.reference
-    if image_id := engine.image_id(reference):
+    image_id = engine.image_id(reference)
+    if image_id and (image.platform is None or engine.has_platform(reference, image.platform)):
         return image_id
+    absent = "it is not on this machine"
+    if image.platform:
+        absent += f" for {image.platform}"
     if image.pull is PullPolicy.NEVER:
-        raise image_missing(
-            engine, reference, "it is not on this machine, and its pull policy forbids pulling"
-        )
+        raise image_missing(engine, reference, f"{absent}, and its pull policy forbids pulling")
     progress("pulling")
-    failure = _pull(engine, reference, image.platform, progress, cancel)
+    failure = _pull(engine, image, progress, cancel)
     if cancel.is_set():
         raise Interrupted("FG0308", f"the pull of {reference!r} was interrupted", signal_number=2)
     if failure:
-        error = image_missing(engine, reference, f"it is not on this machine and cannot be pulled: {failure}")
+        error = image_missing(engine, reference, f"{absent} and cannot be pulled: {failure}")
         error.may_pass = any(text in failure for text in _TRANSIENT)
         raise error
     if image_id := engine.image_id(reference):
@@ -53,7 +55,8 @@ def image_missing(engine: Engine, reference: str, why: str) -> OperationFailed:
         "FG0307",
         f"image {reference!r} is missing",
         why=why,
-        hint=f"load it (`{engine.runtime} load`), or build it with spec.images[].build",
+        hint=f"log in (`{engine.runtime} login`), choose another spec.images[].platform, "
+        f"load it (`{engine.runtime} load`), or build it with spec.images[].build",
         changed=False,
     )
 
@@ -88,25 +91,28 @@ class PullProgress:
                 self._progress(line)
 
 
-def _pull(engine: Engine, reference: str, platform: str | None, progress: Progress, cancel: Cancel) -> str:
+def _pull(engine: Engine, image: ImageResource, progress: Progress, cancel: Cancel) -> str:
     """Return the engine's error message, or an empty string."""
-    if platform is None and not engine.is_podman and engine.endpoint.startswith("unix://"):
-        failure = asyncio.run(_pull_until_cancelled(engine.endpoint, reference, progress, cancel))
-        if not any(text in failure.lower() for text in _NEEDS_LOGIN):
-            return failure
+    if not engine.is_podman and engine.endpoint.startswith("unix://"):
+        failure = asyncio.run(_pull_until_cancelled(engine.endpoint, image, progress, cancel))
+        if not failure:
+            return ""
         progress("pulling with the docker command's login")
-    flags = [f"--platform={platform}"] if platform else []
+    flags = [f"--platform={image.platform}"] if image.platform else []
     # Podman would ask which registry a short name means.
-    with command.start(engine.argv("pull", "--quiet", *flags, "--", qualify(reference))) as running:
+    argv = engine.argv("pull", "--quiet", *flags, "--", qualify(image.reference))
+    with command.start(argv, engine.client_environ()) as running:
         output = running.output(cancel)
     return (EngineError(output.err).reason or f"exit code {output.code}") if output.code else ""
 
 
-async def _pull_until_cancelled(endpoint: str, reference: str, progress: Progress, cancel: Cancel) -> str:
+async def _pull_until_cancelled(
+    endpoint: str, image: ImageResource, progress: Progress, cancel: Cancel
+) -> str:
     """On return, asyncio.run cancels the request, and the closed connection ends the engine's pull."""
     import httpx  # slow, and most commands download nothing
 
-    request = asyncio.ensure_future(_pull_by_api(endpoint, reference, PullProgress(progress)))
+    request = asyncio.ensure_future(_pull_by_api(endpoint, image, PullProgress(progress)))
     while not request.done() and not cancel.is_set():
         await asyncio.wait([request], timeout=_POLL_S)
     try:
@@ -115,16 +121,15 @@ async def _pull_until_cancelled(endpoint: str, reference: str, progress: Progres
         raise errors.connection_lost(endpoint, str(error) or type(error).__name__) from error
 
 
-async def _pull_by_api(endpoint: str, reference: str, progress: PullProgress) -> str:
+async def _pull_by_api(endpoint: str, image: ImageResource, progress: PullProgress) -> str:
     import httpx  # slow, and most commands download nothing
 
-    name, tag = split_reference(reference)
+    name, tag = split_reference(image.reference)
+    params = {"fromImage": name, "tag": tag, "platform": image.platform or ""}
     transport = httpx.AsyncHTTPTransport(uds=endpoint.removeprefix("unix://"), trust_env=False)
     async with (
         httpx.AsyncClient(transport=transport, timeout=_REGISTRY_S, trust_env=False) as client,
-        client.stream(
-            "POST", "http://docker/images/create", params={"fromImage": name, "tag": tag}
-        ) as response,
+        client.stream("POST", "http://docker/images/create", params=params) as response,
     ):
         failure = f"HTTP {response.status_code}" if response.is_error else ""
         async for line in response.aiter_lines():

@@ -37,6 +37,7 @@ class PlanContext:
 
     root: absolute base of the paths in forge.yaml. state_dir: absolute path of `.forge`. runtime: `docker`
     or `embedded`. files: None when only names and order are needed. key: for fingerprints.
+    default_platform: the user's DOCKER_DEFAULT_PLATFORM.
     """
 
     root: str
@@ -46,6 +47,7 @@ class PlanContext:
     facts: RuntimeFacts = field(default_factory=RuntimeFacts)
     files: Files | None = None
     key: bytes = field(default=b"", repr=False)
+    default_platform: str | None = None
 
     @property
     def traits(self) -> RuntimeTraits:

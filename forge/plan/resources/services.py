@@ -142,6 +142,14 @@ class ServiceResource:
     peers: tuple[str, ...] = field(default=(), repr=False, compare=False, metadata=NOT_HASHED)
 
     @property
+    def platform(self) -> str | None:
+        """The platform among its flags; None for the engine's own."""
+        for flag in self.flags:
+            if flag.startswith("--platform="):
+                return flag.removeprefix("--platform=")
+        return None
+
+    @property
     def tcp_ports(self) -> tuple[PortBinding, ...]:
         return tuple(port for port in self.ports if port.protocol == "tcp")
 

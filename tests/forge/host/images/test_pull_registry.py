@@ -12,9 +12,11 @@ import pytest
 
 from forge.errors import Interrupted, OperationFailed
 from forge.host.engine.host import ContainerHost
+from forge.host.images.pull import ensure_image
 from forge.plan.resources import ImageResource
 from forge.plan.values import Key
 from tests.kit.docker_api import DockerApi
+from tests.kit.docker_engine import installed_docker  # noqa: F401 - a fixture
 from tests.kit.host_contract import eventually
 from tests.kit.registry import Registry, registry
 
@@ -110,10 +112,12 @@ def test_a_private_registry_rejects_anonymous_pulls(host: ContainerHost) -> None
         pull(host, shop.reference)
 
 
+@pytest.mark.parametrize("refusal", [None, 403, 429], ids=["basic", "private", "rate limit"])
 def test_the_docker_commands_login_is_used(
-    host: ContainerHost, docker: DockerApi, docker_config: Path
+    host: ContainerHost, docker: DockerApi, docker_config: Path, refusal: int | None
 ) -> None:
     with registry("me:secret") as shop:
+        shop.refusal = refusal
         auth = {"auth": base64.b64encode(b"me:secret").decode()}
         text = json.dumps({"auths": {f"127.0.0.1:{shop.port}": auth}})
         (docker_config / "config.json").write_text(text, encoding="utf-8")
@@ -129,3 +133,24 @@ def test_a_wrong_login_says_so(host: ContainerHost, docker_config: Path) -> None
         with pytest.raises(OperationFailed, match="cannot be pulled") as failed:
             pull(host, shop.reference)
     assert "wrong" not in str(failed.value)
+
+
+@pytest.mark.parametrize("store", ["docker", "installed_docker"])
+def test_an_image_that_is_present_for_another_platform_is_pulled(request, monkeypatch, shop, store):
+    engine = request.getfixturevalue(store)
+    reference = shop.reference.replace(":v1", ":multi")
+    monkeypatch.setenv("DOCKER_DEFAULT_PLATFORM", "linux/s390x")  # only the plan may apply it
+
+    def is_pulled(platform):
+        said = []
+        ensure_image(engine, ImageResource(reference, platform=platform), said.append, threading.Event())
+        return bool(said)
+
+    assert is_pulled(None)
+    assert not is_pulled("linux/amd64")
+    assert is_pulled("linux/arm64")
+    assert not is_pulled("linux/aarch64")
+    with pytest.raises(OperationFailed, match="for linux/riscv64 and cannot be pulled"):
+        is_pulled("linux/riscv64")
+    assert engine.containers(("ancestor", reference)) == []
+    engine.run("rmi", reference)

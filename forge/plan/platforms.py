@@ -1,0 +1,17 @@
+"""Choose the one platform for which an image is pulled, built and run."""
+
+from __future__ import annotations
+
+from forge.plan.interfaces.resource_kind import PlanContext
+from forge.spec.images import Image
+
+
+def platform_of(image: Image | None, context: PlanContext) -> str | None:
+    """Return the platform of an image, whose entry in forge.yaml is *image*. None is the engine's own.
+
+    As in Compose, a declared platform wins over the user's default. That default does not apply to an image
+    that is loaded into nodes, because they have the engine's platform.
+    """
+    if image is not None and (image.platform or image.load):
+        return image.platform
+    return context.default_platform if context.traits.runs_images else None

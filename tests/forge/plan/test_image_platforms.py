@@ -1,0 +1,27 @@
+"""An image and the services that run it have one platform."""
+
+import pytest
+
+from forge.app import up
+from forge.plan.values import Key
+from tests.kit.labs import FakeLab, file
+
+
+@pytest.mark.parametrize(
+    ("default", "entry", "platform"),
+    [
+        pytest.param("", "name: other", None, id="the engine's own"),
+        pytest.param("linux/arm64", "name: other", "linux/arm64", id="the user's default"),
+        pytest.param("linux/arm64", "name: 'app:1', platform: linux/386", "linux/386", id="declared"),
+        pytest.param("", "name: 'docker.io/app:1', platform: linux/386", "linux/386", id="spelled otherwise"),
+        pytest.param("linux/arm64", "name: 'app:1', load: all", None, id="loaded into nodes"),
+    ],
+)
+def test_an_image_and_its_service_agree(tmp_path, monkeypatch, default, entry, platform):
+    monkeypatch.setenv("DOCKER_DEFAULT_PLATFORM", default)
+    lab = FakeLab(tmp_path)
+    lab.write(file("name: web") + f"  images: [{{{entry}}}]")
+    desired = up.plan(lab.lab, lab.notes.append, lab.request).plan.desired
+    (image,) = (one.resource for key, one in desired.items() if key.kind == "image")
+    assert image.platform == platform
+    assert desired[Key("service", "web")].resource.platform == platform
