@@ -11,8 +11,9 @@ from email.utils import mktime_tz, parsedate_tz
 from typing import Final, Literal
 
 from edge.chain import Exchange, Reply
-from edge.routing.error_text import error_event, event_result, status_result
+from edge.routing.error_text import event_result, status_result
 from edge.routing.health import BRIEFLY_S, Result
+from edge.telemetry.token_usage import UsageReader
 from edge.wire.errors import LONGEST_RETRY_S
 from edge.wire.faults import Cause, End
 
@@ -62,22 +63,39 @@ BY_CAUSE: Final = {
 def final_result(exchange: Exchange) -> Result | None:
     """Return what the request's last attempt shows, or None if it shows nothing."""
     fault, status = exchange.fault, exchange.status
-    has_begun = exchange.sent_bytes > 0 and status is not None and status < 300
+    answer = _answer_so_far(exchange)
+    if answer is not None and answer.has_failed:
+        return event_result(answer.error)
+    has_begun = exchange.sent_bytes > 0 if answer is None else answer.has_begun
     if fault is not None:
         result = BY_CAUSE[fault.cause].result
-        if result is Result.SILENCE and has_begun:
+        if result is Result.SILENCE and has_begun and status is not None and status < 300:
             return None if fault.cause is Cause.TOTAL_TIMEOUT else Result.ERROR
         return result
     if exchange.refusal is not None:
         return None
     if status is not None and status >= 300:
         return status_result(status, exchange.excerpt)
-    event = error_event(exchange.excerpt)
-    if event:
-        return event_result(event)
-    if exchange.end is End.CLIENT_GONE and not has_begun:
+    if not has_begun and exchange.end is End.CLIENT_GONE:
         return Result.ABANDONED if exchange.is_forwarded else None
+    if not has_begun and answer is not None and exchange.first_event_at is not None:
+        return Result.ERROR if exchange.end is End.COMPLETE else None  # a stream of nothing but comments
     return None if status is None else Result.SUCCESS
+
+
+def has_begun_well(exchange: Exchange) -> bool:
+    """Return whether a stream's first piece is the start of an answer, and no error or comment."""
+    answer = _answer_so_far(exchange)
+    return answer is None or (answer.has_begun and not answer.has_failed)
+
+
+def _answer_so_far(exchange: Exchange) -> UsageReader | None:
+    """Return the reader of a model's response with a good status; None for any other response."""
+    answer = exchange.usage
+    if answer is None or exchange.observer is None:
+        return None
+    answer.catch_up()
+    return answer
 
 
 def parse_retry_after(value: bytes, now: float) -> float | None:

@@ -6,6 +6,9 @@ llama.cpp      503 "Loading model" or "no slot available"; older versions stream
 Anthropic      529 or an error event, with the type `overloaded_error`
 
 An empty account is 402 at OpenRouter and DeepSeek, 400 at Anthropic, and 429 `insufficient_quota` at OpenAI.
+
+Known wording only makes the judgement quicker. `edge.routing.health` also notices a server that refuses
+everything in other words.
 """
 
 from __future__ import annotations
@@ -28,18 +31,12 @@ _NO_CREDIT: Final = re.compile(
 )
 _BAD_KEY: Final = re.compile(rb"API.key.(?:not valid|invalid|expired)|incorrect API key", re.IGNORECASE)
 _LOADING: Final = re.compile(rb"loading model|model is (?:currently |still )?loading", re.IGNORECASE)
-# Generated text is inside JSON strings, where line breaks and quotes are escaped, so it cannot match.
-_ERROR_EVENT: Final = re.compile(
-    rb"^(?:event: ?(?:error|response\.failed)\s|error: ?\{"
-    rb'|data: ?\{\s*"(?:error"\s*:\s*[{"]|(?:object|type)"\s*:\s*"(?:error|response\.failed)"))',
-    re.MULTILINE,
-)
 _CODE: Final = re.compile(rb'"code"\s*:\s*"?([45][0-9][0-9])\b')
 _CLIENTS_FAULT: Final = re.compile(rb"invalid_request|BadRequest")
 
 
-def status_result(status: int, text: bytes) -> Result | None:
-    """Classify an error response by its status and the start of its body; None if it is the client's."""
+def status_result(status: int, text: bytes) -> Result:
+    """Classify an error response by its status and the start of its body."""
     if status == 402 or (status in (400, 403, 429) and _NO_CREDIT.search(text)):
         return Result.NO_CREDIT
     if status in (429, 529):
@@ -54,24 +51,16 @@ def status_result(status: int, text: bytes) -> Result | None:
         return Result.SILENCE
     if status >= 500 or (status == 404 and b"model" in text.lower()):
         return Result.ERROR
-    return None
+    return Result.REFUSED
 
 
-def error_event(piece: bytes) -> bytes:
-    """Return a piece of an event stream from its error event on; empty if it has none."""
-    if not piece or (b"error" not in piece and b".failed" not in piece):
-        return b""
-    found = _ERROR_EVENT.search(piece)
-    return b"" if found is None else piece[found.start() :]
-
-
-def event_result(event: bytes) -> Result | None:
-    """Classify an error event; None if it is the client's fault."""
+def event_result(event: bytes) -> Result:
+    """Classify an error that came with a good status, in an event or as the body."""
     code = _CODE.search(event)
     if code is not None:
         return status_result(int(code[1]), event)
     if _NO_CREDIT.search(event):
         return Result.NO_CREDIT
     if _CLIENTS_FAULT.search(event):
-        return None
+        return Result.REFUSED
     return Result.SHED if _LOAD.search(event) else Result.ERROR

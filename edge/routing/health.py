@@ -10,6 +10,9 @@ suspect, and the gateway's own probe decides. Where no probe can be sent, it cou
 met it. Until then the state does not change, and only the tenant that met it prefers other servers. If the
 gateway has no other tenant, nothing more can be learned, so that tenant may go to a paid API too.
 
+Only a success shows that a server is healthy. A server that has refused everything for a while, with nothing
+running there, is suspect whatever its refusals say.
+
 A server that is not serving is avoided for a while. Then a probe or one request tries it again. Times are
 monotonic seconds.
 """
@@ -28,6 +31,8 @@ _AFTER_SILENCE_S: Final = 10.0
 _MAX_TRIAL_S: Final = 10.0
 _ERRORS_IN_A_ROW: Final = 5
 _ABANDONED_IN_A_ROW: Final = 3
+_REFUSALS_IN_A_ROW: Final = 3
+_REFUSING_FOR_S: Final = 2.0
 
 
 class State(StrEnum):
@@ -48,6 +53,7 @@ class Result(StrEnum):
     NOT_READY = "not_ready"  # it is loading the model, or a provider gateway does not serve the candidate
     UNAUTHORIZED = "unauthorized"  # it refuses the gateway's own credential
     NO_CREDIT = "no_credit"  # it refuses for the gateway's account, such as an empty balance
+    REFUSED = "refused"  # a refusal that blames the request
     ERROR = "error"
     SILENCE = "silence"  # no answer or event within the timeout
     ABANDONED = "abandoned"  # the client left before any answer or event
@@ -61,6 +67,7 @@ class AttemptReport:
 
     cause: a few words for the log.
     has_other_requests: other requests are open at the server.
+    may_be_working: a request that was sent earlier is still open there, or the gateway cannot know.
     can_probe: the gateway can test the server with a request of its own.
     retry_after_s: the wait that the server asked for; 0 if none.
     is_only_tenant: the gateway has seen no other tenant.
@@ -74,13 +81,32 @@ class AttemptReport:
     can_probe: bool = False
     retry_after_s: float = 0.0
     is_only_tenant: bool = False
+    may_be_working: bool = False
+
+
+class RefusalRun:
+    """The refusals since a server last completed or worked on a request."""
+
+    def __init__(self, since: float, tenant: str | None) -> None:
+        self.since = since
+        self.count = 0
+        self.tenant = tenant
+        self.has_several_tenants = False
+
+    def add(self, tenant: str | None) -> None:
+        self.count += 1
+        if tenant != self.tenant:
+            self.has_several_tenants = True
+
+    def is_long(self, now: float) -> bool:
+        return self.count >= _REFUSALS_IN_A_ROW and now - self.since >= _REFUSING_FOR_S
 
 
 @dataclass(slots=True)
 class UnconfirmedFailure:
     """One tenant's reason to prefer other servers: it met a failure that nothing has confirmed yet.
 
-    is_final: no probe and no other tenant could confirm it, so for this tenant the server is failing.
+    is_final: no other tenant could confirm it and no probe refute it, so for this tenant it is failing.
     """
 
     since: float
@@ -95,6 +121,7 @@ class ServerHealth:
     suspicion: the evidence that a probe has yet to confirm or refute.
     unconfirmed: the failures that nothing has confirmed, by the tenant that met them.
     is_circuit_open: an open circuit keeps requests away, so only a probe can notice that it is unreachable.
+    refuses_probes: it takes the probe for a bad request, so clients' requests have to decide.
     good_path: the path at which it last succeeded, and so where a probe goes.
     avoid_until: when it may be tried again.
     listed_at: since when Grid had reported it as up, at its last failure.
@@ -109,6 +136,7 @@ class ServerHealth:
         self.suspicion: Result | None = None
         self.unconfirmed: dict[str | None, UnconfirmedFailure] = {}
         self.is_circuit_open = False
+        self.refuses_probes = False
         self.good_path = b""
         self.avoid_until = 0.0
         self.listed_at = 0.0
@@ -121,6 +149,7 @@ class ServerHealth:
         self._abandoned = 0
         self._erring_tenant: str | None = None
         self._several_tenants_erred = False
+        self._refusals: RefusalRun | None = None
 
     @property
     def is_troubled(self) -> bool:
@@ -143,8 +172,13 @@ class ServerHealth:
         """Take the outcome of a client's request."""
         result = report.result
         self.is_circuit_open = result is Result.CIRCUIT_OPEN
+        self._count_refusal(report, now)
         if result is Result.SUCCESS:
             self.progress(report.sent_at, now, is_complete=True)
+        elif self._refuses_everything(report, now):
+            self._suspect(report, now, _AFTER_SILENCE_S)
+        elif result is Result.REFUSED:
+            return
         elif result is Result.UNREACHABLE:
             self._avoid(State.DOWN, report, now, BRIEFLY_S)
         elif result is Result.SHED:
@@ -169,14 +203,16 @@ class ServerHealth:
         self._abandoned = 0
         if is_complete:
             self._errors = 0
+            self._refusals = None
             self.suspicion = None
+            self.refuses_probes = False
         if self.unconfirmed:
             self.drop_unconfirmed(sent_at)
         if self.state is State.SERVING:
             return
         is_newer = sent_at >= self._failed_at
         if self.state is not State.BUSY:
-            if is_newer:
+            if is_newer and is_complete:  # an error may yet follow a good start
                 self.restore("answered")
             return
         if is_newer or (is_complete and not self._asked_for_time):
@@ -192,11 +228,19 @@ class ServerHealth:
         if self.state is State.FAILING:
             self.restore(cause)
 
+    def probe_passed(self) -> None:
+        self._refusals = None
+        self.refuses_probes = False
+        self.clear("passed a probe")
+
     def probe_failed(self, failure: AttemptReport, now: float) -> None:
         """Take the failure of the gateway's own probe, which no client can have caused."""
+        if failure.result is Result.REFUSED:
+            self._probe_refused(failure, now)
+            return
         self._end_suspicion()
         self.avoid_until = now
-        if failure.result is Result.SHED:
+        if failure.result is Result.SHED and not self._refuses_everything(failure, now):
             self._avoid(State.BUSY, failure, now, BRIEFLY_S)
         else:
             self._avoid(State.FAILING, failure, now, _AFTER_ERRORS_S)
@@ -230,6 +274,38 @@ class ServerHealth:
         self.unconfirmed.clear()
         self._errors = 0
         self._abandoned = 0
+
+    def _count_refusal(self, report: AttemptReport, now: float) -> None:
+        result = report.result
+        if result is Result.ABANDONED or result is Result.SILENCE:  # that request was running
+            self._refusals = None
+        elif result not in (Result.SUCCESS, Result.UNREACHABLE, Result.CIRCUIT_OPEN):
+            if self._refusals is None:
+                self._refusals = RefusalRun(now, report.tenant)
+            self._refusals.add(report.tenant)
+
+    def _refuses_everything(self, report: AttemptReport, now: float) -> bool:
+        """Return whether a refusal that blames load or the request is no longer believed."""
+        if report.result not in (Result.SHED, Result.UNAVAILABLE, Result.REFUSED) or report.may_be_working:
+            return False
+        return self._refusals is not None and self._refusals.is_long(now)
+
+    def _probe_refused(self, failure: AttemptReport, now: float) -> None:
+        """A sound server may dislike the probe, so this shows neither health nor a failure by itself."""
+        if self.refuses_probes:
+            return
+        run = self._refusals
+        self._end_suspicion()
+        if self.state is State.FAILING:
+            self.refuses_probes = True
+            self.avoid_until = now
+        elif run is not None and self._refuses_everything(failure, now):
+            self.refuses_probes = True
+            if run.has_several_tenants:
+                self._avoid(State.FAILING, failure, now, _AFTER_SILENCE_S)
+            else:
+                failure.tenant = run.tenant
+                self._suspect(failure, now, _AFTER_SILENCE_S)
 
     def _observe_refused_account(self, report: AttemptReport, now: float) -> None:
         """A client's header can cause a 401, and its output limit a 402, so get a second opinion if any."""
@@ -284,7 +360,7 @@ class ServerHealth:
     def _suspect(self, report: AttemptReport, now: float, avoid_s: float) -> None:
         """Take a failure that the request itself may have caused."""
         has_other_witness = any(tenant != report.tenant for tenant in self.unconfirmed)
-        is_final = report.is_only_tenant and not report.can_probe
+        is_final = (report.is_only_tenant or self.refuses_probes) and not report.can_probe
         is_everyone = is_final and report.tenant is None  # without keys, all clients are one tenant
         is_confirmed = has_other_witness or is_everyone or self.state is State.FAILING
         if is_confirmed and not report.can_probe:

@@ -17,12 +17,14 @@ class HealthRegistry:
 
     troubled: the servers that are suspect or not serving. While it is empty, routing ignores the registry.
     tenants: the first two whose requests were judged, which tells whether there are several.
+    open_requests: the cluster of each request, oldest first, for the spreads that do not track load.
     on_change: told each change of state once, with the previous state.
     """
 
     def __init__(self) -> None:
         self.troubled: dict[str, ServerHealth] = {}
         self.tenants: set[str | None] = set()
+        self.open_requests: dict[object, str] = {}
         self.on_change: Callable[[ServerHealth, State], None] | None = None
         self._servers: dict[str, ServerHealth] = {}
         self._published: dict[str, State] = {}
@@ -39,6 +41,13 @@ class HealthRegistry:
     def note_tenant(self, tenant: str | None) -> None:
         if len(self.tenants) < 2:
             self.tenants.add(tenant)
+
+    def has_earlier_request(self, cluster: str, request: object) -> bool:
+        """Return whether another of `open_requests` went to *cluster* before *request* did."""
+        for other, its_cluster in self.open_requests.items():
+            if its_cluster == cluster:
+                return other is not request
+        return False
 
     def publish(self, key: str, server: ServerHealth) -> None:
         """Make the server's state count for routing, and report it if it has changed."""

@@ -198,6 +198,11 @@ class ActiveAttempt:
         """Return whether other requests are open at the backend."""
         return self._load.in_flight(self._backend) > 1
 
+    def has_earlier_requests(self) -> bool:
+        """Return whether a request that was sent before this one may still be open, in any worker."""
+        backend = self._backend
+        return self._load.in_flight(backend) > backend.in_flight or next(iter(backend.open), self) is not self
+
     def answered(self, now: float) -> None:
         """Note the first event. Streams that it overtook are slow for their own reasons, not queued."""
         backend = self._backend

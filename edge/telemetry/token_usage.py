@@ -1,4 +1,4 @@
-"""Read the tokens that a provider reports, for quotas, spend, metrics, logs and traces alike.
+"""Read the tokens or the failure that an answer reports, for money, health, metrics and logs alike.
 
 The body is read as the provider sent it, by its structure: a JSON object, or the `data:` lines of an event
 stream. Pieces are collected and read in batches, so that relaying one costs an append.
@@ -12,6 +12,7 @@ from edge.telemetry.model_text import body_tokens, event_tokens
 from edge.telemetry.usage_fields import (
     INVALID,
     Usage,
+    error_of,
     read_body,
     read_event,
     read_json,
@@ -32,7 +33,8 @@ USAGE_HINT: Final = b"_tokens"
 _BATCH_BYTES: Final = 8 * 1024
 _MAX_PARSED: Final = 1024 * 1024  # a larger body or event is scanned as it passes
 _BRACE: Final = 0x7B
-_FAILURES: Final = ("error", "response.failed")
+_BRACKET: Final = 0x5B
+_ERROR_EVENT_NAMES: Final = (b"error", b"response.failed")
 _SEPARATE_ITERATIONS: Final = ("compaction", "advisor_message")  # not in Anthropic's top-level counts
 
 
@@ -46,7 +48,9 @@ class UsageReader(BodyObserver):
     is_priced_upstream: set by the `usage` filter.
     has_final_report: `tokens` is more than the opening report of a stream.
     unreported: the estimated output since the last report; None if the body's text could not be read.
-    is_object, has_failed: the body is a JSON object; the stream had an error event.
+    is_object: the body is a JSON object.
+    has_begun: the body has more than whitespace and comment lines.
+    error: what the body or an event says about its failure, despite the status; empty if none does.
     batch_output: with `is_batch`, the estimated text of a body, or the number of text pieces of a stream.
     estimated: what a quota charged on top of `tokens`.
     """
@@ -60,24 +64,36 @@ class UsageReader(BodyObserver):
         self.is_priced_upstream = False
         self.has_final_report = False
         self.unreported: int | None = None
-        self.has_failed = self.is_batch = False
+        self.has_begun = False
+        self.error = b""
+        self.is_batch = False
         self.batch_output = 0
         self.estimated: Tokens = (0, 0)
         self._reported: Usage | None = None
         self._pieces: list[bytes] = []
         self._are_framed = self._is_stream = self.is_object = False
+        self._is_array = False
+        self._awaits_error_data = False
         self._room = _BATCH_BYTES
         self._unread = b""  # an unfinished body or line
         self._scanner: UsageScanner | None = None
 
     def observe(self, data: bytes, is_framed: bool) -> None:
         if is_framed != self._are_framed:
-            if self._pieces:
-                self._read(is_last=False)
+            self.catch_up()
             self._are_framed = is_framed
         self._pieces.append(data)
         self._room -= len(data)
         if self._room < 0:
+            self._read(is_last=False)
+
+    @property
+    def has_failed(self) -> bool:
+        return len(self.error) > 0
+
+    def catch_up(self) -> None:
+        """Read the pieces that have been collected so far."""
+        if self._pieces:
             self._read(is_last=False)
 
     def finish(self) -> None:
@@ -97,11 +113,14 @@ class UsageReader(BodyObserver):
         self._pieces.clear()
         if self._are_framed:
             data = b"".join(chunk_payloads(data))
-        if not self._is_stream and not self.is_object:
+        if not (self._is_stream or self.is_object or self._is_array):
             data = data.lstrip()
             self.is_object = len(data) > 0 and data[0] == _BRACE
-            self._is_stream = len(data) > 0 and not self.is_object
+            self._is_array = len(data) > 0 and data[0] == _BRACKET
+            self._is_stream = len(data) > 0 and not (self.is_object or self._is_array)
         data, self._unread = self._unread + data, b""
+        if not self.has_begun:
+            self.has_begun = _has_content(data)
         if self._is_stream:
             data = self._read_lines(data + b"\n" if is_last else data)
         if self._scanner is None and len(data) > _MAX_PARSED:
@@ -110,13 +129,17 @@ class UsageReader(BodyObserver):
             self._scanner.feed(data)
             if is_last:
                 self._report(scanned_usage(self._scanner))
-        elif is_last and self.is_object:
-            self._read_object(data)
+        elif is_last and not self._is_stream:
+            self._read_body(data)
         else:
             self._unread = data
         self._room = max(_BATCH_BYTES, len(self._unread))  # doubling keeps the copying linear
 
-    def _read_object(self, text: bytes) -> None:
+    def _read_body(self, text: bytes) -> None:
+        if _may_have_error(text):
+            self.error = error_of(text)
+        if not self.is_object:
+            return
         self._report(read_body(text))
         if self.bytes_per_token and (self.tokens is None or self.is_batch):
             try:
@@ -130,6 +153,8 @@ class UsageReader(BodyObserver):
         end = data.rfind(b"\n") + 1
         end = max(end, data.rfind(b"\r", end) + 1)
         scanner, size = self._scanner, self.bytes_per_token
+        if end and (self._awaits_error_data or (not self.error and _may_have_error(data))):
+            self._find_error(data[:end].splitlines())
         if end and (size or scanner is not None or USAGE_HINT in data):
             lines = data[:end].splitlines()
             if scanner is not None:
@@ -141,6 +166,22 @@ class UsageReader(BodyObserver):
                     self._read_event(line[5:])
         return data[end:]
 
+    def _find_error(self, lines: list[bytes]) -> None:
+        for line in lines:
+            field, _, value = line.partition(b":")
+            if field == b"event" and value.strip() in _ERROR_EVENT_NAMES:
+                self.error = line
+                self._awaits_error_data = True
+            elif field == b"data" and self._awaits_error_data:
+                self.error = error_of(value) or line
+                self._awaits_error_data = False
+            elif field == b"data" and _may_have_error(value):
+                self.error = error_of(value)
+            elif field == b"error":  # older versions of llama.cpp
+                self.error = line
+            if self.error and not self._awaits_error_data:
+                return
+
     def _read_event(self, text: bytes) -> None:
         event = read_event(text)
         if self.bytes_per_token:
@@ -149,7 +190,6 @@ class UsageReader(BodyObserver):
             if tokens and self.is_batch:
                 self.batch_output += 1
         if event.choices is None:
-            self.has_failed = self.has_failed or event.error is not None or event.type in _FAILURES
             self._report(usage_of(event))
             if event.type == "message_start":
                 self.has_final_report = False
@@ -179,6 +219,26 @@ class UsageReader(BodyObserver):
             self.cache_read, self.cache_write = cache_read, cache_write
             self.long_cache_write = min(long_write, cache_write)
             self.has_final_report = True
+
+
+def read_answer(body: bytes) -> UsageReader:
+    """Read a body, or the start of a stream, that is at hand."""
+    reader = UsageReader()
+    reader.observe(body, is_framed=False)
+    reader.finish()
+    return reader
+
+
+def _may_have_error(text: bytes) -> bool:
+    """A quick test that spares nearly all answers a second parse."""
+    return b"error" in text or b".failed" in text
+
+
+def _has_content(data: bytes) -> bool:
+    for line in data.splitlines():  # noqa: SIM110 - mypyc compiles a loop, and not a generator
+        if line.strip() and not line.startswith(b":"):
+            return True
+    return False
 
 
 def _long_cache_write(usage: Usage) -> int:

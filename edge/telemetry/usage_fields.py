@@ -1,4 +1,4 @@
-"""The members of response bodies and stream events that usage depends on, in OpenAI's and Anthropic's APIs.
+"""The members of response bodies and stream events that show usage or a failure.
 
 Apart from `token_usage`, because mypyc cannot compile a Struct.
 """
@@ -14,6 +14,7 @@ from edge.telemetry.usage_scanner import UsageScanner
 
 _Count = Annotated[int, msgspec.Meta(ge=0, le=10**9)] | None
 _MAX_USD: Final = 1e6
+_FAILURE_TYPES: Final = ("error", "response.failed")
 
 
 class CacheWrites(msgspec.Struct, gc=False):
@@ -68,6 +69,7 @@ class Body(msgspec.Struct, gc=False):
 class Choice(msgspec.Struct, gc=False):
     delta: object = None
     text: object = None
+    finish_reason: object = None
 
 
 class Event(Body, gc=False):
@@ -75,7 +77,6 @@ class Event(Body, gc=False):
     choices: list[Choice] | None = None
     delta: object = None
     content: object = None  # in llama.cpp's own API
-    error: object = None
 
 
 INVALID: Final = (ValueError, msgspec.DecodeError, RecursionError)
@@ -110,6 +111,35 @@ def read_json(text: bytes | bytearray) -> object:
         return msgspec.json.decode(text)
     except INVALID:
         return json.loads(text.decode(errors="replace"), strict=False)
+
+
+def error_of(text: bytes) -> bytes:
+    """Return what a JSON body or event says about its failure; empty if it does not report one.
+
+    Only its structure counts, so generated or echoed text cannot pass for an error.
+    """
+    try:
+        value = read_json(text)
+    except INVALID:
+        return b""
+    if isinstance(value, list) and value:  # Gemini wraps its errors
+        value = value[-1]
+    if not isinstance(value, dict):
+        return b""
+    response, choices = value.get("response"), value.get("choices")
+    errors = [value.get("error")]
+    if isinstance(response, dict):
+        errors.append(response.get("error"))
+    is_failure = value.get("type") in _FAILURE_TYPES or value.get("object") == "error"
+    for choice in choices if isinstance(choices, list) else ():
+        if isinstance(choice, dict):
+            errors.append(choice.get("error"))
+            is_failure = is_failure or choice.get("finish_reason") == "error"
+    error = next(filter(None, errors), None)
+    if error is None and not is_failure:
+        return b""
+    details = {name: value[name] for name in ("type", "code", "message") if name in value}
+    return json.dumps({"error": error, **details}).encode()
 
 
 def usage_of(body: Body) -> Usage | None:

@@ -60,8 +60,7 @@ class Handler:
     body_limit: after `on_head` the engine lowers it to the listener's limit; a larger body gets 413.
     connect_s: the engine adds the time of each attempt to open an upstream connection.
     is_forwarded: set by the engine while a backend may have received the request.
-    excerpt: set by the engine to the start of a held body, a stream's first piece, and at last the end of a
-        stream or of an error's body.
+    excerpt: set by the engine to the start of a held body, and at last to the end of an error's body.
     """
 
     __slots__ = ("body_limit", "connect_s", "excerpt", "is_forwarded", "observer", "rewriter")

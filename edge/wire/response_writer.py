@@ -214,7 +214,6 @@ class ResponseWriter:
     def _track(self, piece: bytes) -> None:
         """Count a piece of the body and keep its tail."""
         if self._streams_events and not self._sent:
-            self.handler.excerpt = piece[:_TAIL_BYTES]
             self.handler.on_first_event()
         self._sent += len(piece)
         self._previous, self._previous_framed = self._last, self._last_framed
@@ -226,7 +225,6 @@ class ResponseWriter:
             self._track(b"".join(chunk_payloads(chunks)))
             return
         if self._streams_events and not self._sent:
-            self.handler.excerpt = chunks  # the framing has lines of its own, which do no harm
             self.handler.on_first_event()
         self._sent += data_bytes
         self._previous, self._previous_framed = self._last, self._last_framed
@@ -290,7 +288,7 @@ class ResponseWriter:
         self._ended = True
         self._stop_watching()
         self._forwarder = None
-        if self._streams_events or self._is_error:
+        if self._is_error:
             self.handler.excerpt = self._tail()
         self.handler.on_end(end, self._sent)
         self._downstream.on_request_done(keep=self._keep_alive, reset=reset)

@@ -77,6 +77,17 @@ def has_whole_event(body: bytes) -> bool:
     return b"\n\n" in body or b"\r\n\r\n" in body or b"\r\r" in body
 
 
+def first_event(body: bytes) -> bytes:
+    """Return a stream's first event, without the comment lines before it."""
+    lines: list[bytes] = []
+    for line in body.splitlines():
+        if lines and not line:
+            break
+        if line and not line.startswith(b":"):
+            lines.append(line)
+    return b"\n".join(lines)
+
+
 def error_event(data: bytes, last_piece: bytes) -> bytes:
     """Encode an error event with the single line *data*; empty if *last_piece* contained [DONE].
 

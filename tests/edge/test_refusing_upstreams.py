@@ -6,6 +6,7 @@ import pytest
 
 from edge.key_store import create_key
 from tests.kit.backends import OK, backend
+from tests.kit.model_servers import STREAM_END, STREAM_HEAD, chunk
 from tests.kit.offices import Office, in_virtual_time, prompts
 from tests.kit.two_hops import response
 
@@ -62,3 +63,76 @@ async def test_a_server_never_sees_the_clients_origin(tmp_path):
         server, _ = await start(office, OK)
         await office.ask("hi", b"Origin: chrome-extension://abc")
     assert b"origin" not in server.received[0].fields
+
+
+COMMENT = b"6\r\n: hi\n\n\r\n"
+LATE_ERROR = chunk({"id": "1", "error": {"code": 502}, "choices": [{"finish_reason": "error"}]})
+UNKNOWN_WORDS = {
+    "429": [response(429, body=b'[{"error": {"message": "Your project is past its monthly cap."}}]')],
+    "400": [response(400, body=b'{"error": {"message": "Your location is not supported."}}')],
+    "422": [response(422, body=b"no")],
+    "busy for ever": [response(503, body=b"server busy")],
+    "an error as the body": [response(200, body=b'{"id": "1", "error": {"code": 502}}')],
+    "an error after a comment": [STREAM_HEAD + COMMENT, LATE_ERROR + STREAM_END],
+    "an error after a good start": [STREAM_HEAD + chunk({"type": "response.created"}), LATE_ERROR + STREAM_END],
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("tenants", [1, 2])
+@pytest.mark.parametrize("delay_s", [0.01, 0.5], ids=["one at a time", "overlapping"])
+@pytest.mark.parametrize("pieces", UNKNOWN_WORDS.values(), ids=UNKNOWN_WORDS)
+@in_virtual_time
+async def test_a_server_that_refuses_everything_is_failing_in_any_words(tmp_path, pieces, delay_s, tenants):
+    async def answer(_, wire):
+        for piece in pieces:
+            await asyncio.sleep(delay_s / len(pieces))
+            await wire.send(piece)
+
+    async with Office(tmp_path) as office:
+        keys = [office.key, create_key(tmp_path / "keys.json", "bob")]
+        server, paid = await start(office, answer)
+        asks = []
+        for count in range(40):
+            asks.append(office.later(key=keys[count % tenants]))
+            await asyncio.sleep(0.2)
+        await asyncio.gather(*asks)
+        assert len(prompts(paid)) >= 25
+        server.answer = lambda _, wire: wire.send(OK)
+        await asyncio.sleep(11)
+        await office.ask("later")
+    assert "later" not in prompts(paid)
+
+
+@pytest.mark.parametrize("status", [429, 503])
+@in_virtual_time
+async def test_a_server_that_refuses_beside_one_long_request_is_only_busy(tmp_path, status):
+    async def answer(request, wire):
+        if b"long" in request.body:
+            await wire.until_closed()
+        await wire.send(response(status, body=b"not now"))
+
+    async with Office(tmp_path) as office:
+        _, paid = await start(office, answer)
+        running = office.later("long")
+        for _ in range(30):
+            await asyncio.sleep(0.5)
+            assert (await office.ask()).status == status
+        running.cancel()
+    assert prompts(paid) == []
+
+
+@pytest.mark.parametrize("refuses_probes", [False, True])
+@in_virtual_time
+async def test_one_tenants_bad_requests_move_nobody_else(tmp_path, refuses_probes):
+    async def answer(request, wire):
+        is_bad = b"bad" in request.body or (refuses_probes and b"max_tokens" in request.body)
+        await wire.send(response(400) if is_bad else OK)
+
+    async with Office(tmp_path) as office:
+        bob = create_key(tmp_path / "keys.json", "bob")
+        _, paid = await start(office, answer)
+        for _ in range(30):
+            await office.ask("bad")
+            await asyncio.sleep(0.5)
+        assert (await office.ask("good", key=bob)).status == 200
+    assert set(prompts(paid)) == ({"bad"} if refuses_probes else set())

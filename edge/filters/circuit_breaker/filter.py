@@ -15,10 +15,9 @@ from edge.chain import Exchange, Reply, Response, Traits, refuse
 from edge.filters.circuit_breaker.options import Options
 from edge.filters.circuit_breaker.state import BreakerSettings, BreakerState, admit, forget_probe, record
 from edge.filters.context import FilterConfigError, FilterContext
-from edge.filters.failure_policy import BY_CAUSE, final_result
+from edge.filters.failure_policy import BY_CAUSE, final_result, has_begun_well
 from edge.routing.health import Result
 from edge.wire.faults import Cause
-from edge.wire.sse import is_event_stream
 from grid.telemetry.metrics import Counter
 
 log = logging.getLogger("edge.circuit_breaker")
@@ -139,13 +138,14 @@ class CircuitBreaker(_FilterMetadata):
             self._update(rule, BreakerState(rule.settings.failures - 1), rule.circuit.tenant)
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
-        """Count a probe at its response head or its first event, since it may stream for minutes."""
+        """Count a probe at its response head, unless it is a model's answer, whose body may be an error."""
         is_probe = bool(self.probes) and not reply.local and exchange in self.probes
-        if is_probe and not is_event_stream(reply.get(b"content-type")):
+        if is_probe and exchange.observer is None:
             self.on_end(exchange)
 
     def on_stream(self, exchange: Exchange) -> None:
-        if self.probes and exchange in self.probes:
+        """Count a probe at its first event, since it may stream for minutes."""
+        if self.probes and exchange in self.probes and has_begun_well(exchange):
             self.on_end(exchange)
 
     def on_end(self, exchange: Exchange) -> None:

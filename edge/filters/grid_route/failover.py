@@ -257,6 +257,10 @@ class RequestFailover:
         else:
             target.selected.value += 1
         registry = routing.outliers.registry
+        if routing.balancing is None:
+            if self._is_retry:
+                registry.open_requests.pop(exchange, None)
+            registry.open_requests[exchange] = target.cluster
         if registry.troubled:
             registry.start_trial(target.cluster, now)
             registry.start_trial(target.stable_id, now, exchange.tenant)

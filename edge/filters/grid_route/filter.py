@@ -300,10 +300,14 @@ def _build_state(
     budget = options.retry_budget
     state, filter_id = context.state, context.filter_id
     memory = state.get_or_create(filter_id, ProbeMemory, ProbeMemory)
+    outliers = OutlierDetector(
+        state.health, overlays, view, memory, state.outbound, context.now, context.wall
+    )
+    outliers.has_other_workers = state.shared is not None
     return RoutingState(
         PlacementRules(policy, read_secrets(options, context), limits),
         state.get_or_create(filter_id, SessionBindings, SessionBindings),
-        OutlierDetector(state.health, overlays, view, memory, state.outbound, context.now, context.wall),
+        outliers,
         view,
         restrictions,
         frozenset(options.provider_hop_clusters).union(

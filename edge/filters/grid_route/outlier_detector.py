@@ -6,19 +6,20 @@ from collections.abc import Callable
 from typing import Final
 
 from edge.chain import Chain, Exchange, Reply
-from edge.filters.failure_policy import BY_CAUSE, final_result, parse_retry_after
+from edge.filters.failure_policy import BY_CAUSE, final_result, has_begun_well, parse_retry_after
 from edge.filters.grid_route.probe_request import ProbeTarget, api_of
 from edge.filters.grid_route.prober import Prober
 from edge.routing.avoidance import is_own
-from edge.routing.error_text import error_event, event_result, status_result
+from edge.routing.error_text import event_result, status_result
 from edge.routing.health import AttemptReport, Result, State
 from edge.routing.health_registry import HealthRegistry
 from edge.routing.load import Load
 from edge.routing.overlay_store import OverlayStore, OverlayView
-from edge.telemetry.model_calls import is_free
+from edge.telemetry.model_calls import is_free, runs_model
+from edge.telemetry.token_usage import read_answer
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.own_request import Outbound
-from edge.wire.sse import is_event_stream
+from edge.wire.sse import first_event
 from grid.contract.names import INFERENCE_MODEL
 
 _SUCCESS: Final = Result.SUCCESS  # on Python 3.11 an Enum member lookup costs as much as a call
@@ -40,6 +41,7 @@ class OutlierDetector:
     """One grid_route's link to the health registry. Each attempt is judged once.
 
     load: None unless the filter routes by least-request.
+    has_other_workers: other processes of this gateway send requests too.
     """
 
     def __init__(
@@ -54,6 +56,7 @@ class OutlierDetector:
     ) -> None:
         self.registry = registry
         self.load: Load | None = None
+        self.has_other_workers = False
         self._overlays = overlays
         self._view = view
         self._memory = memory
@@ -79,7 +82,7 @@ class OutlierDetector:
         return fault.cause is Cause.TENANT_CIRCUIT_OPEN and len(self.registry.tenants) > 1
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
-        """Judge a failure, or a response that is not streamed, before the client can ask again."""
+        """Judge a failure before the client can ask again. A good status alone shows nothing."""
         if reply.local:
             if exchange.fault is not None:
                 self.on_unsent(exchange, exchange.fault)
@@ -88,13 +91,10 @@ class OutlierDetector:
             self.registry.restore(exchange.cluster or "", "answered")
         if reply.status >= 300:
             self._record_refusal(exchange, reply, status_result(reply.status, exchange.excerpt))
-        elif self.registry.troubled and not is_event_stream(reply.get(b"content-type")):
-            self._note_progress(exchange, is_complete=False)
 
     def on_first_event(self, exchange: Exchange) -> None:
-        if error_event(exchange.excerpt):
-            return
-        self._note_progress(exchange, is_complete=False)
+        if has_begun_well(exchange):
+            self._note_progress(exchange, is_complete=False)
         if exchange.active_attempt is not None:
             exchange.active_attempt.streams_for = exchange.candidate
         elif exchange.candidate is not None:
@@ -103,8 +103,11 @@ class OutlierDetector:
     def on_end(self, exchange: Exchange) -> None:
         if self._memory.streams:
             self._memory.streams.pop(exchange, None)
-        if not exchange.is_unjudged:
-            return
+        if exchange.is_unjudged:
+            self._judge_end(exchange)
+        self.registry.open_requests.pop(exchange, None)
+
+    def _judge_end(self, exchange: Exchange) -> None:
         result = final_result(exchange)
         if result is _SUCCESS:
             self._note_progress(exchange, is_complete=True)
@@ -118,19 +121,19 @@ class OutlierDetector:
         if reply.status >= 300:
             result = status_result(reply.status, exchange.excerpt)
         else:
-            first = exchange.excerpt.lstrip()
-            result = event_result(first) if first and error_event(first) == first else None
+            error = read_answer(first_event(exchange.excerpt)).error
+            result = event_result(error) if error else Result.SUCCESS
         if result not in (Result.SHED, Result.NOT_READY, Result.NO_CREDIT):
             return False
         self._record_refusal(exchange, reply, result)
         return True
 
-    def _record_refusal(self, exchange: Exchange, reply: Reply, result: Result | None) -> None:
+    def _record_refusal(self, exchange: Exchange, reply: Reply, result: Result) -> None:
         if reply.status == 404:
             # A probe can tell a wrong URL from a client's wrong ID. An MCP server's 404 is about a session.
             result = Result.ERROR if self._probe_path(exchange) else result
-            result = result if exchange.mcp is None else None
-        elif reply.status == 403 and result is None and self._probe_path(exchange):
+            result = result if exchange.mcp is None else Result.REFUSED
+        elif reply.status == 403 and result is Result.REFUSED and self._probe_path(exchange):
             result = Result.ERROR  # a probe can tell a refused prompt from a server that refuses everything
         retry_after_s = parse_retry_after(reply.get(b"retry-after") or b"", self._wall())
         cause = f"status {reply.status}" if reply.status >= 300 else "error event"
@@ -155,21 +158,24 @@ class OutlierDetector:
         is_unjudged, exchange.is_unjudged = exchange.is_unjudged, False
         if result is None or not is_unjudged or cluster is None or key is None:
             return
+        if result is Result.REFUSED and not runs_model(exchange.request, exchange.model):
+            return
         model, path = exchange.model or "", self._probe_path(exchange)
         if result is Result.UNREACHABLE:
             key, model, path = cluster, "", b""
         self.registry.note_tenant(exchange.tenant)
+        server = self.registry.server(key, cluster, model)
         report = AttemptReport(
             result,
             cause,
             exchange.sent_at,
             exchange.tenant,
             has_other_requests=result is Result.UNAVAILABLE and self._has_other_requests(exchange),
-            can_probe=bool(path),
+            can_probe=bool(path) and not server.refuses_probes,
             retry_after_s=retry_after_s,
             is_only_tenant=len(self.registry.tenants) == 1,
+            may_be_working=self._may_be_working(exchange, result),
         )
-        server = self.registry.server(key, cluster, model)
         server.observe(report, self._now())
         server.listed_at = self._overlays.listed_at.get(key, 0.0)
         exchange.was_shed = result is Result.UNAVAILABLE and server.state is State.BUSY
@@ -183,6 +189,16 @@ class OutlierDetector:
         if exchange.active_attempt is not None:
             return exchange.active_attempt.has_other_requests()
         return exchange.candidate in self._memory.streams.values()
+
+    def _may_be_working(self, exchange: Exchange, result: Result) -> bool:
+        """Return whether the server may have work. Later requests may be about to be refused as well."""
+        attempt = exchange.active_attempt
+        has_unseen_clients = exchange.trusts_unsent or (attempt is None and self.has_other_workers)
+        if has_unseen_clients and result is not Result.REFUSED and not exchange.is_external:
+            return True
+        if attempt is not None:
+            return attempt.has_earlier_requests()
+        return self.registry.has_earlier_request(exchange.cluster or "", exchange)
 
     def _probe_path(self, exchange: Exchange) -> bytes:
         """Return the path at which to probe the attempt's server; empty if it cannot be probed."""

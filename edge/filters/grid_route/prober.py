@@ -11,10 +11,11 @@ from typing import Final
 from edge.chain import Chain
 from edge.filters.failure_policy import BY_CAUSE
 from edge.filters.grid_route.probe_request import ProbeTarget, build_probe
-from edge.routing.error_text import error_event, event_result, status_result
+from edge.routing.error_text import event_result, status_result
 from edge.routing.health import BRIEFLY_S, AttemptReport, Result, ServerHealth, State
 from edge.routing.health_registry import HealthRegistry
 from edge.routing.load import Load
+from edge.telemetry.token_usage import read_answer
 from edge.wire.faults import Cause
 from edge.wire.own_request import Outbound, OwnRequest
 
@@ -89,7 +90,7 @@ class Prober:
         patience_s = _PATIENCE_AFTER_ABANDONED_S if server.suspicion is Result.ABANDONED else _PATIENCE_S
         self._sent_at = self._now()
         self._count += 1
-        if server.state is State.FAILING:
+        if server.state is State.FAILING and not server.refuses_probes:
             server.avoid_until = max(server.avoid_until, self._sent_at + patience_s + BRIEFLY_S)
         self._timer = asyncio.get_running_loop().call_later(patience_s, self._on_late)
         self._send(self.target.paths(), None)
@@ -114,16 +115,17 @@ class Prober:
     ) -> None:
         if isinstance(outcome, int):  # it can be reached, so it is no longer down for any of its models
             self._registry.restore(self.target.cluster, "answered a probe")
-        event = error_event(body)
-        is_answered = isinstance(outcome, int) and outcome < 300 and not event
+        has_good_status = isinstance(outcome, int) and outcome < 300
+        error = read_answer(body).error if has_good_status else b""
+        is_answered = has_good_status and not error
         if count != self._count:  # a late probe
             self._late = None
             if is_answered:
-                self._conclude(None)
+                self._pass()
             return
         self._current = None
         if is_answered:
-            self._conclude(None)
+            self._pass()
         elif isinstance(outcome, Cause):
             self._on_fault(outcome)
         elif outcome in _NO_SUCH_PATH or first_failure is not None:
@@ -134,10 +136,14 @@ class Prober:
                 self._conclude(failure)
         elif outcome == _FORBIDDEN:
             self._conclude(self._failure(Result.NOT_READY, f"status {outcome}"))
+        elif error:
+            self._conclude(self._failure(event_result(error), "error event"))
         else:
-            result = event_result(event) if event else status_result(outcome, body)
-            cause = "error event" if event else f"status {outcome}"
-            self._conclude(None if result is None else self._failure(result, cause))
+            self._conclude(self._failure(status_result(outcome, body), f"status {outcome}"))
+
+    def _pass(self) -> None:
+        self._server.probe_passed()
+        self._conclude(None)
 
     def _on_fault(self, cause: Cause) -> None:
         result = BY_CAUSE[cause].result
@@ -173,7 +179,16 @@ class Prober:
         return self.load.has_work_from_before(backend, self._sent_at)
 
     def _failure(self, result: Result, cause: str) -> AttemptReport:
-        return AttemptReport(result, f"{cause} to a probe", self._sent_at)
+        may_be_working = result is Result.SHED and self._has_work()
+        return AttemptReport(result, f"{cause} to a probe", self._sent_at, may_be_working=may_be_working)
+
+    def _has_work(self) -> bool:
+        """Return whether requests may be running at the server. Other edges share one behind a gateway."""
+        if self.target.is_behind_gateway():
+            return True
+        if self.load is None:
+            return self._registry.has_earlier_request(self.target.cluster, None)
+        return self.load.has_work_from_before(self.load.backend(self.target.cluster), self._sent_at)
 
     def _conclude(self, failure: AttemptReport | None, cause: str = "passed a probe") -> None:
         self._count += 1

@@ -159,13 +159,17 @@ def test_an_open_circuit_gives_way_to_the_route_s_next_cluster() -> None:
     assert exchange.cluster == "west"
 
 
-def test_a_streaming_probe_closes_the_circuit_at_its_head() -> None:
+def test_a_streaming_probe_closes_the_circuit_at_its_first_event() -> None:
     bench = FilterHarness()
     made = breaker(bench)
     ask(bench, made, 500)
     ask(bench, made, 500)
     bench.clock.at += 10
-    run_reply(begin(bench, made)[0], 200)
+    probe = begin(bench, made)[0]
+    run_reply(probe, 200)
+    assert ask(bench, made, 200) == 503
+    probe.observer.observe(b"data: {}\n\n", is_framed=False)
+    probe.on_first_event()
     assert ask(bench, made, 200) is None
 
 

@@ -11,7 +11,7 @@ from edge.wire.faults import Cause
 from tests.edge.filters.grid_route.test_filter import REFUSED, WORLD, Lab, code
 from tests.kit.certs import Authority
 from tests.kit.eventually import eventually
-from tests.kit.filter_bench import run_reply
+from tests.kit.filter_bench import run_end, run_reply
 from tests.kit.overlays import candidate
 from tests.kit.two_hops import response
 
@@ -127,6 +127,7 @@ def test_retry_after_outlasts_earlier_requests_and_ends_with_one_probe(tmp_path)
     probe, other = lab.ask(route)[0], lab.ask(route)[0]
     assert (probe.cluster, other.cluster) == ("gateway-near-a", "gateway-near-b")
     run_reply(probe, 200)
+    run_end(probe)
     assert lab.ask(route)[0].cluster == "gateway-near-a"
 
 

@@ -2,9 +2,10 @@
 
 import pytest
 
-from edge.routing.error_text import error_event, event_result, status_result
+from edge.routing.error_text import event_result, status_result
 from edge.routing.health import BRIEFLY_S, AttemptReport, Result, ServerHealth, State
 from edge.routing.health_registry import HealthRegistry
+from edge.telemetry.token_usage import read_answer
 
 
 def seen(result, **more):
@@ -93,8 +94,8 @@ def test_one_request_at_a_time_tries_a_server_that_was_down():
         (503, b"upstream connect error", Result.UNAVAILABLE),
         (529, b"", Result.SHED),
         (404, b'{"error":{"message":"The model `llama` does not exist."}}', Result.ERROR),
-        (404, b'{"error":{"code":"previous_response_not_found"}}', None),
-        (400, b"the queue is full", None),
+        (404, b'{"error":{"code":"previous_response_not_found"}}', Result.REFUSED),
+        (400, b"the queue is full", Result.REFUSED),
     ],
 )
 def test_what_an_error_response_says(status, text, result):
@@ -108,12 +109,38 @@ def test_what_an_error_response_says(status, text, result):
         (b'data: {"error": {"message": "The request queue is full.", "code": 503}}\n\n', Result.SHED),
         (b'event: error\ndata: {"type":"error","error":{"type":"overloaded_error"}}\n\n', Result.SHED),
         (b'error: {"code":500,"message":"dead"}\n\n', Result.ERROR),
-        (b'data: {"error": {"message": "too long", "code": 400}}\n\n', None),
+        (b'data: {"error": {"message": "too long", "code": 400}}\n\n', Result.REFUSED),
+        (b'data: {"id":"1","error":{"code":502},"choices":[{"finish_reason":"error"}]}\n\n', Result.ERROR),
+        (b'data: {"choices":[{"delta":{},"finish_reason":"error"}]}\n\n', Result.ERROR),
+        (b'data: {"choices":[{"error":{"code":429}}]}\n\n', Result.SHED),
+        (b'data: {"message":"dead","object":"error"}\n\n', Result.ERROR),
+        (b"event: error\ndata: server busy\n\n", Result.SHED),
+        (b'data: {"response":{"instructions":"busy","error":{}},"type":"response.failed"}\n\n', Result.ERROR),
     ],
 )
 def test_what_an_error_event_says(piece, result):
-    assert event_result(error_event(b'data: {"choices":[]}\n\n' + piece)) is result
+    assert event_result(read_answer(b'data: {"choices":[]}\n\n' + piece).error) is result
+    assert read_answer(piece + b'data: {"choices":[]}\n\n' * 1000).has_failed
 
 
-def test_generated_text_is_no_error_event():
-    assert not error_event(b'data: {"error":null,"text":"\\nevent: error\\ndata: {\\"error\\":{}}"}\n\n')
+@pytest.mark.parametrize(
+    ("body", "has_failed"),
+    [
+        (b'\n \n{"id": "1", "error": {"code": 502}}', True),
+        (b'[{"error": {"code": 429}}]', True),
+        (b'{"error": "The model has crashed."}', True),
+        (b'{"status": "completed", "error": null, "output": []}', False),
+        (b'{"choices": [{"message": {"error": {"code": 500}}}]}', False),
+        (b'data: {"error":null,"text":"\\nevent: error\\ndata: {\\"error\\":{}}"}\n\n', False),
+        (b'data: {"type":"response.mcp_call.failed","item":{"error":"no such tool"}}\n\n', False),
+    ],
+)
+def test_only_the_structure_of_an_answer_shows_a_failure(body, has_failed):
+    assert read_answer(body).has_failed is has_failed
+
+
+def test_a_good_start_does_not_end_a_failure():
+    server = ServerHealth("own", "llama")
+    server.observe(seen(Result.NOT_READY), 5.0)
+    server.progress(6.0, 7.0, is_complete=False)
+    assert server.state is State.FAILING
