@@ -1,6 +1,6 @@
 """Parse YAML into plain values with their source positions.
 
-Only `true` and `false` are booleans, as in YAML 1.2. Duplicate keys are errors, and alias expansion is
+Scalars follow YAML 1.2, by the same rules as forge.yaml. Duplicate keys are errors, and alias expansion is
 bounded.
 """
 
@@ -12,10 +12,13 @@ from dataclasses import dataclass, field
 import yaml
 
 from edge.config.problems import ConfigProblem, ConfigRejected, Path, format_path
+from forge.spec.parser import scalars
 
 MAX_BYTES = 4 * 1024 * 1024
 _MAX_VALUES = 200_000  # after alias expansion; ten times the largest realistic file
+_MAX_TEXT_BYTES = 4 * MAX_BYTES  # after alias expansion
 _MAX_BRACKETS = 200
+_TAGS = {type(None): "null", bool: "bool", int: "int", float: "float", str: "str"}
 # What a copy from a web page or a chat leaves where YAML's own syntax belongs.
 _PASTE_FAULTS = (
     (re.compile(r"\ufeff? *(```|~~~)"), "a Markdown fence; delete that line"),
@@ -26,8 +29,20 @@ _PASTE_FAULTS = (
 )
 
 
-class _Loader(yaml.SafeLoader):
-    """SafeLoader without YAML 1.1's booleans, dates and base-60 numbers."""
+class _Resolver(yaml.resolver.BaseResolver):
+    """Types unquoted scalars without YAML 1.1's booleans, dates and base-60 numbers."""
+
+    def resolve(self, kind: type[yaml.Node], value: str, implicit: tuple[bool, bool]) -> str:
+        if kind is yaml.ScalarNode:
+            is_unquoted = implicit[0]
+            if is_unquoted and value == "<<":
+                return "tag:yaml.org,2002:merge"
+            return f"tag:yaml.org,2002:{_TAGS[type(scalars.resolve(value) if is_unquoted else value)]}"
+        return self.DEFAULT_SEQUENCE_TAG if kind is yaml.SequenceNode else self.DEFAULT_MAPPING_TAG
+
+
+class _Loader(_Resolver, yaml.SafeLoader):
+    """SafeLoader with those scalars."""
 
     def fetch_flow_collection_start(self, TokenClass: type[yaml.Token]) -> None:  # noqa: N803 - PyYAML's name
         """Stop early, because scanning takes time quadratic in the number of open brackets."""
@@ -36,22 +51,8 @@ class _Loader(yaml.SafeLoader):
         super().fetch_flow_collection_start(TokenClass)
 
 
-_Loader.yaml_implicit_resolvers = {
-    first: [(tag, pattern) for tag, pattern in resolvers if tag.rpartition(":")[2] in {"null", "merge"}]
-    for first, resolvers in yaml.SafeLoader.yaml_implicit_resolvers.items()
-}
-for _kind, _pattern, _first in (
-    ("bool", r"true|false", "tf"),
-    ("int", r"[-+]?(0|[1-9][0-9]*)", "-+0123456789"),
-    ("float", r"[-+]?(0|[1-9][0-9]*)(\.[0-9]+([eE][-+]?[0-9]+)?|[eE][-+]?[0-9]+)", "-+0123456789"),
-):
-    _Loader.add_implicit_resolver(f"tag:yaml.org,2002:{_kind}", re.compile(f"^(?:{_pattern})$"), list(_first))
-
-
-class _Dumper(yaml.SafeDumper):
+class _Dumper(_Resolver, yaml.SafeDumper):
     """Quotes the strings that `_Loader` would take for another type, such as `1e3`."""
-
-    yaml_implicit_resolvers = _Loader.yaml_implicit_resolvers
 
 
 def dump_yaml(value: object) -> str:
@@ -141,6 +142,7 @@ class _Reader:
         self.document = document
         self._constructor = _Loader("")
         self._values_left = _MAX_VALUES
+        self._bytes_left = _MAX_TEXT_BYTES
 
     def value(self, node: yaml.Node, path: Path) -> object:
         self.document.positions.setdefault(path, (node.start_mark.line + 1, node.start_mark.column + 1))
@@ -155,11 +157,16 @@ class _Reader:
             case yaml.SequenceNode():
                 return [self.value(item, (*path, index)) for index, item in enumerate(node.value)]
             case _:
+                self._count_text(node, path)
                 return self._scalar(node, path)
 
     def _mapping(self, node: yaml.MappingNode, path: Path) -> dict[str, object]:
         mapping: dict[str, object] = {}
         for key_node, value_node in node.value:
+            if not isinstance(key_node, yaml.ScalarNode):
+                self._problem(key_node, path, "a key must be text, not a list or a mapping")
+                continue
+            self._count_text(key_node, path)
             key = str(key_node.value)
             here = (*path, key)
             if key_node.tag.endswith(":merge"):
@@ -172,6 +179,12 @@ class _Reader:
             self.document.positions[here] = (key_node.start_mark.line + 1, key_node.start_mark.column + 1)
             mapping[key] = self.value(value_node, here)
         return mapping
+
+    def _count_text(self, node: yaml.Node, path: Path) -> None:
+        self._bytes_left -= len(node.value.encode(errors="replace"))
+        if self._bytes_left < 0:
+            why = f"more than {_MAX_TEXT_BYTES} bytes of text after expanding aliases"
+            raise ConfigRejected([self.document.problem(path, why)])
 
     def _scalar(self, node: yaml.Node, path: Path) -> object:
         try:

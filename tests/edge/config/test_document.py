@@ -16,6 +16,8 @@ from edge.config.problems import ConfigProblem, ConfigRejected
         pytest.param("a: on", {"a": "on"}, id="on is a word"),
         pytest.param("a: no", {"a": "no"}, id="no is a word"),
         pytest.param("a: true", {"a": True}, id="true is true"),
+        pytest.param("a: [False, TRUE, Null]", {"a": [False, True, None]}, id="capitals"),
+        pytest.param("a: [.5, 1., 3e-6, 0x1F, 0o17]", {"a": [0.5, 1.0, 3e-6, 31, 15]}, id="other numbers"),
         pytest.param("a: 010", {"a": "010"}, id="a leading zero is no octal number"),
         pytest.param("a: 1:30", {"a": "1:30"}, id="no base-60 numbers"),
         pytest.param("a: 2026-01-01", {"a": "2026-01-01"}, id="no dates"),
@@ -28,6 +30,17 @@ from edge.config.problems import ConfigProblem, ConfigRejected
 )
 def test_values(text: str, value: object) -> None:
     assert document.read("f.yaml", text).value == value
+
+
+def test_text_that_looks_like_another_type_is_dumped_as_text() -> None:
+    value = {"a": ["False", ".5", "0x1F", "", "<<", False, 3e-06, None]}
+    assert document.read("f.yaml", document.dump_yaml(value)).value == value
+
+
+@pytest.mark.parametrize("use", ["*a", "{*a : 1}"], ids=["as a value", "as a key"])
+def test_aliases_cannot_repeat_a_long_text(use: str) -> None:
+    with pytest.raises(ConfigRejected, match="bytes of text after expanding aliases"):
+        document.read("f.yaml", f"a: &a {'x' * 50_000}\nb: [{', '.join([use] * 400)}]")
 
 
 def test_positions_point_at_keys_and_items() -> None:
@@ -49,6 +62,7 @@ def test_positions_point_at_keys_and_items() -> None:
         pytest.param(
             "a: {b: 1, b: 2}", "f.yaml:1:11: a.b: appears twice, first on line 1", id="nested twice"
         ),
+        pytest.param("a: {[b]: 1}", "f.yaml:1:5: a: a key must be text", id="a list as a key"),
         pytest.param("a: [1", "f.yaml:1:6: not YAML: expected ',' or ']'", id="not closed"),
         pytest.param("a: \x00", "f.yaml: not YAML", id="a control character"),
         pytest.param("[" * 100_000, "f.yaml: nested too deeply", id="very deep"),

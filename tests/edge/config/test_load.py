@@ -318,7 +318,7 @@ def test_a_damaged_file_is_a_configuration_or_refused(source: random.Random) -> 
         ),
         pytest.param(
             GOOD.replace("name: main\n    address", "name: " + "9" * 9999 + "\n    address"),
-            ["f.yaml:3:11: listeners[0].name: cannot be read as int"],
+            ["f.yaml:3:5: listeners[0].name: string should have at most 256 characters"],
             id="a number nobody can hold, told once",
         ),
     ],
