@@ -25,6 +25,7 @@ spec:
     loadBalancer: {type: metallb, manifest: {url: "https://x/y", sha256: "@SHA@"}, poolSize: 10}
   inputs: [{name: TAG, default: dev, secret: false, description: what to run}]
   volumes: [{name: rows, keep: true, size: 1g, suffix: forge}]
+  sharedFolders: [./src]
   forwards: [{name: ui, cluster: east, namespace: n, service: web, port: http, localPort: 3000, bindAddress: "::1"}]
   secrets: [{name: key, bytes: 16, encoding: base64}]
   certificates:
