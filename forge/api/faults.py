@@ -22,7 +22,7 @@ from forge.api.timeline import Timeline
 from forge.api.waiting import poll
 from forge.app.faults import inject as use_case
 from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions
-from forge.app.log_bundle import workload_logs
+from forge.app.logs.bundle import workload_logs
 from forge.errors import LockHeld, UsageError
 from forge.plan.faults import Direction, Fault, FaultMode, matching_faults, parse
 from forge.spec.links import fraction

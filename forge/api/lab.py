@@ -26,8 +26,10 @@ from forge.api.runner import OnEvent, Runner
 from forge.api.timeline import Timeline
 from forge.api.traffic import Traffic
 from forge.api.waiting import poll
-from forge.app import clusters, down, evidence, log_bundle, logs, services, stacks, status, stop, up
+from forge.app import clusters, down, evidence, secrets, services, stacks, status, stop, up
 from forge.app import lab as labs
+from forge.app.logs.bundle import export_logs
+from forge.app.logs.follow import LabLogs, LogRequest
 from forge.app.monitor.monitor import Monitor
 from forge.errors import ForgeError, UsageError
 from forge.host import command
@@ -295,11 +297,13 @@ class Lab:
     def logs(self, *names: str, tail: int | None = None, since: Duration | None = None) -> list[LogLine]:
         """Return the log lines of these services, or of all, in order and not masked."""
         after = None if since is None else time.time() - seconds(since, "since")
-        return list(logs.logs(self._lab, logs.LogRequest(names, tail, after), threading.Event()))
+        return LabLogs(self._lab, LogRequest(names, tail, after, only_services=True)).stored()
 
     def follow_logs(self, *names: str, until: threading.Event, tail: int | None = None) -> Iterator[LogLine]:
         """Yield the lines of `logs` and then new ones, across restarts, until the event is set."""
-        return logs.logs(self._lab, logs.LogRequest(names, tail, follow=True), until)
+        logs = LabLogs(self._lab, LogRequest(names, tail, follow=True, only_services=True))
+        yield from logs.stored()
+        yield from logs.follow(until)
 
     def exec(
         self, service: str, *argv: str, check: bool = True, timeout: Duration = "60s"
@@ -400,7 +404,7 @@ class Lab:
     def masker(self) -> Callable[[str], str]:
         """Return a function that masks the lab's current secrets. If they are unreadable, it hides all."""
         try:
-            return log_bundle.redactor(self._lab).text
+            return secrets.all_secrets(self._lab).redactor().text
         except ForgeError:
             return lambda _: _WITHHELD
 
@@ -408,9 +412,7 @@ class Lab:
         """Write `timeline.html`, whose path it returns, the histories, and a masked bundle in `logs/`."""
         folder = Path(directory)
         removed = self._timeline.logs
-        files = (
-            log_bundle.export_logs(self._lab, folder / "logs", _BUNDLE_TAIL, removed)[0] if self.is_up else []
-        )
+        files = export_logs(self._lab, folder / "logs", _BUNDLE_TAIL, removed)[0] if self.is_up else []
         folder.mkdir(parents=True, exist_ok=True)
         links = []
         for number, traffic in enumerate(self._timeline.traffic, 1):

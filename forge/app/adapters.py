@@ -6,7 +6,7 @@ Each is imported on first use, because most commands and labs need only some of 
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
@@ -22,8 +22,11 @@ from forge.plan.interfaces.forwards import Forwards
 from forge.plan.interfaces.key_material import KeyMaterial
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.links import Links
+from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.interfaces.tools import Tools
+from forge.plan.resources import Driver
 from forge.plan.values import Owner
+from forge.state.model import State
 from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
@@ -156,3 +159,10 @@ class Adapters:
 
 AdaptersFactory: TypeAlias = "Callable[[Lab, str, Owner], resource_kind.LabAdapters]"
 """Creates the adapters from a lab, its runtime and its owner."""
+
+
+def namespaces(adapters: LabAdapters, state: State, cluster: str) -> Sequence[str]:
+    """Return the namespaces that the lab uses in an existing cluster, and otherwise "" for all."""
+    if adapters.clusters.driver(cluster) is Driver.EXISTING:
+        return state.used_namespaces(cluster)
+    return ("",)

@@ -11,6 +11,7 @@ import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from forge.app import state_cleanup
@@ -24,6 +25,7 @@ from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.losses import LossFinder
 from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.app.reconcile.suspension import thaw
+from forge.app.secrets import captured_secrets
 from forge.app.up import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, UsageError
 from forge.host.files import LabFiles
@@ -279,7 +281,9 @@ def _remove(
     host = factories.host(plan.runtime)
     adapters = factories.adapters(plan.runtime)
     restore_foreign_workloads(FaultContext(journal, host, adapters, listener.note, cancel), observed)
-    tools = ExecutorContext(host, adapters, deletions.admit(plan))
+    tools = ExecutorContext(
+        host, adapters, deletions.admit(plan), secrets=partial(captured_secrets, journal.state)
+    )
     executor = Executor(tools, journal, {}, observed, cancel, timeout_s=120.0)
     on_event = journal.activity.recording(listener.event, is_masked=False)
     work = SchedulerCallbacks(executor.act, lambda *_: None, on_event, time.monotonic)

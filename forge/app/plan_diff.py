@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from threading import Event
 
 from forge.app.reconcile.prepare import PreparedPlan
-from forge.errors import ForgeError, OperationFailed
+from forge.app.secrets import local_secrets
+from forge.errors import OperationFailed
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
-from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import FIELD_MANAGER, HelmRelease, Object, ObjectRef
 from forge.plan.ownership import is_owned
 from forge.plan.reports.object_diff import ObjectDiff, field_changes, secret_values
@@ -35,6 +35,7 @@ def plan_diff(prepared: PreparedPlan) -> list[ObjectDiff]:
     """Preview the planned steps of every reachable cluster. Changes nothing."""
     lab = prepared.factories.adapters(prepared.plan.runtime)
     verbs = {action.change.key: action.change.verb for action in prepared.plan.actions}
+    secrets = local_secrets(prepared.desired_state.loaded, prepared.state, lab).texts()
     found: list[ObjectDiff] = []
     for name in dict.fromkeys(str(key.cluster) for key in verbs if key.kind == "step"):
         key = Key("cluster", name)
@@ -47,17 +48,8 @@ def plan_diff(prepared: PreparedPlan) -> list[ObjectDiff]:
             else:
                 found.append(ObjectDiff(key, Verb.UPDATE, None, note="no preview until the cluster runs"))
                 continue
-            found += _ClusterPreview(prepared, name, kube, verbs).diffs(set(_known_secrets(prepared, lab)))
+            found += _ClusterPreview(prepared, name, kube, verbs).diffs(set(secrets))
     return found
-
-
-def _known_secrets(prepared: PreparedPlan, lab: LabAdapters) -> Iterator[str]:
-    spec = prepared.desired_state.spec.spec
-    yield from prepared.desired_state.loaded.private_inputs.values()
-    yield from prepared.state.secret_captures if prepared.state else ()
-    for secret in spec.secrets:
-        with suppress(ForgeError):
-            yield lab.material.read_secret(secret.name).decode("utf-8", "replace").strip()
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,14 +8,12 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Self
 
-from forge.app.follow.crashes import Crash, watch_pod_crashes, watch_service_crashes
-from forge.app.follow.logs import LabLogs
-from forge.app.follow.masking import learn_secrets
-from forge.app.follow.pods import start_thread
 from forge.app.lab import Lab
-from forge.app.logs import LogRequest
-from forge.app.monitor.masking import Masker
-from forge.app.monitor.services import learn_environments
+from forge.app.logs.crashes import Crash, watch_pod_crashes, watch_service_crashes
+from forge.app.logs.follow import LabLogs, LogRequest
+from forge.app.logs.pods import start_thread
+from forge.app.masker import Masker
+from forge.app.secrets import add_service_values, all_secrets
 from forge.app.up import RunListener
 from forge.cli.console import Console
 from forge.errors import ForgeError
@@ -52,7 +50,8 @@ class LabOutput:
 
         def on_plan(plan: Plan) -> None:
             listener.plan(plan)
-            learn_environments(self._masker, plan.desired)
+            with self._masker.learning() as known:
+                add_service_values(known, plan.desired)
             if any(action.change.key.cluster for action in plan.actions):
                 self._start(self._watch_pods)
 
@@ -77,7 +76,7 @@ class LabOutput:
         watch_service_crashes(self._lab, self._print_crash, self._closed)
 
     def _stream(self) -> None:
-        logs = LabLogs(self._lab, LogRequest(tail=_FIRST_LINES, follow=True), lambda _: None)
+        logs = LabLogs(self._lab, LogRequest(tail=_FIRST_LINES, follow=True))
         with suppress(ForgeError):  # the first run has failed, and has said why
             lines = logs.stored()
             self._width = max((len(line.service) for line in lines), default=0)
@@ -90,7 +89,10 @@ class LabOutput:
     def _learn_secrets(self, lines: list[LogLine]) -> None:
         """A program that has just started may have been given new secrets."""
         runs = {(line.service, line.run) for line in lines}
-        if not runs <= self._known_runs and learn_secrets(self._masker, self._lab):
+        if runs <= self._known_runs:
+            return
+        with suppress(ForgeError):  # forge.yaml is being edited
+            self._masker.learn(all_secrets(self._lab, skip_unreachable=True))
             self._known_runs |= runs
 
     def _print_line(self, line: LogLine) -> None:

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from base64 import b64encode
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 
-from forge.errors import ForgeError, OperationFailed
+from forge.errors import OperationFailed
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.resource_kind import ApplyContext, LabAdapters
 from forge.plan.resources import StepResource
@@ -25,23 +24,6 @@ def contexts_of(own: str, contexts: Mapping[str, str], lab: LabAdapters) -> Mapp
             if cluster == own:
                 raise
     return found
-
-
-def secrets_to_mask(resource: StepResource, lab: LabAdapters) -> Iterator[str]:
-    """Yield every generated secret in plain, base64 and hex form."""
-    known = resource.scope.get("secrets")
-    for name in known if isinstance(known, Mapping) else ():
-        try:
-            value = lab.material.read_secret(str(name))
-        except ForgeError:
-            continue
-        yield value.decode("utf-8", "replace").strip()
-        yield b64encode(value).decode()
-        yield value.hex()
-
-
-def secret_captures(context: ApplyContext) -> Iterator[str]:
-    return (value for record in context.records().values() for value in record.secret_captures.values())
 
 
 def first_captures(cluster: str, context: ApplyContext) -> Mapping[str, str]:

@@ -22,7 +22,6 @@ from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import UNDO, StepOutput
 from forge.plan.resources import Driver, StepResource
 from forge.stack.cluster_view import ClusterView
-from forge.stack.commands import secret_captures
 from forge.stack.expand import leaf_steps, rendered_so_far
 from forge.stack.invocation import Invocation
 
@@ -126,7 +125,7 @@ def is_lost(cluster: str, identity: str, context: ApplyContext) -> bool:
 
 def _run(undo: Undo, output: StepOutput, context: ApplyContext) -> None:
     context.progress(f"undoing {undo.step}")
-    invocation, secrets = undo.invocation, tuple(secret_captures(context))
+    invocation, secrets = undo.invocation, context.secrets()
     if context.tools.find(undo.argv[0]) is None and invocation.nodes is None:
         raise _failed(undo.step, f"the command {undo.argv[0]!r} is missing", output, context)
     for node in invocation.places(context.lab):

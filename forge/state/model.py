@@ -108,6 +108,15 @@ class State:
                 found.setdefault(record.key.cluster, {}).update(record.captures)
         return found
 
+    def used_namespaces(self, cluster: str) -> list[str]:
+        """The namespaces of the objects and releases that the lab has put in a cluster."""
+        used: set[str] = set()
+        for key, record in self.resources.items():
+            if key.cluster == cluster:
+                used.update(ref.namespace for ref in record.objects if ref.namespace)
+                used.update(release.namespace for release in record.releases)
+        return sorted(used)
+
     @property
     def secret_captures(self) -> set[str]:
         """The values captured from Secrets, also decoded if they are base64."""

@@ -7,11 +7,14 @@ import re
 import secrets
 import shutil
 import string
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 import yaml
 
+from forge.api import open_lab
 from forge.spec.load import load_text
 from forge.spec.problems import ConfigErrors
 from tests.kit import leaks
@@ -48,6 +51,7 @@ spec:
         - {type: manifest, path: pod.yaml}
         - {type: wait, resource: pod/web, condition: Ready, timeout: 60s}
         - {type: exec, command: [python3, -S, app/leaks.py, "${env:EXECUTED}"], env: {LEAK_A: <exec>}}
+        - {type: exec, command: [cat, .forge/secrets/own/value]}
   services:
     - name: api
       image: "leaky:${env:TAG}"
@@ -132,7 +136,7 @@ class Planter(dict):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.slow)])
-def test_planted_secrets_reach_no_output(forge, seed):
+def test_planted_secrets_reach_no_output(forge, seed, monkeypatch):
     planted, folder = Planter(seed), forge.folder
     (folder / "app").mkdir()
     (folder / "app/Containerfile").write_text("FROM scratch\n")
@@ -154,6 +158,8 @@ def test_planted_secrets_reach_no_output(forge, seed):
     assert planted.found_in(raw) == {"ARGUMENT", "MARKED", "SET", "default", "file", "flag", "literal", "own"}
     run("export logs bundle")
     run("status --json")
+    outputs["up --watch"] = watched(forge)
+    outputs |= seen_through_the_api(forge, monkeypatch)
     forge.env |= {name: planted[f"new {name}"] for name in ("MARKED", "ARGUMENT", "MAPPED")}
     run("export logs outdated")
     assert "its secrets are unknown" in (folder / "outdated/problems.txt").read_text()
@@ -173,6 +179,32 @@ def test_planted_secrets_reach_no_output(forge, seed):
     assert {name: found for name, text in outputs.items() if (found := planted.found_in(text))} == {}
     assert "ready: leaky:bookworm in production, turquoise" in outputs["bundle/services/api.log"]
     assert "***" in outputs["bundle/clusters/east/default/web/web.log"]
+
+
+def watched(forge):
+    """The output of `up --watch`, once it has the logs of the service and of the pod."""
+    log, argv = forge.folder.parent / "watch.log", [sys.executable, "-m", "forge", "up", "--watch"]
+    with (
+        log.open("w") as output,
+        subprocess.Popen(argv, cwd=forge.folder, env=forge.environ, stdout=output, stderr=output) as up,
+    ):
+        try:
+            return eventually(log.read_text, lambda text: text.count("| ready") == 2)
+        finally:
+            up.terminate()
+
+
+def seen_through_the_api(forge, monkeypatch):
+    """What the page shows, and what pytest's reports make of the raw logs."""
+    with monkeypatch.context() as patch:
+        for name, value in forge.env.items():
+            patch.setenv(name, value)
+        with open_lab(forge.folder / "forge.yaml") as lab:
+            raw = "\n".join([*(line.text for line in lab.logs()), *lab.pod_log("east", "web")])
+            page = eventually(
+                lambda: lab.monitor().merged_log().text, lambda text: text.count("| ready") == 2
+            )
+            return {"masker": lab.masker()(raw), "page": page}
 
 
 CHECKED = "healthCheck: {type: exec, command: ['false'], retries: 300}\n      envFile"

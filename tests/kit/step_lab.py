@@ -154,6 +154,7 @@ class StepLab:
             self,
             self.facts,
             deletions=DeletionPolicy(DOWN),
+            secrets=lambda: [self.material.read_secret("token").decode()],
         )
 
 

@@ -11,16 +11,18 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 
-from forge.app.follow.pod_logs import stored_lines
-from forge.app.log_bundle import add_pod_values, add_secret_values, used_namespaces
-from forge.app.monitor.masking import Masker
+from forge.app.adapters import namespaces
+from forge.app.logs.pod_logs import stored_lines
+from forge.app.masker import Masker
 from forge.app.monitor.views import Details, ItemEvent, ItemHealth, LogTail
 from forge.app.reconcile.workloads import unless_refused
+from forge.app.secrets import add_cluster_secrets, add_pod_values
 from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.resources import Driver
+from forge.spec.redaction.origins import KnownValues
 from forge.stack.pod_containers import containers_of, is_selected, workload_of
 from forge.stack.readiness import Readiness, readiness
 from forge.stack.workloads import pod_selector
@@ -168,9 +170,6 @@ class ClusterReader:
         for pod in _list(kube, "pods", self._namespaces(state)):
             if is_selected(self._name, pod, ()):
                 containers += containers_of(self._name, pod)
-        with self._masker.learning() as known:
-            for container in containers:
-                add_pod_values(known, container.pod)
         logs = parallel_map(lambda container: stored_lines(kube, container, tail, 0.0), containers, 4)
         self._learn_secrets(kube, {container.log.namespace for container in containers})
         return logs
@@ -197,19 +196,15 @@ class ClusterReader:
         )
 
     def _learn_secrets(self, kube: Kube, spaces: Iterable[str]) -> bool:
-        """A Helm release is left out: it is large, and compressed, so no log quotes it."""
-        secrets = [
-            s for space in spaces for s in kube.select("secrets", space, fields="type!=helm.sh/release.v1")
-        ]
         with self._masker.learning() as known:
-            for secret in secrets:
-                add_secret_values(known, secret)
+            public = known.public
+        found = KnownValues(public=public)  # read outside the masker's lock, which a slow cluster would hold
+        add_cluster_secrets(found, kube, spaces)
+        self._masker.learn(found)
         return True
 
     def _namespaces(self, state: State) -> Sequence[str]:
-        if self._adapters.clusters.driver(self._name) is not Driver.EXISTING:
-            return ("",)
-        return used_namespaces(state, self._name) or (self._adapters.kube(self._name).namespace,)
+        return namespaces(self._adapters, state, self._name) or (self._adapters.kube(self._name).namespace,)
 
 
 def recorded_workloads(state: State, cluster: str) -> Iterator[ObjectRef]:

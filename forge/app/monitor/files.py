@@ -6,11 +6,11 @@ from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 
+from forge.app.adapters import Adapters
 from forge.app.lab import Lab
-from forge.app.log_bundle import lab_values
-from forge.app.monitor.masking import Masker
+from forge.app.masker import Masker
+from forge.app.secrets import local_secrets
 from forge.errors import ForgeError
-from forge.host.files import LabFiles
 from forge.plan.registries import with_registry_services
 from forge.plan.values import Owner
 from forge.spec.load import Loaded
@@ -88,13 +88,11 @@ class WatchedFiles:
         """A run generates and captures secrets, so they are read with each change of the state."""
         loaded = self._loaded
         self.spec, self.config_error = None, loaded if isinstance(loaded, ForgeError) else None
-        with self._masker.learning() as known:
-            known.secret.update(value.encode() for value in self.state.secret_captures)
         if isinstance(loaded, Loaded):
             self.spec = with_registry_services(loaded.environment, self.state.runtime or "embedded").spec
-            files = LabFiles(self._lab.root, self._lab.state_dir).within(self.spec.root)
+            adapters = Adapters(self._lab, self.state.runtime, self.state.owner)
             try:
-                self._masker.learn(lab_values(loaded, files))
+                self._masker.learn(local_secrets(loaded, self.state, adapters))
             except ForgeError as error:
                 self.config_error = error
 

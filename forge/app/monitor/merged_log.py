@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 
-from forge.app.monitor.masking import Masker
+from forge.app.masker import Masker
 from forge.plan.interfaces.host import LogLine
 
 

@@ -19,18 +19,19 @@ from typing import Any, TypeVar
 
 from forge.app.adapters import Adapters
 from forge.app.lab import Lab, open_host
+from forge.app.masker import Masker
 from forge.app.monitor import timeline
 from forge.app.monitor.clusters import LOG_LINES, ClusterReader, Workload
 from forge.app.monitor.drift import Drift, dependencies, read_drift
 from forge.app.monitor.files import WatchedFiles
 from forge.app.monitor.items import LabObservations, host_addresses, items, workload_id
 from forge.app.monitor.link_items import link_items
-from forge.app.monitor.masking import Masker
 from forge.app.monitor.merged_log import merged_lines
 from forge.app.monitor.polled_value import PolledValue, Result, describe
-from forge.app.monitor.services import LiveService, ServiceReader, learn_environments
+from forge.app.monitor.services import LiveService, ServiceReader
 from forge.app.monitor.views import Details, Item, ItemHealth, LogTail, Notice, Snapshot
 from forge.app.reconcile.desired import RuntimeFactories, load_desired_state
+from forge.app.secrets import add_service_values
 from forge.errors import ForgeError
 from forge.plan.objects import ObjectRef
 from forge.plan.values import Desired, Key, RecordPhase
@@ -273,7 +274,8 @@ class Monitor:
 
     def _read_drift(self, session: _Session, state: State) -> Drift:
         drift = read_drift(self._lab, state)
-        learn_environments(self._masker, drift.desired)
+        with self._masker.learning() as known:
+            add_service_values(known, drift.desired)
         session.desired, session.needs = drift.desired, dependencies(drift.desired)
         return drift
 

@@ -7,9 +7,10 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
+from forge.app.masker import Masker
 from forge.app.monitor.clusters import LOG_LINES
-from forge.app.monitor.masking import Masker
 from forge.app.monitor.views import LogTail
+from forge.app.secrets import add_service_values
 from forge.plan.crashes import with_exit_judged
 from forge.plan.fingerprint import keyed
 from forge.plan.interfaces.host import Host, LogLine
@@ -89,15 +90,7 @@ class ServiceReader:
             resources = desired()
             if live.key not in resources or resources[live.key].fingerprint not in ("", live.fingerprint):
                 return False
-            learn_environments(self._masker, resources)
+            with self._masker.learning() as known:
+                add_service_values(known, resources)
             self._with_known_secrets.add(live.id)
         return True
-
-
-def learn_environments(masker: Masker, desired: Mapping[Key, Desired]) -> None:
-    """Learn the credentials in the services' variables, whose templates are rendered by now."""
-    with masker.learning() as known:
-        for one in desired.values():
-            if isinstance(one.resource, ServiceResource):
-                for variable, value in one.resource.env.items():
-                    known.add_credentials(variable, value.reveal())

@@ -17,7 +17,7 @@ from forge.app.reconcile.desired import (
 from forge.app.reconcile.executor import Executor, ExecutorContext
 from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.link_sync import LinkSync
-from forge.app.reconcile.masking import contains_secret, masked
+from forge.app.reconcile.masking import RunMasking
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.reconcile.rollouts import with_rollouts
 from forge.app.reconcile.service_monitor import ServiceGates
@@ -68,8 +68,8 @@ def apply_plan(  # noqa: PLR0913 - independent options
     lab.save_overrides()
     adapters = prepared.factories.adapters(desired_state.runtime)
     adapters.files.save_digests()
-    is_secret = partial(contains_secret, loaded=desired_state.loaded, journal=journal, adapters=adapters)
-    journal.hide_captures(desired_state.resources, is_secret)
+    masking = RunMasking(prepared, journal)
+    journal.hide_captures(desired_state.resources, masking.secrets().has_secret)
     _repair_records(journal, prepared)
     for cluster in desired_state.clusters.values():
         adapters.clusters.update_images(cluster)
@@ -86,7 +86,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
         prepared.partial,
         handlers={FAULT: partial(restore_fault, journal, links, faults_remain=_leaves_faults(prepared))},
         apply_links=links.apply,
-        is_secret=is_secret,
+        secrets=masking.secrets,
         is_live_update=prepared.restarts.is_live_update,
     )
     executor = Executor(tools, journal, desired_state.resources, prepared.observed, cancel, timeout_s)
@@ -110,8 +110,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
         else:
             gates.await_gate(key, condition, progress)
 
-    work = SchedulerCallbacks(act, gate, on_event, time.monotonic)
-    work = masked(work, desired_state.loaded, plan.desired, journal, lab)
+    work = masking.around(SchedulerCallbacks(act, gate, on_event, time.monotonic))
     epoch = work.now()
     outcome = apply(plan.actions, desired_state.resources, work, parallel=parallel, cancel=cancel)
     _clear_restored_faults(journal, prepared, outcome)
@@ -153,7 +152,7 @@ def _await_restarted(
     unprobed = restarts.start_uptime_checks(journal.state.resources)
     restarts.await_services()
     work = replace(work, await_gate=lambda key, _, progress: restarts.await_uptime(key, progress))
-    work = masked(work, prepared.desired_state.loaded, prepared.plan.desired, journal, prepared.lab)
+    work = RunMasking(prepared, journal).around(work)
     return with_rollouts(outcome, unprobed, work, epoch)
 
 

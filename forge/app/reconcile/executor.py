@@ -20,6 +20,7 @@ from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, LabAd
 from forge.plan.reports.run import UNCHANGED
 from forge.plan.values import Action, Change, Desired, Key, Observed, Phase, Verb
 from forge.retry import Deadline, retry
+from forge.spec.redaction.origins import KnownValues
 
 T = TypeVar("T")
 
@@ -38,7 +39,7 @@ class ExecutorContext:
     forced: applied even if their fingerprint is unchanged. partial: only some resources are planned.
     handlers: by kind, for actions on keys that are not resources and have no record.
     apply_links: does nothing in `down`, where links end with their clusters and services.
-    is_secret: whether a captured value must stay out of the state.
+    secrets: returns the values that must stay out of the output and the state.
     is_live_update: whether a service's image has changed by a live update.
     """
 
@@ -52,7 +53,7 @@ class ExecutorContext:
     partial: bool = False
     handlers: Mapping[str, Handler] = field(default_factory=dict)
     apply_links: Callable[[Collection[Key]], None] = lambda _: None
-    is_secret: Callable[[str], bool] = lambda _: False
+    secrets: Callable[[], KnownValues] = KnownValues
     is_live_update: Callable[[Desired], bool] = lambda _: False
 
 
@@ -156,7 +157,7 @@ class Executor:
         self._journal.mark_creating(desired)
         change = _effective_change(action.change, desired, self._observed.get(desired.key))
         made = retry_transient(lambda: self._apply(change, desired, apply_context), apply_context)
-        if any(map(self._tools.is_secret, made.captures.values())):
+        if made.captures and any(map(self._tools.secrets().has_secret, made.captures.values())):
             desired = replace(desired, captures_secrets=True)
         self._journal.mark_created(desired, made)
         if made.leftovers:
@@ -220,6 +221,7 @@ class Executor:
             cache=self._cache,
             apply_links=self._tools.apply_links,
             deletions=self._tools.deletions,
+            secrets=lambda: self._tools.secrets().texts(only_secret=True),
         )
 
 

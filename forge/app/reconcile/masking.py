@@ -2,76 +2,99 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+import threading
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from copy import deepcopy
 from dataclasses import replace
 
-from forge.app.lab import DIRECTORY, Lab
+from forge.app.adapters import namespaces
+from forge.app.lab import DIRECTORY
 from forge.app.reconcile.journal import Journal
-from forge.errors import ForgeError, OperationFailed
+from forge.app.reconcile.prepare import PreparedPlan
+from forge.app.secrets import add_cluster_secrets, add_service_values, captured_secrets, local_secrets
+from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.host.files import LabFiles
 from forge.plan.interfaces.progress import Progress
-from forge.plan.interfaces.resource_kind import LabAdapters
-from forge.plan.resources import StepResource
-from forge.plan.values import Action, Condition, Desired, Key
+from forge.plan.reports.run import UNCHANGED
+from forge.plan.values import Action, Condition, Key
 from forge.scheduler import SchedulerCallbacks
-from forge.spec.load import Loaded
-from forge.spec.redaction.origins import known_inputs, known_values
+from forge.spec.redaction.origins import KnownValues
 
 _MAX_PROGRESS = 400
 """Characters. A line is cut only after masking, because half a secret is not recognized."""
 
 
-def masked(
-    work: SchedulerCallbacks, loaded: Loaded, desired: Mapping[Key, Desired], journal: Journal, lab: Lab
-) -> SchedulerCallbacks:
-    """Wrap the callbacks. An error's own sentences keep unclassified inputs, such as a port in use."""
-    inputs = known_inputs(loaded)
+class RunMasking:
+    """A run generates and captures secrets and may write env files, so they are collected again after that."""
+
+    def __init__(self, prepared: PreparedPlan, journal: Journal) -> None:
+        self._prepared = prepared
+        self._journal = journal
+        self._adapters = prepared.factories.adapters(prepared.plan.runtime)
+        self._known = captured_secrets(journal.state)
+        self._redactor = self._known.redactor()
+        self._written: list[float] | None = None
+        self._lock = threading.Lock()
+
+    def secrets(self) -> KnownValues:
+        with self._lock, suppress(ForgeError):  # the service reports an env file that a step has spoilt
+            state = self._journal.state
+            writers = [
+                r for r in state.resources.values() if r.captures or r.outputs or r.key.kind == "secret"
+            ]
+            written = [record.at for record in writers]
+            if written != self._written:
+                self._known = local_secrets(self._prepared.desired_state.loaded, state, self._adapters)
+                add_service_values(self._known, self._prepared.plan.desired)
+                self._redactor = self._known.redactor()
+                self._written = written
+        return self._known
+
+    def around(self, work: SchedulerCallbacks) -> SchedulerCallbacks:
+        def act(action: Action, progress: Progress) -> None:
+            with self._masking(action.change.key, progress) as report:
+                work.act(action, report)
+
+        def gate(key: Key, condition: Condition, progress: Progress) -> None:
+            with self._masking(key, progress) as report:
+                work.await_gate(key, condition, report)
+
+        return replace(work, act=act, await_gate=gate)
 
     @contextmanager
-    def masking(key: Key, progress: Progress) -> Iterator[Progress]:
-        resource = desired[key].resource if key in desired else None
-        reads_none = isinstance(resource, StepResource) and not resource.reads
-        captured = set() if reads_none else {value.encode() for value in journal.state.secret_captures}
-        redactor = replace(inputs, secret=inputs.secret | captured).redactor()
+    def _masking(self, key: Key, progress: Progress) -> Iterator[Progress]:
+        """Yield a masking *progress*, and mask the error that the block raises."""
+        self.secrets()
+
+        def report(text: str) -> None:
+            progress(text if text == UNCHANGED else self._redactor.text(text)[:_MAX_PROGRESS])
+
         try:
-            yield lambda text: progress(redactor.text(text)[:_MAX_PROGRESS])
+            yield report
         except ForgeError as error:
-            known = known_values(loaded)
-            known.secret |= captured
-            sentences = error.what, error.why, error.hint
-            error.what, error.why, error.hint = map(known.redactor(only_secret=True).text, sentences)
-            error.detail = tuple(map(known.redactor().text, error.detail))
-            if isinstance(error, OperationFailed) and error.log:
-                error.hint += _save_log(lab, error.log[0], known.redactor().text(error.log[1]))
+            self.mask_error(key, error)
             raise
 
-    def act(action: Action, progress: Progress) -> None:
-        with masking(action.change.key, progress) as report:
-            work.act(action, report)
+    def mask_error(self, key: Key, error: ForgeError) -> None:
+        """An error's own sentences keep unclassified values, such as a port in use."""
+        known = deepcopy(self.secrets())
+        if key.cluster is not None and isinstance(error, Unhealthy) and error.detail:  # a pod's log
+            with suppress(ForgeError):
+                spaces = namespaces(self._adapters, self._journal.state, key.cluster)
+                add_cluster_secrets(known, self._adapters.kube(key.cluster), spaces)
+        sentences = error.what, error.why, error.hint
+        error.what, error.why, error.hint = map(known.redactor(only_secret=True).text, sentences)
+        error.detail = tuple(map(known.redactor().text, error.detail))
+        if isinstance(error, OperationFailed) and error.log:
+            error.hint += self._save_log(error.log[0], known.redactor().text(error.log[1]))
 
-    def gate(key: Key, condition: Condition, progress: Progress) -> None:
-        with masking(key, progress) as report:
-            work.await_gate(key, condition, report)
-
-    return replace(work, act=act, await_gate=gate)
-
-
-def contains_secret(value: str, loaded: Loaded, journal: Journal, adapters: LabAdapters) -> bool:
-    """Whether a captured value has a secret input, a generated secret or a secret capture in it."""
-    known = known_inputs(loaded)
-    known.secret.update(captured.encode() for captured in journal.state.secret_captures)
-    for secret in loaded.environment.spec.secrets:
-        with suppress(OperationFailed):  # not generated yet
-            known.secret.add(adapters.material.read_secret(secret.name).rstrip(b"\r\n"))
-    return known.redactor(only_secret=True).text(value, patterns=False) != value
-
-
-def _save_log(lab: Lab, name: str, text: str) -> str:
-    """Write a tool's output and return the end of a hint. A failed write must not hide the error."""
-    path = f"logs/{name}.failed.log"
-    try:
-        LabFiles(lab.root, lab.state_dir).write(f"{DIRECTORY}/{path}", text.encode(), 0o600)
-    except ForgeError as error:
-        return f"; the whole output could not be saved: {error.why}"
-    return f"; the whole output is in {lab.state_dir / path}"
+    def _save_log(self, name: str, text: str) -> str:
+        """Write a tool's output and return the end of a hint. A failed write must not hide the error."""
+        lab = self._prepared.lab
+        path = f"logs/{name}.failed.log"
+        try:
+            LabFiles(lab.root, lab.state_dir).write(f"{DIRECTORY}/{path}", text.encode(), 0o600)
+        except ForgeError as error:
+            return f"; the whole output could not be saved: {error.why}"
+        return f"; the whole output is in {lab.state_dir / path}"

@@ -8,7 +8,6 @@ from collections.abc import Mapping
 from concurrent.futures import Future
 from dataclasses import replace
 from functools import partial
-from ipaddress import ip_address, ip_network
 
 from forge.app.reconcile.executor import interrupt_error
 from forge.app.reconcile.journal import Journal
@@ -27,7 +26,6 @@ from forge.plan.resources import HealthCheck, ProbeType, ServiceResource
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Condition, Desired, Key, Observed, Phase
 from forge.probes.result import ProbeResult
-from forge.spec.redaction.logs import LogRedactor
 from forge.threads import in_background
 
 LOG_LINES = 20
@@ -197,26 +195,10 @@ def _is_up(observed: Observed | None) -> bool:
     return observed is not None and observed.phase is Phase.RUNNING
 
 
-def _is_lab_address(value: str, resource: ServiceResource) -> bool:
-    try:
-        return ip_address(value) in ip_network(f"{resource.address}/16", strict=False)
-    except ValueError:
-        return False
-
-
 def last_log_lines(host: Host, key: Key, resource: ServiceResource) -> tuple[str, ...]:
-    """Return a service's last log lines with its `env` values redacted."""
+    """Return a service's last log lines, not masked."""
     observed = host.inspect_service(key, resource.container)
-    if observed is None:
-        return ()
     try:
-        lines = [line.text for line in host.logs(observed, tail=LOG_LINES)]
+        return tuple(line.text for line in host.logs(observed, tail=LOG_LINES)) if observed else ()
     except ForgeError:
         return ()
-    places = tuple(mount.target for mount in resource.mounts)  # these paths help with debugging
-    values = (secret.reveal() for secret in resource.env.values())
-    private = [
-        value for value in values if not value.startswith(places) and not _is_lab_address(value, resource)
-    ]
-    redactor = LogRedactor(value.encode(errors="replace") for value in private)
-    return tuple(redactor.text("\n".join(lines), patterns=False).splitlines())

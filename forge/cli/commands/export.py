@@ -25,7 +25,7 @@ def logs(
     ] = 10_000,
 ) -> None:
     """Save state, events, and pod and service logs, with secrets masked."""
-    from forge.app.log_bundle import export_logs
+    from forge.app.logs.bundle import export_logs
 
     with session(flags, search=()) as (lab, console):
         files, problems = export_logs(lab, directory, tail)

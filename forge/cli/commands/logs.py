@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import time
+from collections.abc import Sequence
 from itertools import chain
 from typing import Annotated
 
@@ -48,22 +49,36 @@ def logs(
 
     With --output json, prints one object per line.
     """
-    from forge.app.follow.logs import LabLogs
-    from forge.app.logs import LogRequest
+    print_logs(flags, names or (), tail, since, follow=follow, timestamps=timestamps, prefix=not no_prefix)
+
+
+def print_logs(
+    flags: GlobalFlags,
+    names: Sequence[str],
+    tail: int | None,
+    since: str | None,
+    *,
+    follow: bool,
+    timestamps: bool,
+    prefix: bool,
+    only_services: bool = False,
+) -> None:
+    from forge.app.logs.follow import LabLogs, LogRequest
     from forge.cli import streams
     from forge.cli.signals import cancel_on_signal
     from forge.render.logs import LogStyle, log_json, log_line, parse_since
 
-    with session(flags, search=()) as (lab, console), cancel_on_signal(lambda _: None) as stopped:
+    search = names if only_services else ()
+    with session(flags, search=search) as (lab, console), cancel_on_signal(lambda _: None) as stopped:
         instant = None if since is None else parse_since(since, time.time())
-        lab_logs = LabLogs(lab, LogRequest(tuple(names or ()), tail, instant, follow), console.note)
+        lab_logs = LabLogs(lab, LogRequest(tuple(names), tail, instant, follow, only_services), console.note)
         stored = lab_logs.stored()
-        width = max((len(line.service) for line in stored), default=0)
+        width = max(map(len, {*lab_logs.services, *(line.service for line in stored)}), default=0)
         if follow:
             streams.on_reader_closed(sys.stdout, stopped.set)
         for line in chain(stored, lab_logs.follow(stopped) if follow else ()):
             width = max(width, len(line.service))
-            layout = LogStyle(width, timestamps=timestamps, prefix=not no_prefix)
+            layout = LogStyle(width, timestamps=timestamps, prefix=prefix)
             text = log_json(line) if console.is_json else log_line(line, layout, console.out)
             if stopped.is_set() or not streams.write_result(sys.stdout, text):
                 break

@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 from typer import Argument, Option
 
+from forge.cli.commands.logs import print_logs
 from forge.cli.completion import names_of
 from forge.cli.options import (
     LAB,
@@ -121,26 +122,16 @@ def logs(
 
     With --output json, prints one object per line.
     """
-    from forge.app import logs as use_case
-    from forge.cli import streams
-    from forge.cli.signals import cancel_on_signal
-    from forge.render.logs import LogStyle, log_json, log_line, parse_since
-
-    with session(flags, search=names or ()) as (lab, console):
-        instant = None if since is None else parse_since(since, time.time())
-        request = use_case.LogRequest(tuple(names or ()), tail, instant, follow)
-        layout = LogStyle(
-            use_case.longest_name(lab, request.names), timestamps=timestamps, prefix=not no_prefix
-        )
-        with cancel_on_signal(lambda _: None) as stopped:
-            if follow:
-                streams.on_reader_closed(sys.stdout, stopped.set)
-            for line in use_case.logs(lab, request, stopped):
-                text = log_json(line) if console.is_json else log_line(line, layout, console.out)
-                if not streams.write_result(sys.stdout, text):
-                    return
-    if stopped.signal_number:
-        raise typer.Exit(128 + stopped.signal_number)
+    print_logs(
+        flags,
+        names or (),
+        tail,
+        since,
+        follow=follow,
+        timestamps=timestamps,
+        prefix=not no_prefix,
+        only_services=True,
+    )
 
 
 @app.command()

@@ -92,6 +92,7 @@ class ApplyContext:
     lives as long as the run. apply_links: enforces the recorded links, checking the given ends.
     deletions: decides about deletions; the default lets no data be lost.
     is_live_update: a service is replaced for an edit, so its old process gets little time to end.
+    secrets: returns the values to mask in a command's output, before its lines are cut.
     """
 
     host: Host
@@ -110,6 +111,7 @@ class ApplyContext:
     apply_links: Callable[[Collection[Key]], None] = lambda _: None
     deletions: DeletionPolicy = field(default_factory=DeletionPolicy)
     is_live_update: bool = False
+    secrets: Callable[[], Collection[str]] = tuple
 
     @property
     def clusters(self) -> Clusters:

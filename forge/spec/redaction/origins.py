@@ -52,13 +52,21 @@ class KnownValues:
             parts += (form for part in credentials_in(value) for form in (part, unquote(part)))
             self.secret.update(_encode(part) for part in parts if "{{" not in part)
 
+    def texts(self, *, only_secret: bool = False) -> set[str]:
+        """Return the values to mask."""
+        secrets = {value.decode("utf-8", "replace").strip() for value in self.secret}
+        return secrets if only_secret else secrets | (self.unclassified - self.public - self.names)
+
+    def has_secret(self, text: str) -> bool:
+        return self.redactor(only_secret=True).text(text, patterns=False) != text
+
     def redactor(self, *, only_secret: bool = False) -> LogRedactor:
         doubtful = set() if only_secret else self.unclassified - self.public - self.names
         words = {value for value in doubtful if len(value) < _SHORT and value.isascii()}
         return LogRedactor([*self.secret, *map(_encode, doubtful - words)], words, self.names)
 
 
-def known_inputs(loaded: Loaded) -> KnownValues:
+def _known_inputs(loaded: Loaded) -> KnownValues:
     """Classify the inputs in use."""
     spec = loaded.environment.spec
     private, marked = loaded.private_inputs, {entry.name for entry in spec.inputs if entry.secret}
@@ -76,7 +84,7 @@ def known_inputs(loaded: Loaded) -> KnownValues:
 
 def known_values(loaded: Loaded) -> KnownValues:
     """Classify the inputs, and the values of forge.yaml that `config show` masks."""
-    known, spec = known_inputs(loaded), loaded.environment.spec
+    known, spec = _known_inputs(loaded), loaded.environment.spec
     mounted = tuple(volume.target for service in spec.services for volume in service.volumes)
     whole = loaded.environment.model_dump(by_alias=True, mode="json", exclude={"spec": {"inputs"}})
     for name, value, is_masked in _strings("", whole, without_secrets(whole)):

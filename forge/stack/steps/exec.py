@@ -34,7 +34,7 @@ from forge.spec.redaction.excerpts import MASK
 from forge.spec.redaction.logs import LogRedactor
 from forge.spec.source import Source
 from forge.spec.step_checks import dotted_key, undeclared_secrets
-from forge.stack.commands import command_failed, first_captures, secret_captures, secrets_to_mask
+from forge.stack.commands import command_failed, first_captures
 from forge.stack.inputs import File, GeneratedSecret, StepInput, digest, is_local
 from forge.stack.invocation import Invocation, NodeChoice
 from forge.stack.step import StepSources
@@ -172,7 +172,7 @@ class ExecStep(RunnableStep):
         """Run the command once, and return the value to capture, if any."""
         for path in self.writes:
             task.files.make_parent(path)
-        secrets = (*secrets_to_mask(task.resource, task.context.lab), *secret_captures(task.context))
+        secrets = task.context.secrets()
         result = invocation.run(
             self._argv(self.command, task.files),
             node,

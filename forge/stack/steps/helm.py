@@ -20,7 +20,7 @@ from forge.plan.interfaces.tools import CommandResult
 from forge.plan.objects import Chart, HelmRelease, Object, ObjectRef, StepOutput
 from forge.plan.ownership import ENVIRONMENT, ENVIRONMENT_ID, is_owned
 from forge.spec.fields import Flag, Label, NonBlank, RelativePath, Text, field_error
-from forge.stack.commands import command_failed, kube_contexts, secrets_to_mask
+from forge.stack.commands import command_failed, kube_contexts
 from forge.stack.directories import list_files
 from forge.stack.drift import in_parallel, tracked_ref
 from forge.stack.embedded_limits import unserved_kinds
@@ -278,7 +278,7 @@ def _upgrade(
                 files=arguments.files,
                 in_scratch=arguments.in_scratch,
                 contexts=kube_contexts(task.resource, task.context.lab),
-                secrets=tuple(secrets_to_mask(task.resource, task.context.lab)),
+                secrets=task.context.secrets(),
                 progress=report,
                 cancel=task.deadline,
             )

@@ -5,11 +5,12 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from forge.app.logs import LogRequest, logs
+from forge.app.logs.follow import LabLogs, LogRequest
 from forge.errors import OperationFailed, UsageError
 from forge.plan.interfaces.host import Host, LogLine
 from tests.kit.fake_host import FakeHost
@@ -25,6 +26,13 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeLab:
     lab.write(TWO)
     lab.up()
     return lab
+
+
+def logs(lab, request, cancel, open_host):
+    found = LabLogs(lab, replace(request, only_services=True), open_host=open_host)
+    yield from found.stored()
+    if request.follow:
+        yield from found.follow(cancel)
 
 
 class Follower:
@@ -93,7 +101,8 @@ class Stumbling(FakeHost):
     breaks = 3
 
     def logs(self, observed, **how):  # type: ignore[no-untyped-def]
-        return self._broken(super().logs(observed, **how))
+        lines = super().logs(observed, **how)
+        return self._broken(lines) if how.get("follow") else lines
 
     def _broken(self, lines: Iterator[LogLine]) -> Iterator[LogLine]:
         for line in lines:
@@ -110,6 +119,14 @@ def test_engine_errors_neither_lose_nor_repeat_lines(lab: FakeLab) -> None:
         follower.comes("up", "ready")
         FakeHost(lab.machine).write("lab-web", "more")
         follower.comes("up", "ready", "more")
+
+
+@pytest.mark.slow
+def test_a_log_that_stays_unreadable_ends_with_its_error(lab: FakeLab) -> None:
+    Stumbling.breaks = 99
+    request = LogRequest(("web",), follow=True)
+    with pytest.raises(OperationFailed, match="stumbled"):
+        list(logs(lab.lab, request, threading.Event(), lambda runtime, _: Stumbling(lab.machine, runtime)))
 
 
 def test_a_missing_service_is_reported(lab: FakeLab) -> None:

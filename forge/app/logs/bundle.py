@@ -6,7 +6,6 @@ that they may contain cannot be read.
 
 from __future__ import annotations
 
-import base64
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
@@ -15,24 +14,21 @@ from pathlib import Path
 
 from forge.app.adapters import Adapters
 from forge.app.lab import Lab, require_running
+from forge.app.secrets import add_cluster_secrets, add_service_values, local_secrets
 from forge.app.services import observe_services
 from forge.app.status import status
 from forge.errors import ForgeError, OperationFailed, UsageError
 from forge.plan.faults import parse
-from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import Object
 from forge.plan.reports.status import ResourceStatus
-from forge.plan.resources import Driver, ServiceResource
+from forge.plan.resources import Driver
 from forge.plan.values import Key
 from forge.render.logs import LogStyle, log_line
 from forge.render.status import status_json
 from forge.render.style import Style
-from forge.spec.load import Loaded
-from forge.spec.redaction.logs import LogRedactor
-from forge.spec.redaction.origins import KnownValues, known_values
+from forge.spec.redaction.origins import KnownValues
 from forge.spec.show import config
-from forge.stack.service_env import read_env_file, secret_path
 from forge.state.model import State, to_json
 
 _REMOVED_TAIL = 1000
@@ -79,38 +75,18 @@ def workload_logs(lab: Lab, name: str) -> dict[str, object]:
         if Key("cluster", target.cluster) not in state.resources:
             return {}
         with closing(Adapters(lab, state.runtime, state.owner)) as adapters:
-            loaded, kube = lab.load(), adapters.kube(target.cluster)
-            bundle = LogBundle(known=lab_values(loaded, adapters.files.within(loaded.environment.spec.root)))
-            bundle.known.secret.update(value.encode() for value in state.secret_captures)
-            for namespace in (
-                [target.namespace] if target.namespace else used_namespaces(state, target.cluster)
-            ):
-                _add_secrets(bundle.known, kube, namespace)
+            kube = adapters.kube(target.cluster)
+            bundle = LogBundle(known=local_secrets(lab.load(), state, adapters))
+            spaces = [target.namespace] if target.namespace else state.used_namespaces(target.cluster)
+            add_cluster_secrets(bundle.known, kube, spaces)
+            for namespace in spaces:
+                folder = f"removed/{target.cluster}/{namespace}"
                 for pod in kube.find("pods", namespace):
-                    add_pod_values(bundle.known, pod)
                     if pod["metadata"]["name"].startswith(f"{target.name}-"):
-                        _collect_pod(
-                            bundle, kube, pod, f"removed/{target.cluster}/{namespace}", _REMOVED_TAIL
-                        )
+                        _collect_pod(bundle, kube, pod, folder, _REMOVED_TAIL)
         masker = bundle.known.redactor()
         return {path: masker.document(content) for path, content in bundle.files.items()}
     return {}
-
-
-def redactor(lab: Lab) -> LogRedactor:
-    """Return a redactor of the lab's secrets, also those in its clusters. Raises ForgeError."""
-    state, loaded = lab.store.read(), lab.load()
-    if state is None:
-        return known_values(loaded).redactor()
-    with closing(Adapters(lab, state.runtime, state.owner)) as adapters:
-        known = lab_values(loaded, adapters.files.within(loaded.environment.spec.root))
-        known.secret.update(value.encode() for value in state.secret_captures)
-        for cluster in (key.name for key in state.resources if key.kind == "cluster"):
-            for namespace in _namespaces(adapters, state, cluster):
-                _add_secrets(known, adapters.kube(cluster), namespace)
-                for pod in adapters.kube(cluster).find("pods", namespace):
-                    add_pod_values(known, pod)
-    return known.redactor()
 
 
 def _write(bundle: LogBundle, directory: Path) -> tuple[list[str], list[str]]:
@@ -138,8 +114,7 @@ def _collect(lab: Lab, tail: int) -> LogBundle:
         record.pop("captures", None)
     with bundle.part("all logs, because their secrets are unknown"):
         loaded = lab.load()
-        bundle.known = lab_values(loaded, adapters.files.within(loaded.environment.spec.root))
-        bundle.known.secret.update(value.encode() for value in state.secret_captures)
+        bundle.known = local_secrets(loaded, state, adapters)
         bundle.files["config.json"] = config(loaded)
         with bundle.part("services"):
             if rows is not None:
@@ -153,16 +128,6 @@ def _collect(lab: Lab, tail: int) -> LogBundle:
     return bundle
 
 
-def lab_values(loaded: Loaded, files: Files) -> KnownValues:
-    """Classify the values of forge.yaml, and those in generated secrets and env files."""
-    known, spec = known_values(loaded), loaded.environment.spec
-    known.secret.update(map(files.read, filter(files.exists, (secret_path(s.name) for s in spec.secrets))))
-    for path in filter(files.exists, (path for service in spec.services for path in service.env_file)):
-        for name, value in read_env_file(path, files):
-            known.add(name, value)
-    return known
-
-
 def _collect_services(bundle: LogBundle, lab: Lab, rows: Sequence[ResourceStatus], tail: int) -> None:
     services = observe_services(lab)
     layout, plain = LogStyle(0, timestamps=True, prefix=False), Style(coloured=False)
@@ -173,9 +138,8 @@ def _collect_services(bundle: LogBundle, lab: Lab, rows: Sequence[ResourceStatus
             why = "it was started with other settings or inputs, so its secrets are unknown"
             bundle.problems.append(f"skipped {path}: {why}")
             continue
-        if row.desired and isinstance(row.desired.resource, ServiceResource):  # with templates rendered
-            for variable, value in row.desired.resource.env.items():
-                bundle.known.add_credentials(variable, value.reveal())
+        if row.desired is not None:
+            add_service_values(bundle.known, {row.key: row.desired})
         with bundle.part(path):
             lines = services.host.logs(instance, tail=tail)
             bundle.files[path] = "\n".join(log_line(line, layout, plain) for line in lines)
@@ -189,34 +153,14 @@ def _namespaces(adapters: Adapters, state: State, cluster: str) -> list[str]:
     """In an existing cluster, only namespaces that the lab uses."""
     if adapters.clusters.driver(cluster) is not Driver.EXISTING:
         return [found["metadata"]["name"] for found in adapters.kube(cluster).find("namespaces", None)]
-    return used_namespaces(state, cluster)
-
-
-def used_namespaces(state: State, cluster: str) -> list[str]:
-    records = [record for key, record in state.resources.items() if key.cluster == cluster]
-    used = {ref.namespace for record in records for ref in record.objects if ref.namespace}
-    return sorted(used | {release.namespace for record in records for release in record.releases})
-
-
-def _add_secrets(known: KnownValues, kube: Kube, namespace: str) -> None:
-    for secret in kube.find("secrets", namespace):
-        add_secret_values(known, secret)
-
-
-def add_secret_values(known: KnownValues, secret: Object) -> None:
-    data = secret.get("data") or {}
-    for value in (base64.b64decode(data[key]) for key in data.keys() - {"ca.crt", "tls.crt", "namespace"}):
-        if (text := value.decode("utf-8", "replace")) not in known.public:
-            known.secret.add(value)
-            known.add_credentials("", text)
+    return state.used_namespaces(cluster)
 
 
 def _collect_namespace(bundle: LogBundle, kube: Kube, namespace: str, folder: str, tail: int) -> None:
-    _add_secrets(bundle.known, kube, namespace)
+    add_cluster_secrets(bundle.known, kube, [namespace])
     if events := kube.find("events", namespace):
         bundle.files[f"{folder}/events.txt"] = "\n".join(sorted(map(_event_line, events)))
     for pod in kube.find("pods", namespace):
-        add_pod_values(bundle.known, pod)
         _collect_pod(bundle, kube, pod, folder, tail)
 
 
@@ -234,15 +178,6 @@ def _collect_pod(bundle: LogBundle, kube: Kube, pod: Object, folder: str, tail: 
                     namespace, name, container=container["name"], tail=tail, previous=bool(suffix)
                 )
                 bundle.files[path] = "\n".join(lines)
-
-
-def add_pod_values(known: KnownValues, pod: Object) -> None:
-    for container in (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"]):
-        known.names.add(container["image"])
-        for variable in container.get("env", ()):
-            known.add_credentials(variable["name"], variable.get("value", ""))
-        for word in (*container.get("command", ()), *container.get("args", ())):
-            known.add_credentials("", word)
 
 
 def _event_line(event: Object) -> str:

@@ -8,11 +8,11 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
-from forge.app.follow.masking import learn_secrets
-from forge.app.follow.pods import states, watch_pods
 from forge.app.lab import Lab
-from forge.app.monitor.masking import Masker
+from forge.app.logs.pods import states, watch_pods
+from forge.app.masker import Masker
 from forge.app.reconcile.service_monitor import LOG_LINES
+from forge.app.secrets import all_secrets
 from forge.app.services import LiveServices, observe_services
 from forge.errors import ForgeError
 from forge.plan.crashes import ServiceRun, crashes
@@ -103,6 +103,7 @@ def _masked(lab: Lab, log: Iterable[str]) -> list[str]:
     masker = Masker()
     with suppress(ForgeError):
         lines = list(log)
-        if lines and learn_secrets(masker, lab):
+        if lines:
+            masker.learn(all_secrets(lab, skip_unreachable=True))
             return masker.log(lines).split("\n")
     return []

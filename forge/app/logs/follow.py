@@ -1,22 +1,22 @@
-"""`logs`: merge the logs of a lab's services and of the pods in all its clusters."""
+"""`logs` and `service logs`: merge the logs of a lab's services and of the pods in all its clusters."""
 
 from __future__ import annotations
 
 import queue
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator
+from concurrent.futures import Future
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from itertools import chain
-from threading import Thread
 
 from forge.app import lab as labs
-from forge.app.adapters import Adapters
-from forge.app.follow.pod_logs import ContainerFollower, stored_lines
-from forge.app.follow.pods import POLL_S, namespaces, running_clusters, start_thread, states, watch_pods
+from forge.app.adapters import Adapters, namespaces
 from forge.app.lab import Lab
-from forge.app.logs import LogRequest
-from forge.app.services import observe_services
+from forge.app.logs.pod_logs import ContainerFollower, stored_lines
+from forge.app.logs.pods import POLL_S, running_clusters, start_thread, states, watch_pods
+from forge.app.services import observe_services, select_services
 from forge.errors import ForgeError, UsageError
 from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.kube import Kube
@@ -25,22 +25,47 @@ from forge.plan.objects import Object
 from forge.plan.values import Key, Recorded, RecordPhase
 from forge.stack.pod_containers import containers_of, is_selected, matches_any, workload_of
 from forge.state.model import State
-from forge.threads import CANCEL_POLL_S, parallel_map
+from forge.threads import CANCEL_POLL_S, in_background, parallel_map
 
 _WORKERS = 8
 _BUFFERED_LINES = 1000
 _SERVICE_POLL_S = 0.3
+_MAX_FAILURES = 5
+"""Consecutive errors after which a service's log counts as unreadable. A replacement causes a few."""
 
 Emit = Callable[[LogLine], None]
+
+
+@dataclass(frozen=True, slots=True)
+class LogRequest:
+    """tail: the number of lines of each log, or None for all. since: Unix seconds.
+
+    only_services: the names are those of services, and a log that cannot be read is an error.
+    """
+
+    names: tuple[str, ...] = ()
+    tail: int | None = None
+    since: float | None = None
+    follow: bool = False
+    only_services: bool = False
 
 
 class LabLogs:
     """The logs that a request selects. `follow` goes on where `stored` has ended."""
 
-    def __init__(self, lab: Lab, request: LogRequest, note: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        lab: Lab,
+        request: LogRequest,
+        note: Callable[[str], None] = lambda _: None,
+        open_host: labs.HostFactory = labs.open_host,
+    ) -> None:
         self._lab = lab
         self._request = request
         self._note = note
+        self._open_host = open_host
+        self.services: list[str] = []
+        """The names of the services that `stored` has read."""
         self._floor = time.time() if request.tail == 0 else request.since or 0.0
         self._read_until: dict[object, float] = {}
         """By a service's key or a container's id, the time of its last line so far."""
@@ -49,9 +74,12 @@ class LabLogs:
     def stored(self) -> list[LogLine]:
         """Return the lines so far in the order of time. Raises UsageError FG0401 or FG0408."""
         request = self._request
-        found = observe_services(self._lab)
+        found = observe_services(self._lab, self._open_host)
         adapters = Adapters(self._lab, found.state.runtime, found.state.owner)
         clusters = [key.name for key in found.state.resources if key.traits.is_cluster]
+        if request.only_services:
+            select_services(found, request.names)
+            clusters = []
         listed = parallel_map(partial(self._pods, adapters, found.state), clusters, _WORKERS)
         pods = list(chain.from_iterable(listed))
         self._check_names(found.live, clusters, pods)
@@ -59,6 +87,7 @@ class LabLogs:
         readers: dict[object, Callable[[], Iterable[LogLine]]] = {}
         for name, service in found.live.items():
             if _is_selected_service(name, request.names):
+                self.services.append(name)
                 readers[service.key] = partial(
                     found.host.logs, service, tail=request.tail, since=request.since
                 )
@@ -71,27 +100,44 @@ class LabLogs:
         return sorted(chain.from_iterable(logs), key=lambda line: line.at)
 
     def follow(self, cancel: Cancel) -> Iterator[LogLine]:
-        """Yield each new line until cancelled."""
+        """Yield each new line until cancelled. With `only_services`, it ends once those are removed."""
         lines: queue.Queue[LogLine] = queue.Queue(_BUFFERED_LINES)
-        start_thread(partial(watch_pods, self._lab, partial(self._on_pod, lines.put, cancel), cancel))
-        start_thread(partial(self._follow_services, lines.put, cancel))
+        if not self._request.only_services:
+            start_thread(partial(watch_pods, self._lab, partial(self._on_pod, lines.put, cancel), cancel))
+        following = in_background(partial(self._follow_services, lines.put, cancel))
         while not cancel.is_set():
+            if following.done() and lines.empty():
+                following.result()
+                return
             with suppress(queue.Empty):
                 yield lines.get(timeout=CANCEL_POLL_S)
 
     def _follow_services(self, emit: Emit, cancel: Cancel) -> None:
-        threads: dict[Key, Thread] = {}
+        """Start a stream for each selected service, and again whenever one has ended."""
+        streams: dict[Key, Future[None]] = {}
+        failures: dict[Key, int] = {}
         for state in states(self._lab, cancel, _SERVICE_POLL_S):
+            for key in [key for key, stream in streams.items() if stream.done()]:
+                error = streams.pop(key).exception()
+                failures[key] = failures.get(key, 0) + 1 if error else 0
+                if error and self._request.only_services and failures[key] >= _MAX_FAILURES:
+                    raise error
+            selected = []
             for key, record in state.resources.items():
-                if key.kind != "service" or not _is_selected_service(key.name, self._request.names):
-                    continue
-                if record.phase is RecordPhase.CREATED and not (key in threads and threads[key].is_alive()):
-                    threads[key] = start_thread(partial(self._follow_service, state, record, emit, cancel))
+                if key.kind == "service" and _is_selected_service(key.name, self._request.names):
+                    selected.append(record)
+            if self._request.only_services and not selected and not streams:
+                return
+            for record in selected:
+                if record.phase is RecordPhase.CREATED and record.key not in streams:
+                    streams[record.key] = in_background(partial(self._stream, state, record, emit, cancel))
 
     def _read(self, source: object, reader: Callable[[], Iterable[LogLine]]) -> list[LogLine]:
         try:
             lines = list(reader())
         except ForgeError as error:
+            if self._request.only_services:
+                raise
             self._note(f"warning: {error.what}: {error.why}")
             return []
         self._read_until[source] = max((line.at for line in lines), default=self._floor)
@@ -145,19 +191,18 @@ class LabLogs:
             if is_gone:
                 self._followers.pop(container.id, None)
 
-    def _follow_service(self, state: State, record: Recorded, emit: Emit, cancel: Cancel) -> None:
+    def _stream(self, state: State, record: Recorded, emit: Emit, cancel: Cancel) -> None:
         """Stream one container until it is removed."""
         since = self._read_until.get(record.key, self._floor)
-        with suppress(ForgeError, OSError):
-            host = labs.open_host(state.runtime, self._lab.state_dir)
-            service = host.inspect_service(record.key, record.name)
-            if service is not None and service.owner == state.owner:
-                for line in host.logs(service, since=since or None, follow=True, cancel=cancel):
-                    if line.at > since:
-                        self._read_until[record.key] = line.at
-                        emit(line)
-                return
-        cancel.wait(POLL_S)
+        host = self._open_host(state.runtime, self._lab.state_dir)
+        service = host.inspect_service(record.key, record.name)
+        if service is None or service.owner != state.owner:
+            cancel.wait(POLL_S)
+            return
+        for line in host.logs(service, since=since or None, follow=True, cancel=cancel):
+            if line.at > since:
+                self._read_until[record.key] = line.at
+                emit(line)
 
 
 def _is_selected_service(name: str, patterns: Collection[str]) -> bool:

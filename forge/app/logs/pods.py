@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from threading import Thread, main_thread
 
-from forge.app.adapters import Adapters
+from forge.app.adapters import Adapters, namespaces
 from forge.app.lab import Lab
-from forge.app.log_bundle import used_namespaces
 from forge.errors import ForgeError
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.objects import Object
-from forge.plan.resources import Driver
-from forge.plan.values import RecordPhase
+from forge.plan.values import Owner, RecordPhase
 from forge.state.model import State
 
 POLL_S = 1.0
@@ -32,21 +30,11 @@ def running_clusters(state: State) -> list[str]:
     return names if state.suspension is None else []
 
 
-def namespaces(adapters: Adapters, state: State, cluster: str) -> Sequence[str]:
-    """Return the namespaces that the lab uses in an existing cluster, and otherwise "" for all."""
-    if adapters.clusters.driver(cluster) is Driver.EXISTING:
-        return used_namespaces(state, cluster)
-    return ("",)
-
-
 def states(lab: Lab, cancel: Cancel, pause_s: float = POLL_S) -> Iterator[State]:
-    """Yield the lab's state at intervals, while it has one."""
+    """Yield the lab's state at intervals. That of a lab which is down is empty."""
     while not cancel.is_set():
-        state = None
         with suppress(ForgeError):
-            state = lab.store.read()
-        if state is not None and state.runtime:
-            yield state
+            yield lab.store.read() or State(Owner("", ""))
         cancel.wait(pause_s)
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from forge.app.monitor.masking import Masker
+from forge.app.masker import Masker
 from forge.spec.redaction.excerpts import MASK
 from forge.spec.redaction.origins import KnownValues
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from threading import Event
 
-from forge.app.follow.pods import POLL_S
+from forge.app.logs.pods import POLL_S
 from forge.errors import ForgeError
 from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.kube import Kube, LogQuery

@@ -1,0 +1,103 @@
+"""Collect the secrets of a lab. Whatever masks an output takes them from here."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Iterable, Mapping
+from contextlib import closing
+
+from forge.app.adapters import Adapters, namespaces
+from forge.app.lab import Lab
+from forge.errors import ForgeError
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.objects import Object
+from forge.plan.resources import ServiceResource
+from forge.plan.values import Desired, Key, Owner
+from forge.spec.load import Loaded
+from forge.spec.redaction.origins import KnownValues, known_values
+from forge.stack.service_env import read_env_file, secret_path
+from forge.state.model import State
+
+_PUBLIC_ENTRIES = {"ca.crt", "tls.crt", "namespace"}
+
+
+def local_secrets(loaded: Loaded, state: State | None, adapters: LabAdapters) -> KnownValues:
+    """Classify the values of forge.yaml, its inputs and env files, generated secrets and captures.
+
+    Raises ForgeError if one of those files cannot be read.
+    """
+    spec = loaded.environment.spec
+    files = adapters.files.within(spec.root).unwatched()
+    known = known_values(loaded)
+    for secret in spec.secrets:
+        try:
+            known.secret.add(adapters.material.read_secret(secret.name).rstrip(b"\r\n"))
+        except ForgeError:
+            if files.exists(secret_path(secret.name)):  # otherwise it has yet to be generated
+                raise
+    env_files = {path for service in spec.services for path in service.env_file}
+    for path in filter(files.exists, env_files):
+        for name, value in read_env_file(path, files):
+            known.add(name, value)
+    if state is not None:
+        known.secret |= captured_secrets(state).secret
+    return known
+
+
+def captured_secrets(state: State) -> KnownValues:
+    """Return those that are known without forge.yaml."""
+    return KnownValues({value.encode() for value in state.secret_captures})
+
+
+def all_secrets(lab: Lab, *, skip_unreachable: bool = False) -> KnownValues:
+    """Return the local secrets and those in the lab's clusters. Raises ForgeError."""
+    state = lab.store.read() or State(Owner("", ""))
+    with closing(Adapters(lab, state.runtime, state.owner)) as adapters:
+        known = local_secrets(lab.load(), state, adapters)
+        for cluster in (key for key in state.resources if key.traits.is_cluster):
+            if skip_unreachable and state.resources[cluster].stopped:
+                continue
+            try:
+                spaces = namespaces(adapters, state, cluster.name)
+                add_cluster_secrets(known, adapters.kube(cluster.name), spaces)
+            except ForgeError:
+                if not skip_unreachable:
+                    raise
+    return known
+
+
+def add_cluster_secrets(known: KnownValues, kube: Kube, spaces: Iterable[str]) -> None:
+    """Add Secrets and what pods are given. No log quotes a Helm release, which is large and compressed."""
+    for namespace in spaces:
+        for pod in kube.select("pods", namespace):
+            add_pod_values(known, pod)
+        for secret in kube.select("secrets", namespace, fields="type!=helm.sh/release.v1"):
+            _add_secret(known, secret)
+
+
+def _add_secret(known: KnownValues, secret: Object) -> None:
+    data = secret.get("data") or {}
+    for key in data.keys() - _PUBLIC_ENTRIES:
+        value = base64.b64decode(data[key])
+        text = value.decode("utf-8", "replace")
+        if text not in known.public:
+            known.secret.add(value)
+            known.add_credentials("", text)
+
+
+def add_pod_values(known: KnownValues, pod: Object) -> None:
+    for container in (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"]):
+        known.names.add(container["image"])
+        for variable in container.get("env", ()):
+            known.add_credentials(variable["name"], variable.get("value", ""))
+        for word in (*container.get("command", ()), *container.get("args", ())):
+            known.add_credentials("", word)
+
+
+def add_service_values(known: KnownValues, desired: Mapping[Key, Desired]) -> None:
+    """Add the credentials in the services' variables, whose templates are rendered by now."""
+    for one in desired.values():
+        if isinstance(one.resource, ServiceResource):
+            for variable, value in one.resource.env.items():
+                known.add_credentials(variable, value.reveal())
