@@ -56,6 +56,7 @@ nav:
   - Gateway:
       - Guides:
           - guides/gateway/standalone-gateway.md
+          - guides/gateway/budgets.md
           - guides/gateway/operations.md
           - guides/gateway/busy-providers.md
           - guides/gateway/server-health.md

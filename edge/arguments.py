@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from contextlib import suppress
 from datetime import date
 from pathlib import Path
 
@@ -17,6 +18,7 @@ _EPILOG = f"""\
 To serve a model on 127.0.0.1:4000, save this as praxis.yaml and run `praxis-edge key create NAME`:
 {EXAMPLE_CONFIG}"""
 _CONFIG_HELP = "configuration file (default: $PRAXIS_CONFIG, else ./praxis.yaml)"
+_MAX_USD = 1e9
 _JSON_HELP = "print JSON instead of a table"
 
 
@@ -42,6 +44,8 @@ def build_parser() -> argparse.ArgumentParser:
     _add_key_actions(commands.add_parser("key", help=about, description=about))
     about = "Print the tokens used, by key and model, with the paid ones apart."
     _add_usage_options(commands.add_parser("usage", help=about, description=about))
+    about = "Correct what a model cost on one day, at the configuration's prices or to a given total."
+    _add_reprice_options(commands.add_parser("reprice", help=about, description=about))
     parser.set_defaults(key_config=None, keys_file=None, usage_file=None)
     return parser
 
@@ -82,6 +86,25 @@ def _add_usage_options(usage: argparse.ArgumentParser) -> None:
     usage.add_argument("--until", type=_day, default="", metavar="DAY", help="the last day to count, in UTC")
     usage.add_argument("--daily", action="store_true", help="print separate rows for each day")
     usage.add_argument("--json", action="store_true", help=_JSON_HELP)
+
+
+def _add_reprice_options(reprice: argparse.ArgumentParser) -> None:
+    _add_config(reprice)
+    reprice.add_argument("day", type=_day, help="the day, in UTC, such as 2027-01-31")
+    reprice.add_argument("model", help="the model, as `praxis-edge usage` names it")
+    reprice.add_argument(
+        "--usd", type=_usd, help="the day's total from the vendor's bill, shared among the keys"
+    )
+    reprice.add_argument(
+        "--usage-file", type=Path, metavar="FILE", help="the usage file, in place of the configuration's"
+    )
+
+
+def _usd(text: str) -> float:
+    with suppress(ValueError):
+        if 0 <= float(text) <= _MAX_USD:
+            return float(text)
+    raise argparse.ArgumentTypeError("must be a number of USD such as 12.50")
 
 
 def _add_config(command: argparse.ArgumentParser) -> None:

@@ -10,8 +10,8 @@ from typing import Final
 from edge.request_state import Attempt, NextUpstream, RequestState
 from edge.telemetry.model_calls import runs_model
 from edge.telemetry.token_usage import UsageReader
-from edge.wire.errors import SPENDING_RETRY_S, error_response
-from edge.wire.faults import SPENDING_STOPS, Cause, End, LocalFault, RemoteFault
+from edge.wire.errors import error_response
+from edge.wire.faults import Cause, End, LocalFault, RemoteFault
 from edge.wire.handler import WAIT, Peer
 from edge.wire.messages import Reply, Request, Response
 from edge.wire.pool import Cluster
@@ -22,6 +22,7 @@ __all__ = ["Attempt", "Exchange", "Hooks", "NextUpstream", "refuse"]
 log = logging.getLogger("edge.chain")
 
 _READ_STATUSES: Final = (400, 403, 404, 429, 503, 529)
+_NO_RETRY: Final = (b"x-should-retry", b"false")
 
 
 class _Checkpoint:
@@ -51,6 +52,7 @@ class Exchange(RequestState):
         "_resume_at",
         "_skip_fault",
         "configuration",
+        "spending_stop",
         "take_back",
     )
 
@@ -62,6 +64,7 @@ class Exchange(RequestState):
         self._skip_fault: RemoteFault | None = None
         self._proceed: Callable[[Response | Cluster], None] | None = None
         self._resume_at = 0
+        self.spending_stop: LocalFault | None = None  # usage: see `skip_paid_api`
         self.take_back: Callable[[Exchange, Reply], bool] | None = None  # grid_route: see `takes_back`
 
     @property
@@ -131,6 +134,23 @@ class Exchange(RequestState):
     def skip_candidate(self, cause: Cause, *, is_unproven: bool = False) -> None:
         """Fail over from a per-attempt filter. The response it returns is used if no candidate is left."""
         self._skip_fault = RemoteFault(cause, unsent=True, is_unproven=is_unproven)
+
+    def skip_paid_api(self, cause: Cause, refusal: LocalFault) -> Response:
+        """Fail over for lack of money. If nothing else serves, the refusal that ends first applies."""
+        self.skip_candidate(cause)
+        earlier = self.spending_stop
+        if earlier is not None and (earlier.retry_after_s or 0) < (refusal.retry_after_s or 0):
+            refusal = earlier
+        self.spending_stop = refusal
+        return self.refuse(refusal)
+
+    def outlive_client(self) -> bool:
+        """Return whether the answer is to be read although the client has left. No attempt follows then."""
+        if not self.outlives_client or not self.is_forwarded:
+            return False
+        self.take_back = None
+        self.next_upstream = None
+        return True
 
     def clear_route(self) -> None:
         """Discard an earlier filter's candidate and its credential, before routing the request elsewhere."""
@@ -206,10 +226,9 @@ class Exchange(RequestState):
         """Build a 502, 503 or 504 response that reveals no topology."""
         self.fault = fault
         self.unsent = fault.unsent
-        for attempt in self.attempts:
+        if fault.unsent and self.spending_stop is not None:
             # The server that was tried last was only the last resort after the paid API.
-            if fault.unsent and attempt.cause in SPENDING_STOPS:
-                return refuse(self, 503, f"upstream_{attempt.cause.value}", retry_after_s=SPENDING_RETRY_S)
+            return self.refuse(self.spending_stop)
         retry_after = 1 if fault.status == 503 else None
         return refuse(self, fault.status, f"upstream_{fault.cause.value}", retry_after_s=retry_after)
 
@@ -253,10 +272,13 @@ class Exchange(RequestState):
                 log.exception("filter failed on a reply")
 
     def refuse(self, fault: LocalFault) -> Response:
-        """Build the response for a request that the engine rejected as too large, too slow or malformed."""
-        return refuse(
+        """Build the response for a request that was rejected, such as one that is too large or too slow."""
+        response = refuse(
             self, fault.status, fault.code, fault.why, param=fault.param, retry_after_s=fault.retry_after_s
         )
+        if fault.may_retry or _NO_RETRY in response.fields:
+            return response
+        return replace(response, fields=(*response.fields, _NO_RETRY))
 
     def on_first_event(self) -> None:
         """Record when the first server-sent event arrived."""
@@ -328,12 +350,18 @@ def refuse(
     retry_after_s: int | None = None,
     fields: tuple[tuple[bytes, bytes], ...] = (),
 ) -> Response:
-    """Build an OpenAI-style error response, and record *code* on the exchange for logs and metrics.
+    """Build an error response in the shape of the request's API, and record *code* for logs and metrics.
 
     *message* defaults to the code's text in `edge.wire.errors`. Pass *retry_after_s* with 429 and 503.
     """
     exchange.refusal = code
     response = error_response(
-        status, code, message, param=param, retry_after_s=retry_after_s, request_id=exchange.request_id
+        status,
+        code,
+        message,
+        param=param,
+        retry_after_s=retry_after_s,
+        request_id=exchange.request_id,
+        is_anthropic=exchange.request.path.endswith(b"/messages"),
     )
     return replace(response, fields=response.fields + fields) if fields else response

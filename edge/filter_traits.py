@@ -17,6 +17,7 @@ class Traits:
     first: must be first in its chain.
     guard: a filter type that must be first in the chain and unconditional.
     needs_client_certificate: its listeners must require a client certificate.
+    is_body_filter: it has an `on_head`, but needs `reads` only in `on_body`.
     """
 
     reads: frozenset[str] = frozenset()
@@ -27,6 +28,7 @@ class Traits:
     first: bool = False
     guard: str | None = None
     needs_client_certificate: bool = False
+    is_body_filter: bool = False
 
 
 class Filter(Protocol):

@@ -112,7 +112,8 @@ def create_key(file: Path, tenant: str, expires: str | None = None, models: list
     except ValidationError as error:
         if error.errors()[0]["loc"][0] == "models":
             raise KeysUnchanged("--models takes whole model names, separated by commas") from None
-        raise KeysUnchanged("a tenant's name has 1 to 128 letters, digits, '.', '_' or '-'") from None
+        why = "a tenant's name has 1 to 128 letters, digits, '.', '_' or '-', or is an email address"
+        raise KeysUnchanged(why) from None
     with _editing(file) as keys:
         keys.append(entry)
     return key

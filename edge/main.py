@@ -1,11 +1,12 @@
 """Entry point of `praxis-edge`.
 
 praxis-edge -c FILE           serve until SIGTERM or SIGINT; a second signal skips the drain; SIGHUP reloads
-praxis-edge -c FILE -t        validate without opening a port: exit 0 silently, or 1 with every problem
+praxis-edge -c FILE -t        validate without opening a port: exit 0, or 1 with every problem
 praxis-edge -c FILE -T        print the effective configuration with secrets redacted
 praxis-edge -c FILE --expand  print the full configuration that a short form stands for
 praxis-edge key create NAME   print a new API key and store its hash; see also `key list` and `key revoke`
 praxis-edge usage             print the tokens used, by key and model
+praxis-edge reprice DAY MODEL correct what a model cost on one day
 praxis-edge --version         print the version and whether the build is compiled
 """
 
@@ -38,6 +39,7 @@ from edge.key_store import KeysUnchanged
 from edge.money.usage_file import UsageFileError
 from edge.output import print_text
 from edge.overlay_reload import count_reload, watch_overlays
+from edge.reprice_command import reprice_day
 from edge.server.build import build
 from edge.server.config_dump import dump, dump_expansion
 from edge.server.config_reload import ConfigReloader
@@ -46,6 +48,7 @@ from edge.server.lifecycle import Server, reload_certificates
 from edge.server.overload import raise_descriptor_limit
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
 from edge.server.span_export import export_spans
+from edge.server.usage_saver import published_prices
 from edge.shared_memory import SharedMemory
 from edge.telemetry.log_writer import LogWriter
 from edge.telemetry.metrics import EdgeMetrics
@@ -85,6 +88,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     try:
         if args.command == "usage":
             return show_usage(args, file)
+        if args.command == "reprice":
+            return reprice_day(args, file)
         if args.command:
             return edit_keys(args, file)
         return print_text(dump_expansion(load(file, os.environ))) if args.expand else _start(args, file)
@@ -122,7 +127,13 @@ def _start(args: argparse.Namespace, file: Path) -> int:
     config = build(loaded, process)
     if args.dump:
         return print_text(dump(config))
-    return 0 if args.validate else _serve(file, config, process, log_writer, ids)
+    return _report_valid(config) if args.validate else _serve(file, config, process, log_writer, ids)
+
+
+def _report_valid(config: RuntimeConfig) -> int:
+    for warning in config.loaded.warnings:
+        sys.stderr.write(f"praxis-edge: warning: {warning}\n")
+    return print_text("".join(f"{line}\n" for line in published_prices(config, time.time())))
 
 
 def _serve(

@@ -25,6 +25,7 @@ _USAGE_COLUMNS = {
     "estimated_tokens": "ESTIMATED",
     "paid_input_tokens": "PAID INPUT",
     "paid_output_tokens": "PAID OUTPUT",
+    "estimated_usd": "ESTIMATED USD",
     "usd": "USD",
 }
 _KEY_COLUMNS = {"tenant": "TENANT", "id": "KEY", "expires": "EXPIRES", "models": "MODELS"}
@@ -50,7 +51,7 @@ def configured_usage_file(config: Path, environ: Mapping[str, str]) -> Path:
 
 
 def usage_report(totals: Mapping[UsageKey, Amounts], *, as_json: bool, daily: bool = False) -> str:
-    """Render one row for each key and model. The paid tokens are part of the input and output."""
+    """Render one row for each key and model. The paid and estimated amounts are parts of the totals."""
     whole: dict[tuple[str, str, str, str], Amounts] = {}
     paid: dict[tuple[str, str, str, str], Amounts] = {}
     for account, amounts in totals.items():
@@ -98,6 +99,7 @@ def _usage_row(names: tuple[str, str, str], whole: Amounts, paid: Amounts) -> di
         "estimated_tokens": whole.estimated_tokens,
         "paid_input_tokens": paid.input_tokens,
         "paid_output_tokens": paid.output_tokens,
+        "estimated_usd": round(whole.estimated_usd, 6),
         "usd": round(whole.usd, 6),
     }
 

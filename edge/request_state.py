@@ -63,6 +63,7 @@ class RequestState(Handler):
         "mcp",
         "model",
         "next_upstream",
+        "outlives_client",
         "peer",
         "probe_path",
         "record",
@@ -124,6 +125,7 @@ class RequestState(Handler):
         self.record: Callable[[], str] | None = None  # grid_route, jwt_auth: further JSON log fields
         self.rewriter = None  # grid_route: replaces Responses API IDs
         self.usage: UsageReader | None = None  # quota; otherwise set when a model's response begins
+        self.outlives_client = False  # usage: the answer is read to its end even if the client leaves
         self.unsent = False  # the response is local and no byte reached a backend
 
         self.body_limit = 1 << 30  # the engine lowers it to the listener's

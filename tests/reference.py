@@ -229,13 +229,13 @@ def short_form():
     yield "The short file that `praxis-edge` reads. [The guide](../guides/gateway/standalone-gateway.md) has examples."
     schema = ShortForm.model_json_schema()
     own = {"ShortForm": schema}
-    for name in ("Model", "Server", "Fallback", "Spending"):
+    for name in ("Model", "Server", "Fallback", "Spending", "Caps"):
         own[name] = schema["$defs"][name]
     own["Fallback"] = own["Fallback"] | {"properties": {}}
     for name, node in own.items():
         text = section(name, split_docstring(node)[0], FIELDS, fields(node, {}, linked=schema["$defs"]))
         text = text.replace("](#jwt)", "](filters.md#jwt_auth)")
-        yield re.sub(r"\]\(#(?!model|server|fallback|spending)", "](gateway-config.md#", text)
+        yield re.sub(r"\]\(#(?!model|server|fallback|spending|caps)", "](gateway-config.md#", text)
 
 
 def filters():

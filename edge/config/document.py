@@ -68,6 +68,7 @@ class YamlDocument:
     problems: duplicate keys (the first wins) and unreadable scalars.
     moved: (a parent's path in the file, a corrected key or shifted index) -> the key or index as written.
     unread: paths of unreadable scalars, which parse as None.
+    blank: paths with nothing written for their value.
     """
 
     file: str
@@ -77,6 +78,7 @@ class YamlDocument:
     problems: list[ConfigProblem] = field(default_factory=list)
     moved: dict[Path, str | int] = field(default_factory=dict)
     unread: set[Path] = field(default_factory=set)
+    blank: set[Path] = field(default_factory=set)
 
     def origin(self, path: Path) -> Path:
         """Map a path in the valid part of the value back to its path in the file."""
@@ -187,6 +189,8 @@ class _Reader:
             raise ConfigRejected([self.document.problem(path, why)])
 
     def _scalar(self, node: yaml.Node, path: Path) -> object:
+        if not node.value:
+            self.document.blank.add(path)
         try:
             return self._constructor.construct_object(node)
         except (yaml.YAMLError, ValueError):

@@ -23,6 +23,7 @@ from edge.config.short_expansion import expand_short_form
 from edge.config.short_form import ShortForm, conflicts, is_short_form
 from edge.config.validate import ValidationResult
 from edge.config.values import split_address
+from edge.config.warnings import find_warnings
 from grid.telemetry.binding import may_bind
 
 
@@ -32,6 +33,7 @@ class LoadedConfig:
 
     problems: those found so far; `edge.server.build` adds its own and rejects the configuration.
     dropped: paths in the file of the values that were dropped or replaced.
+    warnings: settings that are valid, but probably mistaken.
     """
 
     gateway: Gateway
@@ -39,6 +41,7 @@ class LoadedConfig:
     load_context: LoadContext
     dropped: frozenset[Path] = frozenset()
     problems: tuple[ConfigProblem, ...] = ()
+    warnings: tuple[ConfigProblem, ...] = ()
 
     def is_intact(self, path: Path, depth: int = 100) -> bool:
         """Return whether nothing was dropped at *path* or up to *depth* levels below it."""
@@ -109,6 +112,7 @@ def read_text(file: FilesystemPath) -> str:
 def parse_partial(file: str, text: str, load_context: LoadContext) -> LoadedConfig:
     """Parse the valid parts of *text* and collect its problems, like `load_partial`."""
     read = document.read(file, text)
+    warnings = find_warnings(read)
     if is_short_form(read.value):
         read = _expand(read, load_context)
     first = validate.validate_model(Gateway, read.value, read, load_context, placeholders=_PLACEHOLDERS)
@@ -124,7 +128,7 @@ def parse_partial(file: str, text: str, load_context: LoadContext) -> LoadedConf
     problems += [loaded.document.problem(path, why) for rule in RULES for path, why in rule(loaded.gateway)]
     problems += [loaded.document.problem(path, why) for path, why in _chains_exist(loaded)]
     problems += [loaded.document.problem(path, why) for path, why in _admin_is_private(loaded)]
-    return replace(loaded, problems=tuple(dict.fromkeys(problems)))
+    return replace(loaded, problems=tuple(dict.fromkeys(problems)), warnings=warnings)
 
 
 def _expand(read: YamlDocument, load_context: LoadContext) -> YamlDocument:

@@ -15,7 +15,7 @@ from edge.config.document import YamlDocument
 from edge.config.jwt import Jwt
 from edge.config.problems import ConfigProblem, Path
 from edge.config.proxy_url import FROM_ENVIRONMENT
-from edge.config.short_form import QUOTA_WINDOWS_S, ShortForm, default_usage_file
+from edge.config.short_form import BUDGETS, QUOTA_WINDOWS_S, ShortForm, default_usage_file
 from edge.config.short_upstreams import (
     SITE,
     Plain,
@@ -32,6 +32,7 @@ _MIN_ATTEMPTS_S = 120
 _ATTEMPT_S = 8  # every server may use up the connect timeout of 5 s before the fallback's turn
 _PREFIX_MIN_BYTES = 1024  # a shorter prompt gains more from an idle server than from a cache
 _MAX_QUEUED = 4096
+_SPEND_PATH = "/v1/spend"
 _NO_ROUTE = {
     "message": "No such endpoint. The base URL ends in /v1.",
     "type": "invalid_request_error",
@@ -106,6 +107,8 @@ def _admission(short: ShortForm) -> Iterator[Plain | Sourced]:
         yield {"filter": "api_key_auth", "file": Sourced(("keys_file",), short.keys_file)}
     served = [{"path": path, "methods": ["POST"]} for path in INFERENCE_PATHS]
     served.append({"path_prefix": "/v1/models", "methods": ["GET", "HEAD"]})
+    if _has_usage_file(short):
+        served.append({"path": _SPEND_PATH, "methods": ["GET"]})
     yield {
         "filter": "static_response",
         "conditions": [{"unless": match} for match in served],
@@ -168,16 +171,23 @@ def _usage(short: ShortForm, upstreams: list[Upstream], default_file: str) -> Pl
         "filter": "usage",
         "request_usage": [each.name for each in upstreams if each.is_asked_for_usage],
     }
-    if "usage_file" not in short.model_fields_set:
-        usage["file"] = Sourced(("usage_file",), default_file)
-    elif short.usage_file is not None:
-        usage["file"] = Sourced(("usage_file",), short.usage_file)
-    paid: list[Plain] = []
+    if _has_usage_file(short):
+        usage["file"] = Sourced(("usage_file",), short.usage_file or default_file)
+        usage["spend_path"] = _SPEND_PATH
+    # Nobody can bill a request that has no key.
+    free = [each.name for each in upstreams if each.is_fallback and not each.has_key]
+    if free:
+        usage["free_clusters"] = free
+    paid: list[Sourced] = []
     for upstream in upstreams:
-        paid += priced_models(upstream)
+        paid += priced_models(upstream, has_budgets=short.has_budgets)
     if paid:
         usage |= {"upstreams": paid, "wait_secs": short.timeout_secs}
-    return usage
+    return usage | short.model_dump(include={"accounts", *BUDGETS}, exclude_defaults=True)
+
+
+def _has_usage_file(short: ShortForm) -> bool:
+    return short.usage_file is not None or "usage_file" not in short.model_fields_set
 
 
 def _unwrap(value: object, path: Path, sources: dict[Path, Path]) -> object:

@@ -17,18 +17,17 @@ from edge.config.model import Admin, ListenerTls, Runtime
 from edge.config.params import DropParams, SetParams
 from edge.config.problems import Path, nearest
 from edge.config.proxy_url import ProxySetting
-from edge.config.spending import Spending
+from edge.config.spending import Budgets, Caps, Spending
 from edge.config.store import StoreOptions
 from edge.config.strict import StrictModel, rule
-from edge.config.values import ModelName, TenantName, VariableName, require_ip, split_address
+from edge.config.values import AnyTenant, ModelName, Name, TenantName, VariableName, require_ip, split_address
 from grid.contract.inference import MAX_REQUEST_BYTES, STREAM_KEEPALIVE_S, TIMEOUT_S
 from grid.contract.overlay import MAX_CONCURRENCY, MAX_WEIGHT
 
 QUOTA_WINDOWS_S = {"tokens_per_minute": 60, "tokens_per_day": 86_400}
+BUDGETS = ("usd_per_day", "usd_per_month")
 _MAX_SERVERS = 128  # with a fallback, the most attempts that grid_route makes
 
-# A JWT's claim, such as an email address, can name more tenants than a key can.
-AnyTenant = Annotated[str, Field(pattern=r"^[^\s*]{1,192}$")]
 TokenLimits = dict[AnyTenant, Annotated[int, Field(ge=0, le=10**13)] | None]
 
 
@@ -60,7 +59,8 @@ class Server(StrictModel):
         output limit such as `max_tokens` is a ceiling, and is sent under the name that the request's API has.
     drop_params: top-level fields that are removed from JSON requests to it.
     request_usage: ask it for the usage of streams, which is otherwise estimated if it reports none. If
-        unset, true for your `http://` servers, OpenAI, OpenRouter, DeepSeek and Azure's v1 API.
+        unset, true with `spending`, and for your `http://` servers, OpenAI, OpenRouter, DeepSeek and
+        Azure's v1 API.
     forward_headers: further client headers to pass on. A fallback, or a server with a key, gets only
         the APIs' own.
     proxy: for `https://`, the `http://` proxy to tunnel through, `environment` or `none`. If unset,
@@ -102,6 +102,15 @@ class Server(StrictModel):
         parse_base_url(url)
         return url
 
+    @property
+    def has_key(self) -> bool:
+        return bool(self.api_key_file or self.api_key_env)
+
+    @property
+    def may_bill(self) -> bool:
+        """Whether it looks like a paid API: it takes a key, and has a public CA's certificate."""
+        return self.has_key and parse_base_url(self.url).is_tls and not self.ca_file
+
     @rule
     def _check_key_and_ca(self) -> None:
         if self.api_key_file and self.api_key_env:
@@ -116,6 +125,10 @@ class Server(StrictModel):
 
 class Fallback(Server):
     """A third party's API. It has the settings of a server."""
+
+    @property
+    def may_bill(self) -> bool:
+        return self.has_key
 
 
 class Model(StrictModel):
@@ -160,6 +173,9 @@ class ShortForm(StrictModel):
     allow_anonymous: serve any address without `keys_file` or `jwt`.
     tokens_per_minute, tokens_per_day: the input and output tokens that each tenant may use: a number, or
         numbers by tenant with a `default`. Null in that mapping is unlimited.
+    usd_per_day, usd_per_month: the USD that each tenant may spend on all models together: a number, or
+        numbers by tenant with a `default`. Null in that mapping is unlimited.
+    accounts: caps by name, each for all servers and fallbacks whose `spending` names that `account`.
     fallback_when_busy: also use a fallback while all servers are full, slow to start streams or shed load.
     prefix_affinity: prefer the server that has the opening of a request's prompt in its cache. If unset,
         it applies to requests of 1 KiB or more; `true` includes shorter ones.
@@ -184,6 +200,9 @@ class ShortForm(StrictModel):
     allow_anonymous: bool = False
     tokens_per_minute: TokenLimits | None = None
     tokens_per_day: TokenLimits | None = None
+    usd_per_day: Budgets = None
+    usd_per_month: Budgets = None
+    accounts: dict[Name, Caps] = Field(default_factory=dict, max_length=1024)
     fallback_when_busy: bool = False
     prefix_affinity: bool | None = None
     prefix_scopes: dict[AnyTenant, TenantName] = Field(default_factory=dict)
@@ -197,6 +216,10 @@ class ShortForm(StrictModel):
     admin: Admin | None = None
     store: StoreOptions | None = None
     runtime: Runtime | None = None
+
+    @property
+    def has_budgets(self) -> bool:
+        return bool(self.usd_per_day or self.usd_per_month)
 
     @field_validator("listen")
     @classmethod
@@ -252,9 +275,7 @@ def conflicts(short: ShortForm) -> Iterator[tuple[Path, str]]:
         )
     if short.keepalive_before_headers and short.stream_keepalive_secs is None:
         yield ("keepalive_before_headers",), "needs stream_keepalive_secs"
-    has_prices = any(model.has_prices for model in short.models)
-    if has_prices and short.usage_file is None and "usage_file" in short.model_fields_set:
-        yield ("usage_file",), "is needed for spending, or a restart would forget what was spent"
+    yield from _money_conflicts(short)
     names = set[str]()
     for index, model in enumerate(short.models):
         if model.name in names:
@@ -263,6 +284,15 @@ def conflicts(short: ShortForm) -> Iterator[tuple[Path, str]]:
             yield ("models", index, "name"), "'*' is not a wildcard: give each model an entry"
         names.add(model.name)
         yield from ((("models", index, *path), "appears twice in this model") for path in _repeats(model))
+
+
+def _money_conflicts(short: ShortForm) -> Iterator[tuple[Path, str]]:
+    for name in BUDGETS:
+        if getattr(short, name) and not (short.keys_file or short.jwt):
+            yield (name,), "needs keys_file, whose keys identify the tenants, or jwt"
+    counts_money = short.has_budgets or any(model.has_prices for model in short.models)
+    if counts_money and short.usage_file is None and "usage_file" in short.model_fields_set:
+        yield ("usage_file",), "is needed for spending, or a restart would forget what was spent"
 
 
 def _repeats(model: Model) -> Iterator[Path]:

@@ -14,6 +14,7 @@ from edge.config.params import output_limit
 from edge.config.problems import Path
 from edge.config.proxy_url import FROM_ENVIRONMENT
 from edge.config.short_form import Server, ShortForm
+from edge.config.spending import Spending
 
 Plain = dict[str, Any]
 
@@ -37,7 +38,7 @@ _API_HEADERS = (
     "x-request-id",
 )
 _TRACE_HEADERS = ("traceparent", "tracestate")
-# Other APIs may refuse `stream_options`, as Mistral and Databricks do.
+# For upstreams without prices. Other APIs may refuse `stream_options`, as Mistral and Databricks do.
 _TAKE_STREAM_OPTIONS = ("api.deepseek.com", "api.openai.com", "openrouter.ai")
 
 
@@ -53,22 +54,25 @@ class Sourced:
 class Upstream:
     """A cluster. Models that use one server with one key share it, and so its count of requests.
 
-    entries: by model, the entry that lists it.
+    entries, sources: by model, the entry that lists it, and that entry's path.
     models: the server's name for each model.
     has_backup: a model can do without it, so it is worth taking out of service when it fails.
+    is_fallback, is_server: some model lists it as that.
     """
 
     name: str
     server: Server
     source: Path
     entries: dict[str, Server] = field(default_factory=dict)
+    sources: dict[str, Path] = field(default_factory=dict)
     models: dict[str, str] = field(default_factory=dict)
     has_backup: bool = False
     is_fallback: bool = False
+    is_server: bool = False
 
     @property
     def has_key(self) -> bool:
-        return bool(self.server.api_key_file or self.server.api_key_env)
+        return self.server.has_key
 
     @property
     def is_retried(self) -> bool:
@@ -76,12 +80,13 @@ class Upstream:
 
     @property
     def is_asked_for_usage(self) -> bool:
+        """Whether it is asked for the models that have no prices there. The others always are."""
         stated = [entry.request_usage for entry in self.entries.values() if entry.request_usage is not None]
         if stated:
             return all(stated)
         url = parse_base_url(self.server.url)
         is_azure_v1 = url.host.endswith(".azure.com") and url.path == "/openai/v1"
-        return url.host in _TAKE_STREAM_OPTIONS or is_azure_v1 or not (url.is_tls or self.is_fallback)
+        return url.host in _TAKE_STREAM_OPTIONS or is_azure_v1 or (self.is_server and not url.is_tls)
 
 
 def find_upstreams(short: ShortForm) -> tuple[list[Upstream], list[Plain]]:
@@ -104,9 +109,11 @@ def find_upstreams(short: ShortForm) -> tuple[list[Upstream], list[Plain]]:
                 found[key] = Upstream(name, server, ("models", index, *path))
             upstream, is_fallback = found[key], server is model.fallback
             upstream.entries[model.name] = server
+            upstream.sources[model.name] = ("models", index, *path)
             upstream.models[model.name] = model.name_at(server)
             upstream.has_backup |= not is_fallback and (model.fallback is not None or len(model.servers) > 1)
             upstream.is_fallback |= is_fallback
+            upstream.is_server |= not is_fallback
             candidates.append(
                 {
                     "name": model.name,
@@ -128,19 +135,32 @@ def forwarding_filters(upstreams: list[Upstream]) -> Iterator[Plain]:
     yield {"filter": "load_balancer"}
 
 
-def priced_models(upstream: Upstream) -> Iterator[Plain]:
-    """Yield the `usage` filter's entries. The key's name tells two accounts at one vendor apart."""
+def priced_models(upstream: Upstream, *, has_budgets: bool) -> Iterator[Sourced]:
+    """Yield the `usage` filter's entries. Under budgets, no API that may bill goes without prices.
+
+    The key's name tells two accounts at one vendor apart.
+    """
     url = parse_base_url(upstream.server.url)
     key_name = upstream.server.api_key_env or PurePath(upstream.server.api_key_file or "").name
     for model, entry in upstream.entries.items():
-        if entry.spending is not None:
-            yield {
-                "cluster": upstream.name,
-                "model": model,
-                "spending": entry.spending.model_dump(exclude_none=True),
-                "billed_as": f"{url.authority}{url.path} {upstream.models[model]} {key_name}".rstrip(),
-                "output_limit": output_limit(entry.set_params, entry.drop_params),
-            }
+        if entry.spending is None and not (has_budgets and entry.may_bill):
+            continue
+        spending = entry.spending or Spending()
+        priced: Plain = {
+            "cluster": upstream.name,
+            "model": model,
+            "spending": spending.model_dump(exclude_defaults=True),
+            "billed_as": f"{url.authority}{url.path} {upstream.models[model]} {key_name}".rstrip(),
+            "output_limit": output_limit(entry.set_params, entry.drop_params),
+        }
+        if entry.request_usage is False:
+            priced["request_usage"] = False
+        if spending.input_price is None or spending.output_price is None:
+            priced["url"] = f"{'https' if url.is_tls else 'http'}://{url.authority}{url.path}"
+            # An Azure deployment serves its own model, whatever a request names.
+            deployment = [PurePath(url.path).name] if url.query else []
+            priced["listed_as"] = [*deployment, upstream.models[model]]
+        yield Sourced(upstream.sources[model], priced)
 
 
 def cluster_of(upstream: Upstream, timeout_s: int) -> Sourced:

@@ -1,12 +1,13 @@
-"""Prices, for quotas and caps alike, and how much may be spent at one upstream."""
+"""Prices, for quotas and caps alike, and how much may be spent."""
 
 from __future__ import annotations
 
 from typing import Annotated
 
-from pydantic import Field
+from pydantic import BeforeValidator, Field
 
 from edge.config.strict import StrictModel
+from edge.config.values import AnyTenant, Name
 
 Usd = Annotated[float, Field(ge=0, le=1e9, allow_inf_nan=False)]
 UsdPerMillion = Annotated[float, Field(ge=0, le=1e6, allow_inf_nan=False)]
@@ -42,8 +43,25 @@ class Price(StrictModel):
         return prompt * highest + output * self.output
 
 
-class Spending(StrictModel):
+class Caps(StrictModel):
+    """The most that may be spent. Days and months begin at 00:00 UTC.
+
+    usd_per_day: the most that may be spent in a day; unlimited if unset.
+    usd_per_month: the most that may be spent in a calendar month; unlimited if unset.
+    """
+
+    usd_per_day: Usd | None = None
+    usd_per_month: Usd | None = None
+
+    @property
+    def has_cap(self) -> bool:
+        return self.usd_per_day is not None or self.usd_per_month is not None
+
+
+class Spending(Caps):
     """Prices and caps. A cost that the API reports replaces the prices. Days and months begin at 00:00 UTC.
+
+    Unless both `input_price` and `output_price` are set, the unset prices come from `genai-prices`.
 
     input_price: USD per million prompt tokens.
     output_price: USD per million generated tokens.
@@ -52,30 +70,35 @@ class Spending(StrictModel):
     long_cache_write_price: the same for a cache that lasts an hour or more; `cache_write_price` if unset.
     usd_per_day: the most that may be spent in a day; unlimited if unset.
     usd_per_month: the most that may be spent in a calendar month; unlimited if unset.
+    account: the entry of `accounts` whose caps also count this spend.
+    read_after_hang_up: read the answer to its end after the client has left, to get its usage. Set it for
+        an API that bills the whole answer anyway.
     """
 
-    input_price: UsdPerMillion
-    output_price: UsdPerMillion
+    input_price: UsdPerMillion | None = None
+    output_price: UsdPerMillion | None = None
     cache_read_price: UsdPerMillion | None = None
     cache_write_price: UsdPerMillion | None = None
     long_cache_write_price: UsdPerMillion | None = None
-    usd_per_day: Usd | None = None
-    usd_per_month: Usd | None = None
+    account: Name | None = None
+    read_after_hang_up: bool = False
 
     @property
-    def has_cap(self) -> bool:
-        return self.usd_per_day is not None or self.usd_per_month is not None
+    def typed_prices(self) -> dict[str, float]:
+        """The prices that are set, under the names of `Price`."""
+        prices = {name: getattr(self, f"{name}_price") for name in Price.model_fields}
+        return {name: usd for name, usd in prices.items() if usd is not None}
 
-    @property
-    def price(self) -> Price:
-        return Price(
-            input=self.input_price,
-            output=self.output_price,
-            cache_read=self.cache_read_price,
-            cache_write=self.cache_write_price,
-            long_cache_write=self.long_cache_write_price,
-        )
 
-    def cost(self, input_tokens: int, output_tokens: int) -> float:
-        """Return the price of so many uncached tokens, in USD."""
-        return self.price.micro_usd(input_tokens, output_tokens) / 1e6
+def _expand_budget(given: object) -> object:
+    if type(given) in (int, float):
+        return {"default": given}
+    if not isinstance(given, dict):
+        raise ValueError("must be a number of USD such as 20, or numbers by tenant")
+    if "default" not in given:
+        raise ValueError("needs a default for the other tenants; null is unlimited")
+    return given
+
+
+Budgets = Annotated[dict[AnyTenant, Usd | None] | None, BeforeValidator(_expand_budget)]
+"""USD by tenant, with a `default`."""

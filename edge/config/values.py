@@ -10,7 +10,9 @@ from pydantic import AfterValidator, Field
 
 Name = Annotated[str, Field(min_length=1, max_length=256, pattern=r"^[A-Za-z0-9._-]+$")]
 Millis = Annotated[int, Field(ge=1, le=3_600_000)]
-TenantName = Annotated[str, Field(pattern=r"^[A-Za-z0-9._-]{1,128}$")]
+TenantName = Annotated[str, Field(pattern=r"^[A-Za-z0-9._@+'-]{1,128}$")]
+# A JWT's claim can name more tenants than a key can.
+AnyTenant = Annotated[str, Field(pattern=r"^[^\s*]{1,192}$")]
 
 
 def _check_model_name(name: str) -> str:

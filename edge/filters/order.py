@@ -163,6 +163,8 @@ def _is_unknown(step: Step) -> bool:
 
 def _phase(step: Step) -> int:
     """Return 0 for a head filter and 1 for a later one."""
+    if step.filter.traits.is_body_filter:
+        return 1
     if isinstance(step.filter, PlaceholderFilter):
         return step.filter.phase
     return 0 if hasattr(step.filter, "on_head") else 1

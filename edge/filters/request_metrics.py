@@ -96,7 +96,7 @@ class RequestMetrics(_FilterMetadata):
             self._count_tokens(exchange.tokens, series)
         usage = exchange.usage
         if usage is not None and (exchange.observer is not None or usage.estimated[0]):
-            is_paid = exchange.is_external or usage.is_priced_upstream
+            is_paid = usage.is_paid(exchange.is_external)
             self.metrics.usage.add(exchange.tenant or "", exchange.model or "", usage, is_paid=is_paid)
         if exchange.end is not _COMPLETE and exchange.end in (End.CLIENT_GONE, End.CLIENT_STALLED):
             self.metrics.errors.add("downstream")

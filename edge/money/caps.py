@@ -1,59 +1,73 @@
-"""Decide whether a request fits under its spending caps. No I/O.
+"""Decide whether a request fits under its upstream's caps, its account's and its tenant's budget. No I/O.
 
-A request leaves while what was spent, plus the most that the running requests can cost, is below the cap.
+A request leaves while what was spent, plus the most that the running requests can cost, is below each cap.
 So the bill passes a cap by one request at most.
 """
 
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
 
-from edge.config.spending import Spending
-from edge.money.tariffs import UNPRICED, Payee, Tariff
-from edge.money.usage_file import ROUNDING_USD, UsageKey
+from edge.config.spending import Caps
+from edge.money.charges import Basis, Charge, ChargeKey, Entries
+from edge.money.tariffs import UNPRICED, Payee, Payer, Scope, Tariff
+from edge.money.usage_file import ROUNDING_USD, Amounts, UsageKey
 
-Costs = dict[tuple[str, Payee], float]
-"""USD by day and payee."""
+Costs = dict[tuple[str, Scope], float]
+"""USD by day and scope."""
 
 
 class Verdict(Enum):
     ADMITTED = auto()
-    WAIT = auto()  # only reservations fill the cap
+    WAIT = auto()  # only reservations fill a cap
+    WAIT_FOR_BUDGET = auto()  # only the tenant's own reservations fill its budget
     CAPPED = auto()
     UNSAVED = auto()  # the usage file cannot be written
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Claim:
-    """One request's bid for room under a cap.
+    """One request's bid for room under its caps.
 
+    caps: as `Tariff.caps_for` returns them.
     reserved_usd: the most that it can cost.
-    charged_usd: what is booked until it ends, and so stays if the gateway is killed.
+    first_charge: what is booked as it leaves, and so stays if the gateway is killed then.
     arrived_at: Unix seconds.
     """
 
     tariff: Tariff
     usage_key: UsageKey
+    caps: dict[Scope, Caps]
     reserved_usd: float
-    charged_usd: float
+    first_charge: Charge
     arrived_at: float
 
-    def running(self, day: str) -> Reservation:
-        return Reservation(day, self.tariff.payee, self.reserved_usd, self.charged_usd, 0.0)
+    def running(self, day: str, charged_usd: float) -> list[Reservation]:
+        return [Reservation(day, scope, self.reserved_usd, charged_usd, 0.0) for scope in self.caps]
 
-    def waiting(self, day: str) -> Reservation:
-        return Reservation(day, self.tariff.payee, self.reserved_usd, 0.0, self.arrived_at)
+    def waiting(self, day: str, scope: Scope) -> Reservation:
+        return Reservation(day, scope, self.reserved_usd, 0.0, self.arrived_at)
+
+    def charge_ahead(self, entries: Entries, day: str, charge: Charge, sign: int = 1) -> None:
+        """Book the running request as an estimate. A *sign* of -1 takes that back."""
+        usage_key = self.usage_key._replace(day=day)
+        tokens = (charge.input_tokens, charge.output_tokens)
+        cached = (charge.cache_read_tokens, charge.cache_write_tokens)
+        entries.count(usage_key, Amounts(1, *tokens, *cached, estimated_tokens=sum(tokens)), sign)
+        key = ChargeKey(usage_key, self.tariff.payee.billed_as, self.tariff.account, Basis.RUNNING)
+        entries.charge(key, charge, sign)
 
 
 class Reservation(NamedTuple):
     """Room that is kept from the requests that arrive after `since`, which is 0 once the request runs."""
 
     day: str
-    payee: Payee
+    scope: Scope
     reserved_usd: float
     charged_usd: float
     since: float
@@ -65,11 +79,20 @@ class Spend(NamedTuple):
     day: float = 0.0
     month: float = 0.0
 
-    def room(self, caps: Spending) -> float:
+    def room(self, caps: Caps) -> float:
         """Return what is left under the tighter cap; 0 or less once it is reached."""
-        in_day = math.inf if caps.usd_per_day is None else caps.usd_per_day - self.day
-        in_month = math.inf if caps.usd_per_month is None else caps.usd_per_month - self.month
-        return min(in_day, in_month) - ROUNDING_USD
+        return min(_left(caps.usd_per_day, self.day), _left(caps.usd_per_month, self.month))
+
+    def fills_month(self, caps: Caps) -> bool:
+        return _left(caps.usd_per_month, self.month) <= 0
+
+
+def _left(cap: float | None, spent: float) -> float:
+    return math.inf if cap is None else cap - spent - ROUNDING_USD
+
+
+def reached_caps(caps: Mapping[Scope, Caps], spend: Mapping[Scope, Spend]) -> list[Scope]:
+    return [scope for scope, cap in caps.items() if spend.get(scope, Spend()).room(cap) <= 0]
 
 
 def matching_payees(paid: Payee, configured: Collection[Payee]) -> list[Payee]:
@@ -86,51 +109,86 @@ def settled(booked: Costs, reservations: Iterable[Reservation]) -> Costs:
     """Return *booked* without what running requests were charged ahead."""
     costs = dict(booked)
     for each in reservations:
-        key = (each.day, each.payee)
+        key = (each.day, each.scope)
         if key in costs:
             costs[key] = max(0.0, costs[key] - each.charged_usd)
     return costs
 
 
-def spend_by_payee(month: Costs, configured: Collection[Payee], today: str) -> dict[Payee, Spend]:
-    totals = dict.fromkeys(configured, Spend())
+def spend_by_scope(
+    month: Costs, configured: Mapping[Payee, str], past_accounts: Mapping[Payee, set[str]], today: str
+) -> dict[Scope, Spend]:
+    """Add up the costs of payees and tenants.
+
+    configured: each payee's account, or an empty name.
+    past_accounts: the accounts through which a payee was paid this month. They keep that spend.
+    """
+    totals: dict[Scope, Spend] = dict.fromkeys(configured, Spend())
     for (day, paid), usd in month.items():
+        scopes: list[Scope] = [paid]
+        if isinstance(paid, Payee):
+            payees = matching_payees(paid, configured)
+            accounts = past_accounts.get(paid) or {configured[payee] for payee in payees}
+            scopes = [*payees, *(Payer("account", name) for name in accounts if name)]
         usd_today = usd if day >= today else 0.0
-        for payee in matching_payees(paid, configured):
-            totals[payee] = Spend(totals[payee].day + usd_today, totals[payee].month + usd)
+        for scope in scopes:
+            before = totals.get(scope, Spend())
+            totals[scope] = Spend(before.day + usd_today, before.month + usd)
     return totals
 
 
 def decide(
-    claims: Iterable[Claim], spend: Mapping[Payee, Spend], reservations: Iterable[Reservation], today: str
+    claims: Iterable[Claim],
+    spend: Mapping[Scope, Spend],
+    reservations: Iterable[Reservation],
+    configured: Collection[Payee],
+    today: str,
 ) -> tuple[dict[Claim, Verdict], list[Reservation]]:
     """Return the verdicts on *claims*, which come oldest first, and the reservations that they add.
 
-    The oldest request that waits for a payee reserves too, or a busier process would always take its turn.
+    The oldest request that waits for a cap reserves too, or a busier process would always take its turn.
+    One that waits for its tenant's budget reserves nothing else, so that it delays no other tenant.
     """
-    held: dict[Payee, list[Reservation]] = {payee: [] for payee in spend}
-    for reservation in reservations:
-        for payee in matching_payees(reservation.payee, spend):
-            held[payee].append(reservation)
+    held = _by_scope(reservations, configured)
     verdicts = {}
     added = []
-    full = set()
+    awaited: set[Scope] = set()
     for claim in claims:
-        payee = claim.tariff.payee
-        if payee not in spend:  # a reload has removed it
+        if claim.tariff.payee not in configured:  # a reload has removed it
             verdicts[claim] = Verdict.WAIT
             continue
-        room = spend[payee].room(claim.tariff.spending)
-        if room <= 0:
+        if reached_caps(claim.caps, spend):
             verdicts[claim] = Verdict.CAPPED
-        elif payee in full:
-            verdicts[claim] = Verdict.WAIT
-        elif sum(each.reserved_usd for each in held[payee] if each.since < claim.arrived_at) < room:
+            continue
+        full = []
+        for scope, caps in claim.caps.items():
+            ahead_usd = sum(each.reserved_usd for each in held[scope] if each.since < claim.arrived_at)
+            if scope in awaited or ahead_usd >= spend.get(scope, Spend()).room(caps):
+                full.append(scope)
+        if not full:
             verdicts[claim] = Verdict.ADMITTED
-            held[payee].append(claim.running(today))
-            added.append(claim.running(today))
-        else:
-            verdicts[claim] = Verdict.WAIT
-            full.add(payee)
-            added.append(claim.waiting(today))
+            for reservation in claim.running(today, claim.first_charge.usd):
+                held[reservation.scope].append(reservation)
+                added.append(reservation)
+            continue
+        tenant = Payer("tenant", claim.usage_key.tenant)
+        verdicts[claim] = Verdict.WAIT
+        if tenant in full:
+            verdicts[claim] = Verdict.WAIT_FOR_BUDGET
+            full = [tenant]
+        added += [claim.waiting(today, scope) for scope in full if scope not in awaited]
+        awaited.update(full)
     return verdicts, added
+
+
+def _by_scope(
+    reservations: Iterable[Reservation], configured: Collection[Payee]
+) -> dict[Scope, list[Reservation]]:
+    held: dict[Scope, list[Reservation]] = defaultdict(list)
+    for reservation in reservations:
+        if isinstance(reservation.scope, Payer):
+            held[reservation.scope].append(reservation)
+            continue
+        for payee in matching_payees(reservation.scope, configured):
+            held[payee].append(reservation)
+    return held

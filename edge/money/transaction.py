@@ -1,73 +1,66 @@
-"""The transaction that adds a process's usage to the file, and checks and reserves for its paid requests.
-
-Its two tables stand beside `usage`, so a release without them can still share the file. What such a release
-has spent shows as the difference between `usage` and `spending`.
-"""
+"""The transaction that adds a process's usage to the file, and checks and reserves for its paid requests."""
 
 from __future__ import annotations
 
 import os
-from dataclasses import dataclass, replace
+from collections import Counter
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from edge.money.caps import Claim, Costs, Reservation, Spend, Verdict, decide, settled, spend_by_payee
+from edge.money import reservations
+from edge.money.caps import Claim, Costs, Reservation, Spend, Verdict, decide, settled, spend_by_scope
+from edge.money.charges import Entries, book, create_tables
 from edge.money.liveness_lock import LivenessLock
-from edge.money.tariffs import ANY_EXTERNAL, Payee
-from edge.money.usage_file import (
-    ROUNDING_USD,
-    Amounts,
-    UsageFileError,
-    UsageKey,
-    add_rows,
-    spent_by_model,
-    writing,
-)
+from edge.money.tariffs import ANY_EXTERNAL, Payee, Payer, Scope
+from edge.money.usage_file import ROUNDING_USD, UsageFileError, spent_by_model, writing
 
 if TYPE_CHECKING:
     import sqlite3
 
-_CREATE_SPENDING: Final = """
-    CREATE TABLE IF NOT EXISTS spending (
-        day TEXT, model TEXT, billed_as TEXT, usd REAL, PRIMARY KEY (day, model, billed_as)
-    ) WITHOUT ROWID
-"""
-_CREATE_RESERVATIONS: Final = """
-    CREATE TABLE IF NOT EXISTS reservations (
-        process INTEGER, day TEXT, model TEXT, billed_as TEXT,
-        reserved_usd REAL, charged_usd REAL, since REAL
-    )
-"""
-_ADD_COST: Final = """
-    INSERT INTO spending VALUES (?, ?, ?, ?)
-    ON CONFLICT (day, model, billed_as) DO UPDATE SET usd = usd + excluded.usd
-"""
-_RELEASE: Final = "DELETE FROM reservations WHERE process = ?"
-_RESERVE: Final = "INSERT INTO reservations VALUES (?, ?, ?, ?, ?, ?, ?)"
-_RESERVED: Final = "SELECT * FROM reservations ORDER BY rowid"
 _SPENT: Final = "SELECT day, model, billed_as, usd FROM spending WHERE day >= ? AND usd > 0"
+_ESTIMATED: Final = """
+    SELECT day, model, billed_as, sum(usd) FROM charges WHERE day >= ? AND basis IN ('estimate', 'running')
+    GROUP BY day, model, billed_as
+"""
+_ACCOUNTS: Final = "SELECT DISTINCT model, billed_as, account FROM charges WHERE day >= ? AND account != ''"
+# Naming each day lets SQLite find a tenant's rows by the primary key.
+_TENANTS_MONTH: Final = f"WHERE day IN ({', '.join('?' * 31)}) AND tenant = ?"
+_TENANT_SPENT: Final = f"SELECT day, sum(usd) FROM usage {_TENANTS_MONTH} GROUP BY day"  # noqa: S608
+_TENANT_ESTIMATED: Final = f"""
+    SELECT day, sum(usd) FROM charges {_TENANTS_MONTH} AND basis IN ('estimate', 'running') GROUP BY day
+"""  # noqa: S608 - only a constant is inserted
 
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """What one process brings to the transaction."""
+    """What one process brings to the transaction.
+
+    payees: the configured ones, with the name of each one's account.
+    tenants: those whose spend is wanted, besides the tenants of `claims`.
+    """
 
     today: str
-    rows: dict[UsageKey, Amounts]
-    costs: Costs
+    entries: Entries
     running: list[Reservation]
     claims: list[Claim]
-    payees: frozenset[Payee]
+    payees: dict[Payee, str]
+    tenants: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
 class CommitResult:
-    """The transaction's result. month: what this month's ended requests cost, in all processes."""
+    """The transaction's result.
 
-    today: str
-    month: Costs
-    spend: dict[Payee, Spend]
-    verdicts: dict[Claim, Verdict]
+    month: what this month's ended requests cost at each payee, in all processes.
+    estimated: the part of `spend` that no API reported.
+    """
+
+    today: str = ""
+    month: dict[tuple[str, Payee], float] = field(default_factory=dict)
+    spend: dict[Scope, Spend] = field(default_factory=dict)
+    estimated: dict[Scope, Spend] = field(default_factory=dict)
+    verdicts: dict[Claim, Verdict] = field(default_factory=dict)
     is_new_file: bool = False
 
 
@@ -76,9 +69,8 @@ def commit(file: Path, liveness_lock: LivenessLock, batch: Batch) -> CommitResul
     is_new_file = not os.path.lexists(file)
     try:
         with writing(file) as database:
-            database.execute(_CREATE_SPENDING)
-            database.execute(_CREATE_RESERVATIONS)
-            _book(database, batch.rows, batch.costs)
+            create_tables(database)
+            book(database, batch.entries)
             statement = _check_and_reserve(database, liveness_lock, batch)
     except OSError as error:
         raise UsageFileError(f"a lock file beside {file} cannot be used: {error.strerror}") from None
@@ -89,46 +81,57 @@ def _check_and_reserve(
     database: sqlite3.Connection, liveness_lock: LivenessLock, batch: Batch
 ) -> CommitResult:
     today = batch.today
-    by_process = _read_reservations(database)
+    by_process = reservations.read_live(database, liveness_lock)
     own_before = by_process.pop(liveness_lock.id, [])
-    reservations = list(batch.running)
-    for process, theirs in by_process.items():
-        if liveness_lock.is_running(process):
-            reservations += theirs
-        else:  # what its requests were charged stays
-            database.execute(_RELEASE, (process,))
+    live = list(batch.running)
+    for theirs in by_process.values():
+        live += theirs
 
-    booked = _read_costs(database, since=f"{today[:7]}-01") if batch.payees else {}
-    month = settled(booked, reservations)
-    spend = spend_by_payee(month, batch.payees, today)
-    verdicts, added = decide(batch.claims, spend, reservations, today)
+    statement = _read_statement(database, batch, live)
+    verdicts, added = decide(batch.claims, statement.spend, live, batch.payees, today)
 
+    ahead = Entries()
     for claim, verdict in verdicts.items():
         if verdict is Verdict.ADMITTED:
-            row = {claim.usage_key._replace(day=today): Amounts(usd=claim.charged_usd)}
-            _book(database, row, {(today, claim.tariff.payee): claim.charged_usd})
+            claim.charge_ahead(ahead, today, claim.first_charge)
+    book(database, ahead)
     own = batch.running + added
     if own:
         liveness_lock.announce()
-    if own != own_before:  # so that waiting writes nothing to the disk
-        database.execute(_RELEASE, (liveness_lock.id,))
-        database.executemany(_RESERVE, [(liveness_lock.id, day, *payee, *rest) for day, payee, *rest in own])
-    return CommitResult(today, month, spend, verdicts)
+    if Counter(own) != Counter(own_before):  # so that waiting writes nothing to the disk
+        reservations.store(database, liveness_lock.id, own)
+    return replace(statement, verdicts=verdicts)
 
 
-def _book(database: sqlite3.Connection, rows: dict[UsageKey, Amounts], costs: Costs) -> None:
-    add_rows(database, rows)
-    database.executemany(_ADD_COST, [(day, *payee, usd) for (day, payee), usd in costs.items()])
-
-
-def _read_reservations(database: sqlite3.Connection) -> dict[int, list[Reservation]]:
-    by_process: dict[int, list[Reservation]] = {}
-    for process, day, model, billed_as, *rest in database.execute(_RESERVED):
-        by_process.setdefault(process, []).append(Reservation(day, Payee(model, billed_as), *rest))
-    return by_process
+def _read_statement(database: sqlite3.Connection, batch: Batch, live: list[Reservation]) -> CommitResult:
+    month = batch.today[:7]
+    booked: Costs = {}
+    estimated: Costs = {}
+    accounts: dict[Payee, set[str]] = {}
+    if batch.payees:
+        since = f"{month}-01"
+        booked = _read_costs(database, since)
+        for day, model, billed_as, usd in database.execute(_ESTIMATED, (since,)):
+            estimated[day, Payee(model, billed_as)] = max(0.0, usd)
+        if any(batch.payees.values()):
+            for model, billed_as, account in database.execute(_ACCOUNTS, (since,)):
+                accounts.setdefault(Payee(model, billed_as), set()).add(account)
+    days = [f"{month}-{day:02}" for day in range(1, 32)]
+    for tenant in batch.tenants.union(claim.usage_key.tenant for claim in batch.claims):
+        for query, costs in ((_TENANT_SPENT, booked), (_TENANT_ESTIMATED, estimated)):
+            for day, usd in database.execute(query, (*days, tenant)):
+                costs[day, Payer("tenant", tenant)] = max(0.0, usd)
+    ended = settled(booked, live)
+    return CommitResult(
+        batch.today,
+        {(day, scope): usd for (day, scope), usd in ended.items() if isinstance(scope, Payee)},
+        spend_by_scope(ended, batch.payees, accounts, batch.today),
+        spend_by_scope(settled(estimated, live), batch.payees, accounts, batch.today),
+    )
 
 
 def _read_costs(database: sqlite3.Connection, since: str) -> Costs:
+    """Return what each payee got. A release before 0.5.0 recorded only the model."""
     costs: Costs = {}
     without_payee = spent_by_model(database, since)
     for day, model, billed_as, usd in database.execute(_SPENT, (since,)):

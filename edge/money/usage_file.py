@@ -8,7 +8,8 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
-from dataclasses import astuple, dataclass
+from dataclasses import dataclass
+from operator import attrgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -47,6 +48,15 @@ _TOTALS: Final = f"""
     HAVING sum(requests) > 0 OR sum(usd) > {ROUNDING_USD}
     ORDER BY CASE WHEN :daily THEN day END, tenant, key, model, is_paid
 """  # noqa: S608 - only a constant is inserted
+_ESTIMATED: Final = """
+    SELECT CASE WHEN :daily THEN day END AS period, tenant, key, model, is_paid, sum(usd)
+    FROM charges WHERE day BETWEEN :since AND :until AND basis IN ('estimate', 'running')
+    GROUP BY period, tenant, key, model, is_paid
+"""
+_columns: Final = attrgetter(
+    "requests", "input_tokens", "output_tokens", "cache_read_tokens", "cache_write_tokens",
+    "estimated_tokens", "usd",
+)  # fmt: skip
 _SPENT: Final = "SELECT day, model, sum(usd) FROM usage WHERE day >= ? AND usd > 0 GROUP BY day, model"
 _LAST_DAY: Final = "9999-12-31"
 
@@ -67,7 +77,10 @@ class UsageKey(NamedTuple):
 
 @dataclass(slots=True)
 class Amounts:
-    """A row's totals. The estimated tokens are part of the input and output."""
+    """A row's totals. The estimated tokens are part of the input and output.
+
+    estimated_usd: the part of `usd` that no API reported. The file keeps it in `edge.money.charges`.
+    """
 
     requests: int = 0
     input_tokens: int = 0
@@ -76,15 +89,17 @@ class Amounts:
     cache_write_tokens: int = 0
     estimated_tokens: int = 0
     usd: float = 0.0
+    estimated_usd: float = 0.0
 
-    def add(self, other: Amounts) -> None:
-        self.requests += other.requests
-        self.input_tokens += other.input_tokens
-        self.output_tokens += other.output_tokens
-        self.cache_read_tokens += other.cache_read_tokens
-        self.cache_write_tokens += other.cache_write_tokens
-        self.estimated_tokens += other.estimated_tokens
-        self.usd += other.usd
+    def add(self, other: Amounts, sign: int = 1) -> None:
+        self.requests += sign * other.requests
+        self.input_tokens += sign * other.input_tokens
+        self.output_tokens += sign * other.output_tokens
+        self.cache_read_tokens += sign * other.cache_read_tokens
+        self.cache_write_tokens += sign * other.cache_write_tokens
+        self.estimated_tokens += sign * other.estimated_tokens
+        self.usd += sign * other.usd
+        self.estimated_usd += sign * other.estimated_usd
 
 
 Spent = dict[tuple[str, str], float]
@@ -98,7 +113,7 @@ def add_usage(file: Path, rows: Mapping[UsageKey, Amounts]) -> None:
 
 
 def add_rows(database: sqlite3.Connection, rows: Mapping[UsageKey, Amounts]) -> None:
-    database.executemany(_ADD, [(*usage_key, *astuple(amounts)) for usage_key, amounts in rows.items()])
+    database.executemany(_ADD, [(*usage_key, *_columns(amounts)) for usage_key, amounts in rows.items()])
 
 
 @contextmanager
@@ -122,12 +137,20 @@ def read_totals(
     file: Path, since: str = "", until: str = "", *, daily: bool = False
 ) -> dict[UsageKey, Amounts]:
     """Return the totals of the days from *since* through *until*. Each row has its first day of use."""
-    totals = {}
+    days = {"since": since, "until": until or _LAST_DAY, "daily": daily}
     with _reading(file) as database:
-        days = {"since": since, "until": until or _LAST_DAY, "daily": daily}
-        rows = [] if database is None else database.execute(_TOTALS, days).fetchall()
-    for day, tenant, key, model, is_paid, *amounts in rows:
-        totals[UsageKey(day, tenant, key, model, bool(is_paid))] = Amounts(*amounts)
+        if database is None:
+            return {}
+        database.execute("BEGIN")  # so that both queries see the same requests
+        rows = database.execute(_TOTALS, days).fetchall()
+        has_charges = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'charges'").fetchone()
+        estimates = database.execute(_ESTIMATED, days).fetchall() if has_charges else []
+    estimated_usd = {tuple(names): usd for *names, usd in estimates if usd > ROUNDING_USD}
+    totals = {}
+    for day, tenant, key, model, is_paid, *columns in rows:
+        amounts = Amounts(*columns)
+        amounts.estimated_usd = estimated_usd.get((day if daily else None, tenant, key, model, is_paid), 0.0)
+        totals[UsageKey(day, tenant, key, model, bool(is_paid))] = amounts
     return totals
 
 

@@ -5,15 +5,18 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator, Sequence
 
+from edge.config.spending import Caps
 from edge.filters.usage.journal import Journal
-from edge.money.caps import matching_payees
-from edge.money.tariffs import UNPRICED, Payee, Tariff
+from edge.money.caps import Spend, matching_payees
+from edge.money.tariffs import UNPRICED, Payee, Payer, Scope, Tariff
 from edge.money.transaction import CommitResult
 from edge.telemetry.metrics import EdgeMetrics
 
 log = logging.getLogger("edge.usage")
 
 _CENT = 0.01
+
+Samples = dict[tuple[str, ...], float]
 
 
 class SpendReporter:
@@ -23,12 +26,17 @@ class SpendReporter:
         self._journals = journals
         self._uncounted: set[Payee] = set()
         metrics.spending = self._read_spending
+        metrics.estimated_spending = self._read_estimates
         metrics.spending_caps = self._read_caps
+        metrics.account_spending = self._read_accounts
+        metrics.account_caps = self._read_account_caps
 
     def warn_of_lost_spend(self, journal: Journal, statement: CommitResult) -> None:
         """Compare a new *statement* with the journal's last one, and with its tariffs."""
-        if not any(tariff.spending.has_cap for tariff in journal.tariffs) or not statement.spend:
+        if not any(tariff.has_cap for tariff in journal.tariffs) or not statement.spend:
             return
+        configured = [tariff.payee for tariff in journal.tariffs]
+        counts_all_models = any(tariff.account or tariff.budgets.are_set for tariff in journal.tariffs)
         before = journal.statement
         file = str(journal.file)
         fall = sum(before.month.values()) - sum(statement.month.values())
@@ -40,25 +48,40 @@ class SpendReporter:
         for (_, payee), usd in statement.month.items():
             if usd < _CENT or payee.billed_as == UNPRICED or payee in self._uncounted:
                 continue
-            if not matching_payees(payee, statement.spend):
+            if not counts_all_models and not matching_payees(payee, configured):
                 self._uncounted.add(payee)
                 log.warning("earlier spending counts towards no cap", extra={"model": payee.model})
 
-    def _read_spending(self) -> dict[tuple[str, ...], float]:
-        values = {}
+    def _read_spending(self) -> Samples:
+        values: Samples = {}
         for journal, tariff in self._tariffs():
-            spend = journal.spend(tariff.payee)
-            values[_labels(tariff, "day")] = spend.day
-            values[_labels(tariff, "month")] = spend.month
+            values |= _spend_samples(_labels(tariff), journal.statement.spend, tariff.payee)
         return values
 
-    def _read_caps(self) -> dict[tuple[str, ...], float]:
-        values = {}
+    def _read_estimates(self) -> Samples:
+        values: Samples = {}
+        for journal, tariff in self._tariffs():
+            values |= _spend_samples(_labels(tariff), journal.statement.estimated, tariff.payee)
+        return values
+
+    def _read_caps(self) -> Samples:
+        values: Samples = {}
         for _, tariff in self._tariffs():
-            if tariff.spending.usd_per_day is not None:
-                values[_labels(tariff, "day")] = tariff.spending.usd_per_day
-            if tariff.spending.usd_per_month is not None:
-                values[_labels(tariff, "month")] = tariff.spending.usd_per_month
+            values |= _cap_samples(_labels(tariff), tariff.spending)
+        return values
+
+    def _read_accounts(self) -> Samples:
+        values: Samples = {}
+        for journal, tariff in self._tariffs():
+            if tariff.account:
+                account = Payer("account", tariff.account)
+                values |= _spend_samples((tariff.account,), journal.statement.spend, account)
+        return values
+
+    def _read_account_caps(self) -> Samples:
+        values: Samples = {}
+        for _, tariff in self._tariffs():
+            values |= _cap_samples((tariff.account,), tariff.account_caps)
         return values
 
     def _tariffs(self) -> Iterator[tuple[Journal, Tariff]]:
@@ -67,5 +90,15 @@ class SpendReporter:
                 yield journal, tariff
 
 
-def _labels(tariff: Tariff, period: str) -> tuple[str, ...]:
-    return (tariff.payee.model, tariff.cluster or "none", period)
+def _labels(tariff: Tariff) -> tuple[str, ...]:
+    return (tariff.payee.model, tariff.cluster or "none")
+
+
+def _spend_samples(labels: tuple[str, ...], by_scope: dict[Scope, Spend], scope: Scope) -> Samples:
+    spend = by_scope.get(scope, Spend())
+    return {(*labels, "day"): spend.day, (*labels, "month"): spend.month}
+
+
+def _cap_samples(labels: tuple[str, ...], caps: Caps) -> Samples:
+    by_period = {"day": caps.usd_per_day, "month": caps.usd_per_month}
+    return {(*labels, period): usd for period, usd in by_period.items() if usd is not None}

@@ -31,21 +31,37 @@ class UsageSaver:
 
     def __init__(self, wall: Callable[[], float], metrics: EdgeMetrics) -> None:
         self._wall = wall
+        self._metrics = metrics
         self._journals: list[Journal] = []
         self._reporter = SpendReporter(self._journals, metrics)
         self._presences: dict[Journal, LivenessLock] = {}
         self._failing: set[Path] = set()
+        self._logged: set[str] = set()
         self._is_stopped = False
         self._is_due = asyncio.Event()
 
     def follow(self, config: RuntimeConfig) -> None:
         for journal in self._journals:
             journal.tariffs = []
+        self._log_news(config)
         for usage in _usage_filters(config):
+            self._metrics.account.admit(usage.options.accounts)
             usage.journal.save_soon = self._is_due.set
             usage.journal.tariffs += usage.tariffs.values()
             if usage.journal not in self._journals:
                 self._journals.append(usage.journal)
+
+    def _log_news(self, config: RuntimeConfig) -> None:
+        """Log the warnings and the published prices that the last configuration did not have."""
+        warnings = [str(warning) for warning in config.loaded.warnings]
+        prices = published_prices(config, self._wall())
+        for warning in warnings:
+            if warning not in self._logged:
+                log.warning("doubtful setting", extra={"reason": warning})
+        for line in prices:
+            if line not in self._logged:
+                log.info("using published prices", extra={"note": line})
+        self._logged = {*warnings, *prices}
 
     async def run(self) -> None:
         """Save regularly, at once when a paid request waits for it, and a last time after `stop`."""
@@ -101,6 +117,21 @@ def restore_usage(config: RuntimeConfig, ledger: UsageLedger) -> None:
             continue
         for account, amounts in totals.items():
             ledger.restore(account, amounts, calendar.timegm(time.strptime(account.day, "%Y-%m-%d")))
+
+
+def published_prices(config: RuntimeConfig, wall: float) -> list[str]:
+    """Describe the prices that are taken from `genai-prices`, in a line for each model and upstream."""
+    lines = []
+    for usage in _usage_filters(config):
+        for tariff in usage.tariffs.values():
+            listing = tariff.prices.listing
+            if listing is not None:
+                upstream = f"{tariff.payee.model} at {tariff.cluster or 'its external candidates'}"
+                source = f"genai-prices for {listing.vendor}'s {listing.model}"
+                lines.append(
+                    f"{upstream}, from {source}, in USD per million tokens: {tariff.prices.describe(wall)}"
+                )
+    return list(dict.fromkeys(lines))
 
 
 def _usage_filters(config: RuntimeConfig) -> Iterator[Usage]:

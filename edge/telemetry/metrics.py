@@ -284,8 +284,13 @@ class EdgeMetrics:
             "Tokens missing from spend: the model has no price, or too many tenants have spent.",
         )
         self.spending: Reading = dict
+        self.estimated_spending: Reading = dict
         self.spending_caps: Reading = dict
-        by_cap = (self.model, self.cluster, Label("period", {"day", "month"}))
+        self.account_spending: Reading = dict
+        self.account_caps: Reading = dict
+        self.account = Label("account")
+        period = Label("period", {"day", "month"})
+        by_cap = (self.model, self.cluster, period)
         registry.gauge(
             "praxis_spending_usd",
             "What ended requests have cost at a priced upstream in this UTC day or month.",
@@ -297,6 +302,26 @@ class EdgeMetrics:
             "The cap on `praxis_spending_usd`; absent without one.",
             *by_cap,
             read=lambda: self.spending_caps(),  # noqa: PLW0108 - the server replaces the attribute
+        )
+        registry.gauge(
+            "praxis_spending_estimated_usd",
+            "The part of `praxis_spending_usd` that is estimated, because no API reported it.",
+            *by_cap,
+            read=lambda: self.estimated_spending(),  # noqa: PLW0108 - the server replaces the attribute
+        )
+        registry.gauge(
+            "praxis_account_spending_usd",
+            "What ended requests have cost at an account's upstreams in this UTC day or month.",
+            self.account,
+            period,
+            read=lambda: self.account_spending(),  # noqa: PLW0108 - the server replaces the attribute
+        )
+        registry.gauge(
+            "praxis_account_spending_cap_usd",
+            "The cap on `praxis_account_spending_usd`; absent without one.",
+            self.account,
+            period,
+            read=lambda: self.account_caps(),  # noqa: PLW0108 - the server replaces the attribute
         )
         self.spans = registry.counter(
             "praxis_trace_spans_total",

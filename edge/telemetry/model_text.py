@@ -64,16 +64,16 @@ def body_tokens(body: object, bytes_per_token: int) -> int | None:
     return None
 
 
-def event_tokens(event: Event, bytes_per_token: int) -> int:
-    """Estimate the output that is new in a stream event. Events that repeat text have no delta."""
+def event_bytes(event: Event) -> int:
+    """Measure the output that is new in a stream event. Events that repeat text have no delta."""
     choices = event.choices
     if choices is None:
         is_audio = event.type is not None and event.type.endswith("audio.delta")
-        return 0 if is_audio else _delta_tokens(event.delta or event.content, bytes_per_token)
-    tokens = 0
+        return 0 if is_audio else _delta_bytes(event.delta or event.content)
+    size = 0
     for choice in choices:
-        tokens += _delta_tokens(choice.delta or choice.text, bytes_per_token)
-    return tokens
+        size += _delta_bytes(choice.delta or choice.text)
+    return size
 
 
 def _is_text(part: dict[str, object], key: str) -> bool:
@@ -82,12 +82,12 @@ def _is_text(part: dict[str, object], key: str) -> bool:
     return key not in _SKIPPED or (key == "data" and part.get("type") == "text")
 
 
-def _delta_tokens(delta: object, bytes_per_token: int) -> int:
+def _delta_bytes(delta: object) -> int:
     if isinstance(delta, dict) and len(delta) == 1:  # nearly every event of a chat
         content = delta.get("content")
         if isinstance(content, str):
-            return -(-_size(content) // bytes_per_token)
-    return text_tokens(delta, bytes_per_token)
+            return _size(content)
+    return text_tokens(delta, 1)
 
 
 def _size(text: str) -> int:

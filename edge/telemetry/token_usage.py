@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from edge.telemetry.model_text import body_tokens, event_tokens
+from edge.telemetry.model_text import body_tokens, event_bytes
 from edge.telemetry.usage_fields import (
     INVALID,
     Usage,
@@ -45,8 +45,9 @@ class UsageReader(BodyObserver):
     tokens: as last reported. The prompt includes `cache_read` and `cache_write`.
     long_cache_write: the part of `cache_write` that lasts an hour or more.
     reported_usd: the cost, if the API reported one.
-    is_priced_upstream: set by the `usage` filter.
+    is_priced_upstream, is_free_upstream: set by the `usage` filter.
     has_final_report: `tokens` is more than the opening report of a stream.
+    is_running_total: that report came beside a choice that had not finished.
     unreported: the estimated output since the last report; None if the body's text could not be read.
     is_object: the body is a JSON object.
     has_begun: the body has more than whitespace and comment lines.
@@ -62,7 +63,9 @@ class UsageReader(BodyObserver):
         self.long_cache_write = 0
         self.reported_usd: float | None = None
         self.is_priced_upstream = False
+        self.is_free_upstream = False
         self.has_final_report = False
+        self.is_running_total = False
         self.unreported: int | None = None
         self.has_begun = False
         self.error = b""
@@ -73,6 +76,8 @@ class UsageReader(BodyObserver):
         self._pieces: list[bytes] = []
         self._are_framed = self._is_stream = self.is_object = False
         self._is_array = False
+        self._text_bytes = 0  # in the events since the last report
+        self._text_events = 0
         self._awaits_error_data = False
         self._room = _BATCH_BYTES
         self._unread = b""  # an unfinished body or line
@@ -90,6 +95,12 @@ class UsageReader(BodyObserver):
     @property
     def has_failed(self) -> bool:
         return len(self.error) > 0
+
+    def is_paid(self, is_external: bool) -> bool:
+        """Return whether somebody bills the answer."""
+        if self.reported_usd:
+            return True
+        return (is_external or self.is_priced_upstream) and not self.is_free_upstream
 
     def catch_up(self) -> None:
         """Read the pieces that have been collected so far."""
@@ -185,16 +196,23 @@ class UsageReader(BodyObserver):
     def _read_event(self, text: bytes) -> None:
         event = read_event(text)
         if self.bytes_per_token:
-            tokens = event_tokens(event, self.bytes_per_token)
-            self.unreported = (self.unreported or 0) + tokens
-            if tokens and self.is_batch:
-                self.batch_output += 1
+            self._count_text(event_bytes(event))
         if event.choices is None:
             self._report(usage_of(event))
             if event.type == "message_start":
                 self.has_final_report = False
-        else:
+        elif event.usage is not None:
             self._report(event.usage)
+            self.is_running_total = any(choice.finish_reason is None for choice in event.choices)
+
+    def _count_text(self, size: int) -> None:
+        """An event with text has at least one token, however short it is."""
+        if size:
+            self._text_bytes += size
+            self._text_events += 1
+            if self.is_batch:
+                self.batch_output += 1
+        self.unreported = max(self._text_events, -(-self._text_bytes // self.bytes_per_token))
 
     def _report(self, usage: Usage | None) -> None:
         """Take a report. Those of a stream are cumulative, and `message_delta` omits what has not changed."""
@@ -214,11 +232,14 @@ class UsageReader(BodyObserver):
                 long_write += _long_cache_write(iteration)
         if prompt or output:  # servers that do not count send zeros
             if self.tokens is None or output > self.tokens[1]:
+                if output:
+                    self._text_bytes = self._text_events = 0
                 self.unreported = 0 if output else self.unreported or 0
             self._reported, self.tokens = usage, (prompt, output)
             self.cache_read, self.cache_write = cache_read, cache_write
             self.long_cache_write = min(long_write, cache_write)
             self.has_final_report = True
+            self.is_running_total = False
 
 
 def read_answer(body: bytes) -> UsageReader:

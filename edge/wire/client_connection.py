@@ -5,6 +5,8 @@ These are base classes, not Protocols, so that mypyc compiles their use to direc
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from edge.wire.connector import Connector
 from edge.wire.dispatcher import Dispatcher
 from edge.wire.handler import Peer, Service
@@ -18,6 +20,7 @@ class ListenerContext:
 
     service: creates request handlers. If it is replaced, requests in flight keep their handler.
     draining: the next response on each connection is its last.
+    absent_clients: one for each request that goes on without its client.
     """
 
     def __init__(
@@ -28,6 +31,10 @@ class ListenerContext:
         self.service = service
         self.limits = limits
         self.draining = False
+        self.absent_clients: set[AbsentClient] = set()
+
+    def remove_absent_client(self, client: AbsentClient) -> None:
+        self.absent_clients.discard(client)
 
 
 class ClientConnection(Timer):
@@ -58,3 +65,29 @@ class ClientConnection(Timer):
 
     def abort(self) -> None:
         raise NotImplementedError
+
+
+class AbsentClient(ClientConnection):
+    """Takes the place of a client that has left, and discards the rest of its response.
+
+    cancel: ends the request.
+    """
+
+    __slots__ = ("_cancel",)
+
+    def __init__(self, listener: ListenerContext, cancel: Callable[[], None]) -> None:
+        ClientConnection.__init__(self, listener)
+        self._cancel = cancel
+        listener.absent_clients.add(self)
+
+    def write(self, data: bytes) -> None:
+        pass
+
+    def can_keep_alive(self, request: IncomingRequest) -> bool:  # noqa: ARG002
+        return False
+
+    def on_request_done(self, *, keep: bool, reset: bool) -> None:  # noqa: ARG002
+        self.listener.remove_absent_client(self)
+
+    def abort(self) -> None:
+        self._cancel()

@@ -10,8 +10,6 @@ from edge.wire.messages import Response
 LONGEST_RETRY_S: Final = 120
 """Beyond this Retry-After, SDKs are told not to retry: Anthropic's would sleep for all of it."""
 
-SPENDING_RETRY_S: Final = 5  # an own server may be back long before the cap ends
-
 MESSAGES: Final = {
     "backend_full": "The backend is full. Try again later.",
     "bad_request": "The request could not be understood.",
@@ -64,8 +62,10 @@ def error_body(
     message: str | None = None,
     param: str | None = None,
     request_id: str | None = None,
+    *,
+    is_anthropic: bool = False,
 ) -> bytes:
-    """Encode an error as JSON, for a response body or an SSE error event."""
+    """Encode an error as JSON, for a response body or an SSE error event. Anthropic's API adds a `type`."""
     error = {
         "message": message or MESSAGES.get(code) or code.replace("_", " ").capitalize() + ".",
         "type": TYPES.get(status, "server_error" if status >= 500 else "invalid_request_error"),
@@ -74,7 +74,8 @@ def error_body(
     }
     if request_id:
         error["request_id"] = request_id
-    return json.dumps({"error": error}, separators=(",", ":")).encode()
+    body = {"type": "error", "error": error} if is_anthropic else {"error": error}
+    return json.dumps(body, separators=(",", ":")).encode()
 
 
 def error_response(
@@ -86,6 +87,7 @@ def error_response(
     retry_after_s: int | None = None,
     request_id: str | None = None,
     close: bool = False,
+    is_anthropic: bool = False,
 ) -> Response:
     """Build an error response that intermediaries must not cache or transform."""
     fields = [(b"content-type", b"application/json"), (b"cache-control", b"no-store, no-transform")]
@@ -93,4 +95,5 @@ def error_response(
         fields.append((b"retry-after", b"%d" % retry_after_s))
         if retry_after_s > LONGEST_RETRY_S:
             fields.append((b"x-should-retry", b"false"))
-    return Response(status, error_body(status, code, message, param, request_id), tuple(fields), close)
+    body = error_body(status, code, message, param, request_id, is_anthropic=is_anthropic)
+    return Response(status, body, tuple(fields), close)

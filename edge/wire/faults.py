@@ -18,6 +18,7 @@ class LocalFault:
     why: a one-sentence message.
     param: the offending field, as in OpenAI errors.
     retry_after_s: for 429 and 503.
+    may_retry: false tells SDKs to give up at once.
     """
 
     status: int
@@ -25,6 +26,7 @@ class LocalFault:
     why: str
     param: str | None = None
     retry_after_s: int | None = None
+    may_retry: bool = True
 
 
 class Cause(StrEnum):
@@ -46,7 +48,7 @@ class Cause(StrEnum):
     DECLINED = (
         "declined"  # the server refused without doing any work, and the operator allows another attempt
     )
-    SPENDING_CAP = "spending_cap"  # the money for this third party is used up
+    SPENDING_CAP = "spending_cap"  # the money for this third party, or the tenant's budget, is used up
     SPENDING_UNSAVED = "spending_unsaved"  # it has a cap, and the usage file cannot be written
     TENANT_CIRCUIT_OPEN = "tenant_circuit_open"  # the breaker is open for this tenant only
     TOO_LARGE = "response_too_large"
@@ -55,7 +57,6 @@ class Cause(StrEnum):
 TIMEOUTS = frozenset(
     (Cause.CONNECT_TIMEOUT, Cause.FIRST_BYTE_TIMEOUT, Cause.IDLE_TIMEOUT, Cause.TOTAL_TIMEOUT)
 )
-SPENDING_STOPS = frozenset((Cause.SPENDING_CAP, Cause.SPENDING_UNSAVED))
 UNAVAILABLE = frozenset(
     (
         Cause.NO_ENDPOINT,

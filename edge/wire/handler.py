@@ -127,6 +127,10 @@ class Handler:
         """Forget the callback of `on_wait`, because the engine answers the request itself."""
         raise NotImplementedError
 
+    def outlive_client(self) -> bool:
+        """Return whether the upstream's response is to be read to its end, although the client has left."""
+        return False
+
     def early_fields(self) -> list[tuple[bytes, bytes]]:
         """Return the headers for a stream's head that is sent before there is a response."""
         raise NotImplementedError

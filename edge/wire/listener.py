@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
-from edge.wire.client_connection import ListenerContext
+from edge.wire.client_connection import AbsentClient, ListenerContext
 from edge.wire.connector import Connector
 from edge.wire.dispatcher import Dispatcher
 from edge.wire.downstream import DownstreamConnection
@@ -114,11 +114,15 @@ class Listener(ListenerContext):
         self._count()
         self._check_drained()
 
+    def remove_absent_client(self, client: AbsentClient) -> None:
+        super().remove_absent_client(client)
+        self._check_drained()
+
     def _count(self) -> int:
         return len(self.connections) if self.count_all is None else self.count_all(len(self.connections))
 
     def _check_drained(self) -> None:
-        if not self.connections and not self._handshaking:
+        if not (self.connections or self._handshaking or self.absent_clients):
             self._drained.set()
 
     async def stop_accepting(self) -> None:
@@ -143,7 +147,7 @@ class Listener(ListenerContext):
             connection.drain(before_s)
         self._drained.clear()
         # A client in its handshake may already have sent a request (RFC 8446, 2).
-        if self.connections or self._handshaking:
+        if self.connections or self._handshaking or self.absent_clients:
             await self._wait_until_drained(within_s)
         if self._refuse_unsent(only_waiting=False):
             await asyncio.sleep(_FLUSH_S)  # aborting would discard the refusals
@@ -191,3 +195,5 @@ class Listener(ListenerContext):
             pending.abort()
         for connection in tuple(self.connections):
             connection.abort()
+        for client in tuple(self.absent_clients):
+            client.abort()

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from edge.wire.chunks import LAST_CHUNK, chunk_payloads
-from edge.wire.client_connection import ClientConnection
+from edge.wire.client_connection import AbsentClient, ClientConnection
 from edge.wire.encoder import chunk, reply_head
 from edge.wire.faults import End, RemoteFault
 from edge.wire.framing import BodyFraming
@@ -43,11 +43,13 @@ class ResponseWriter:
         "_keep_alive",
         "_last",
         "_last_framed",
+        "_left_as",
         "_limit",
         "_out",
         "_previous",
         "_previous_framed",
         "_sent",
+        "_sent_to_client",
         "_silence",
         "_streams_events",
         "handler",
@@ -67,6 +69,8 @@ class ResponseWriter:
         self._previous_framed = self._last_framed = False
         self._sent = self._limit = 0
         self._is_error = False
+        self._left_as: End | None = None  # set while the request goes on without its client
+        self._sent_to_client = 0
         self._has_early_head = False
         self._silence: SilenceTimer | None = None
 
@@ -125,10 +129,25 @@ class ResponseWriter:
 
     def cancel(self, end: End) -> None:
         """Cancel the request because the client left or is being disconnected."""
-        if self._forwarder is not None:
-            self._forwarder.cancel()
         self._keep_alive = False
+        if self._forwarder is not None:
+            if end is not End.DRAINED and self.handler.outlive_client():
+                self._go_on_alone(end)
+                return
+            self._forwarder.cancel()
         self._finish(end)
+
+    def _go_on_alone(self, end: End) -> None:
+        """Release the client's connection, and keep reading the upstream's response."""
+        client = self._downstream
+        self._downstream = AbsentClient(client.listener, self._give_up)
+        self._left_as = end
+        self._sent_to_client = self._sent
+        client.on_request_done(keep=False, reset=False)
+        self.resume()
+
+    def _give_up(self) -> None:
+        self.cancel(End.DRAINED)
 
     def on_internal_error(self) -> None:
         """Abort the client connection after a bug in the gateway."""
@@ -290,7 +309,10 @@ class ResponseWriter:
         self._forwarder = None
         if self._is_error:
             self.handler.excerpt = self._tail()
-        self.handler.on_end(end, self._sent)
+        if self._left_as is None:
+            self.handler.on_end(end, self._sent)
+        else:
+            self.handler.on_end(self._left_as, self._sent_to_client)
         self._downstream.on_request_done(keep=self._keep_alive, reset=reset)
 
 

@@ -1,4 +1,4 @@
-"""A usage file and a site's folder that 0.4.0 wrote, by running, open whole."""
+"""A usage file and a site's folder that a release wrote, by running, open whole."""
 
 import json
 import os
@@ -50,7 +50,9 @@ def model_url():
         yield f"http://127.0.0.1:{port}"
 
 
-def test_a_usage_file_keeps_its_rows_and_counts_towards_the_cap(released, model_url, tmp_path):
+@pytest.mark.parametrize("version", ["0.4.0", "0.5.0"])
+def test_a_usage_file_keeps_its_rows_and_counts_towards_the_cap(version, model_url, tmp_path):
+    released = release.unpack(tmp_path / "release", version)
     listen = f"127.0.0.1:{free_port()}"
     dollar_a_token = {"input_price": 0, "output_price": 1_000_000, "usd_per_month": 3}
     fallback = {"url": model_url, "spending": dollar_a_token}
@@ -74,6 +76,13 @@ def test_a_usage_file_keeps_its_rows_and_counts_towards_the_cap(released, model_
     assert row(released).items() <= row(release.ROOT).items()
     assert ask_twice(release.ROOT) == [200, 503]
     assert row(release.ROOT)["usd"] == 3
+
+    dollar_a_token["output_price"] = 500_000
+    config.write_text(json.dumps({"listen": listen, "models": [model]}))
+    (daily,) = json.loads(output(release.ROOT, "edge", "usage", "--daily", "--json", "-c", config))["usage"]
+    output(release.ROOT, "edge", "reprice", daily["day"], "m", "-c", config)
+    assert ask_twice(released) == [200, 200]  # it can still share the file
+    assert row(release.ROOT)["usd"] == 2.5
 
 
 @pytest.mark.long

@@ -85,7 +85,7 @@ def test_the_expansion_loads_and_has_the_same_key_file(run, monkeypatch):
     [
         ("canary", "create me", "is not JSON: see line 1"),
         ('{"canary": "me"}', "create me", "is invalid"),
-        ('{"keys": []}', "create me@canary", "a tenant's name has"),
+        ('{"keys": []}', "create me:canary", "a tenant's name has"),
         ('{"keys": []}', "revoke canary", "has no tenant of that name"),
         ('{"keys": []}', "create me --keys-file absent/keys.json", "cannot be written: No such file"),
     ],

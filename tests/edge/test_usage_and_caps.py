@@ -4,6 +4,7 @@ import asyncio
 import json
 import shutil
 import sqlite3
+import time
 from contextlib import closing
 
 import pytest
@@ -13,14 +14,16 @@ from edge.config.spending import Spending
 from edge.key_store import create_key, list_keys, revoke_keys
 from edge.main import main
 from edge.money.caps import Claim, Verdict
+from edge.money.charges import Charge, Entries
 from edge.money.liveness_lock import LivenessLock
+from edge.money.price_list import PriceList
 from edge.money.tariffs import Payee, Tariff
 from edge.money.transaction import Batch, commit
 from edge.money.usage_file import Amounts, UsageKey, add_usage, read_totals
 from tests.kit.backends import backend
 from tests.kit.edges import built, write
 from tests.kit.model_servers import ModelServer
-from tests.kit.offices import Office, in_virtual_time, prompts
+from tests.kit.offices import Office, in_virtual_time, is_midnight, prompts
 from tests.kit.two_hops import response
 
 # An answer has 11 input and 7 output tokens, and so costs 0.25 USD.
@@ -59,7 +62,8 @@ async def test_every_stream_is_counted_without_showing_the_client(tmp_path, quot
 @in_virtual_time
 async def test_a_fallback_gets_stream_options_only_by_choice_and_is_estimated_otherwise(tmp_path, asks):
     async with Office(tmp_path) as office:
-        own, paid = await office.add(), await office.add_fallback(request_usage=asks)
+        (tmp_path / "paid.key").write_text("secret")
+        own, paid = await office.add(), await office.add_fallback(request_usage=asks, api_key_file="paid.key")
         await office.start(tokens_per_day=10**6)
         await own.fall_ill("stopped")
         assert (await office.ask(stream=True)).status == 200
@@ -83,9 +87,9 @@ async def test_usage_survives_a_restart_by_key_with_the_paid_part_apart(tmp_path
     assert (row["requests"], row["input_tokens"], row["paid_tokens"]) == (4, 44, 36)
     first, second = sorted(key.id for key in list_keys(tmp_path / "keys.json"))
     assert [line.split() for line in usage(tmp_path, capfd).splitlines()[1:]] == [
-        ["alice", first, "llama", "2", "22", "14", "0", "11", "7", "0.2500"],
-        ["alice", second, "llama", "2", "22", "14", "0", "11", "7", "0.2500"],
-        ["TOTAL", "-", "-", "4", "44", "28", "0", "22", "14", "0.5000"],
+        ["alice", first, "llama", "2", "22", "14", "0", "11", "7", "0.0000", "0.2500"],
+        ["alice", second, "llama", "2", "22", "14", "0", "11", "7", "0.0000", "0.2500"],
+        ["TOTAL", "-", "-", "4", "44", "28", "0", "22", "14", "0.0000", "0.5000"],
     ]
     assert json.loads(usage(tmp_path, capfd, "--since", "2999-01-01", "--json")) == {"usage": []}
 
@@ -142,6 +146,9 @@ async def test_an_answer_that_nobody_waits_for_counts_towards_the_cap(tmp_path, 
         ({"drop_params": ["max_tokens"]}, {"max_tokens": 10}, 1),
         ({}, {}, 1),
         ({}, {"max_output_tokens": 10}, 1),
+        ({}, {"max_completion_tokens": 10}, 1),
+        ({"set_params": {"max_completion_tokens": 100}}, {"max_completion_tokens": 10}, 4),
+        ({}, {"max_tokens": 10, "thread": {"id": "t"}}, 1),
         ({}, {"max_tokens": 10, "input": [{"type": "input_file", "file_id": "f"}]}, 1),
         ({}, {"max_tokens": 10, "tools": [{"type": "web_search"}]}, 1),
     ],
@@ -167,11 +174,12 @@ def booked(folder):
 
 def claim(usd, arrived_at=1.0, **caps):
     spending = Spending(**PRICE, **caps)
-    return Claim(Tariff("paid", PAYEE, spending, spending.price, None), ACCOUNT, usd, usd / 2, arrived_at)
+    tariff = Tariff("paid", PAYEE, spending, PriceList(spending.typed_prices))
+    return Claim(tariff, ACCOUNT, tariff.caps_for("alice"), usd, Charge(usd=usd / 2), arrived_at)
 
 
 def verdicts(file, process, *claims):
-    batch = Batch(ACCOUNT.day, {}, {}, [], list(claims), frozenset([PAYEE]))
+    batch = Batch(ACCOUNT.day, Entries(), [], list(claims), {PAYEE: ""})
     return list(commit(file, process, batch).verdicts.values())
 
 
@@ -278,9 +286,11 @@ async def test_at_the_cap_the_client_is_told_so(tmp_path):
         answers = set()
         for _ in range(30):  # before and after the health check notices
             reply = await office.ask()
-            answers.add((reply.status, json.loads(reply.body)["error"]["code"], reply.fields[b"retry-after"]))
+            code = json.loads(reply.body)["error"]["code"]
+            answers.add((reply.status, code, reply.fields[b"x-should-retry"]))
+            assert is_midnight(time.time() + int(reply.fields[b"retry-after"]))
             await asyncio.sleep(0.4)
-    assert answers == {(503, "upstream_spending_cap", b"5")}
+    assert answers == {(503, "upstream_spending_cap", b"false")}
 
 
 @in_virtual_time
@@ -424,8 +434,8 @@ async def test_a_request_that_waited_under_a_cap_meets_what_holds_then(tmp_path,
         ),
         (
             b'HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\ndata: {"type": "response.created"}\n\n',
-            {"stream": True, "max_output_tokens": 500},
-            5,
+            {"stream": True, "max_output_tokens": 200},
+            2,
         ),
     ],
     ids=["a background response", "a stream left during hidden reasoning"],

@@ -51,7 +51,6 @@ from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
 _STRIPPED: Final = (b"x-ai-routing-", b"x-grid-peer-")
 _CHAT: Final = b"/v1/chat/completions"  # the busiest path skips the Responses API check
 _MODELS: Final = b"/v1/models"
-_SPENDING_REFUSALS: Final = ("upstream_spending_cap", "upstream_spending_unsaved")
 _CACHE_SIZE: Final = 1024
 _MAX_NAME: Final = 64  # bytes
 
@@ -213,10 +212,9 @@ class GridRoute(_FilterMetadata):
         self.routing.outliers.on_reply(exchange, reply)
         if reply.status in (429, 503) and not reply.local:
             discourage_long_retry(reply, self.routing.wall())
-        if exchange.unsent and reply.local:
+        if exchange.unsent and reply.local and exchange.spending_stop is None:
             reply.status = exchange.status = 503
-            if exchange.refusal not in _SPENDING_REFUSALS:
-                reply.set(b"retry-after", b"1")
+            reply.set(b"retry-after", b"1")
 
     def find_target(self, model: str, stable_id: str) -> RouteTarget | None:
         """Return a candidate's target for a probe; None if it is gone or closed."""

@@ -12,7 +12,7 @@ from typing import Final
 _MAX_PROMPT_TOKENS: Final = 1_000_000  # the largest usual context
 _DENSE_BYTES_PER_TOKEN: Final = 2  # digits and base64; prose has about four
 _MEDIA: Final = rb"(?:image|audio|video|file)_url|input_audio|audio|images?|file_id|file_data|source"
-_STORED: Final = rb"previous_response_id|conversation|encrypted_content|container|cached_content"
+_STORED: Final = rb"previous_response_id|conversation|thread|encrypted_content|container|cached_content"
 _FETCHED: Final = rb"web_search_options|search_parameters|plugins|mcp_servers"
 _HOSTED_TYPES: Final = rb"web_|file_search|code_|mcp|image_generation|item_reference|advisor"
 _HIDDEN_INPUT: Final = re.compile(

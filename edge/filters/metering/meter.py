@@ -19,6 +19,8 @@ _JSON: Final = b"application/json"
 # For a paid answer without an output limit: what is reserved, and what is booked if nobody sees it.
 _LONGEST_ANSWER: Final = 65_536
 _LONG_ANSWER: Final = 8192
+_TOKENS_PER_S: Final = 250  # more than the models that hide their reasoning usually generate
+_UNSAVED_S: Final = 2.0  # how long a stream may run on before its estimate is saved again
 
 
 class TokenMeter(UsageReader):
@@ -27,13 +29,19 @@ class TokenMeter(UsageReader):
     reserved: the estimated prompt plus the most output that the request asks for.
     can_ask: the request is for a stream that reports usage only if asked to.
     is_counted, is_priced: a quota has added the result to the metrics, or to spend.
+    sent_at: when a paid attempt left, in monotonic seconds.
+    is_cost_partial: set by `settle`; a cost that the API reported does not cover the estimate.
     """
 
     def __init__(self, request: Request, bytes_per_token: int, default_output: int) -> None:
         super().__init__(bytes_per_token)
         self.is_counted = self.is_priced = False
+        self.sent_at = 0.0
+        self.is_cost_partial = False
         self._paid_limit = 0
+        self._is_limit_binding = False
         self._is_background = False
+        self._is_billed_whole = False
         content_type, path = request.fields.get(b"content-type", _JSON), api_path(request)
         is_upload = content_type != _JSON and is_multipart(content_type)
         streams, prompt, limit, prompts, choices = (
@@ -48,22 +56,61 @@ class TokenMeter(UsageReader):
         self.reserved = prompt + self._output
         self.can_ask = streams and path.endswith(b"/completions")
 
-    def begin_paid(self, request: Request, ceiling: int | None) -> None:
-        """Note that the attempt is billed. ceiling: on its output limit; 0 if that is dropped."""
-        self.is_priced_upstream = True
-        path = api_path(request)
-        asked = read_limit(request.body, output_limit_names(path))  # an API may ignore another's name
-        self._paid_limit = asked if ceiling is None else min(asked or ceiling, ceiling)
-        self._is_background = path.endswith(b"/responses") and runs_in_background(request.body)
+    def begin_paid(self, request: Request, ceiling: int | None, now: float, *, is_billed_whole: bool) -> None:
+        """Note that the attempt is billed.
 
-    def unseen_tokens(self) -> Tokens:
-        """Return what a paid attempt is charged if the gateway never sees its answer."""
-        return self._prompt, self._output_for(self._paid_limit or _LONG_ANSWER)
+        ceiling: on its output limit; 0 if that is dropped.
+        is_billed_whole: the API finishes and bills an answer that nobody reads.
+        """
+        self.is_priced_upstream = True
+        self.sent_at = now
+        path = api_path(request)
+        names = output_limit_names(path)
+        asked = read_limit(request.body, names)  # an API may ignore another's name
+        self._paid_limit = asked if ceiling is None else min(asked or ceiling, ceiling)
+        # Some APIs, such as DeepSeek's, silently ignore the newer of Chat's two names.
+        has_first_name = ceiling is None and read_limit(request.body, names[:1]) > 0
+        self._is_limit_binding = has_first_name or bool(ceiling)
+        self._is_background = path.endswith(b"/responses") and runs_in_background(request.body)
+        self._is_billed_whole = is_billed_whole
 
     def most_tokens(self, request: Request) -> Tokens:
         """Return a generous bound on what a paid attempt can use."""
-        prompt = max(self._prompt, most_prompt_tokens(request.body))
-        return prompt, self._output_for(self._paid_limit or _LONGEST_ANSWER)
+        return max(self._prompt, most_prompt_tokens(request.body)), self._most_output()
+
+    def tokens_if_killed(self, now: float) -> Tokens:
+        """Return what a running paid attempt has used if its connection closes soon after *now*."""
+        self.catch_up()
+        if self._is_billed_whole and not self.has_final_report:
+            return self._with_output(self._whole_answer())
+        return self._unreported_answer(now + _UNSAVED_S)
+
+    def _unreported_answer(self, ended_at: float) -> Tokens:
+        """Estimate a paid answer that has no final report, including any reasoning that it hides.
+
+        A stream is charged for the time that it ran: at least its visible text, and at most its limit.
+        Nothing stops any other answer, so that is charged its limit.
+        """
+        if not self._streams or self._is_background:
+            return self._with_output(self._whole_answer())
+        visible = (0 if self.tokens is None else self.tokens[1]) + (self.unreported or 0)
+        timed = int((ended_at - self.sent_at) * _TOKENS_PER_S) * self._answers
+        limit = self._output_for(self._paid_limit or _LONGEST_ANSWER)
+        if not self._is_limit_binding and _excess(visible, limit):
+            limit = max(visible, self._most_output())
+        return self._with_output(min(max(timed, visible), limit))
+
+    def _with_output(self, output: int) -> Tokens:
+        """Return the prompt and *output*, but no less than the API has reported so far."""
+        reported = self.tokens or (0, 0)
+        return reported[0] or self._prompt, max(reported[1], output)
+
+    def _whole_answer(self) -> int:
+        return self._output_for(self._paid_limit or _LONG_ANSWER)
+
+    def _most_output(self) -> int:
+        limit = self._paid_limit if self._is_limit_binding else max(self._paid_limit, _LONGEST_ANSWER)
+        return self._output_for(limit)
 
     def _output_for(self, limit: int) -> int:
         return min(_MAX_OUTPUT, limit * self._answers)
@@ -77,11 +124,12 @@ class TokenMeter(UsageReader):
     def settle(self, exchange: Exchange) -> Tokens:
         """Return the tokens to charge for an ended request, and set `estimated`."""
         tokens, output = self.tokens, self.unreported
-        if self.is_priced_upstream and self._is_billed_unseen(exchange):
+        if self.is_priced_upstream and not self.is_free_upstream and self._lacks_final_report(exchange):
             reported = tokens or (0, 0)
-            prompt, whole_output = self.unseen_tokens()
-            self.estimated = 0 if reported[0] else prompt, max(output or 0, whole_output - reported[1])
-            return reported[0] + self.estimated[0], reported[1] + self.estimated[1]
+            used = self._unreported_answer(exchange.ended_at or exchange.clock())
+            self.estimated = used[0] - reported[0], used[1] - reported[1]
+            self.is_cost_partial = exchange.end is not End.COMPLETE
+            return used
         if tokens is not None:
             self.estimated = 0 if tokens[0] else self._prompt, output or 0
             if self.is_batch:
@@ -94,14 +142,16 @@ class TokenMeter(UsageReader):
             self.estimated = self._prompt, self._unseen_output(exchange) if output is None else output
         return self.estimated
 
-    def _is_billed_unseen(self, exchange: Exchange) -> bool:
-        """Whether the API may bill output that never passed: hidden reasoning, or a later answer."""
-        if self.has_final_report or self.has_failed:
-            return False
+    def _lacks_final_report(self, exchange: Exchange) -> bool:
+        """Whether the API may bill more than it reported. An error before any output costs nothing."""
         if exchange.observer is None:
             return _was_given_up(exchange)
-        is_cut_short = exchange.end is not End.COMPLETE
-        return self._is_background or (is_cut_short and not self.unreported)
+        is_whole = exchange.end is End.COMPLETE
+        if self.has_final_report and (is_whole or not self.is_running_total):
+            return False
+        if self.has_failed:
+            return bool(self.unreported)
+        return self._is_background or not is_whole or (self._streams and not self.is_object)
 
     def _rest_of_batch(self, tokens: Tokens) -> Tokens:
         """Estimate the rest if a report covers only one prompt or choice, as llama.cpp's does."""

@@ -1,10 +1,10 @@
-"""Count the tokens of every request, and stop using a paid API at its spending cap.
+"""Count the tokens of every request, and stop using a paid API at a spending cap or a tenant's budget.
 
 It runs for each attempt, because upstreams differ in whether they accept `stream_options` and in what they
 cost. `edge.server.usage_saver` writes the file.
 
-A request to a capped API leaves once its reservation and a provisional charge are in the file. Its end
-corrects the charge. So a gateway that is killed forgets no money.
+A request under a cap leaves once its reservation and an estimate of its cost are in the file. Each save
+renews the estimate, and the request's end replaces it. So a gateway that is killed forgets no money.
 """
 
 from __future__ import annotations
@@ -20,14 +20,18 @@ from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.metering.fields import with_usage
 from edge.filters.metering.meter import TokenMeter
 from edge.filters.metering.usage_event import UsageEventRemover
-from edge.filters.usage.journal import Journal, day_of, first_of_month
-from edge.filters.usage.options import Options, read_tariffs
+from edge.filters.usage.answers import PASSING_REFUSALS, refusal_at_cap, spend_response
+from edge.filters.usage.journal import Journal
+from edge.filters.usage.options import Options, read_budgets, read_tariffs
+from edge.filters.usage.pricing import final_charges, most_usd, running_charge
 from edge.money.caps import Claim, Verdict
-from edge.money.tariffs import ANY_EXTERNAL, UNPRICED, Tariff
+from edge.money.charges import Charge
+from edge.money.periods import day_of, first_of_month
+from edge.money.tariffs import ANY_EXTERNAL, Tariff
+from edge.money.transaction import CommitResult
 from edge.money.usage_file import Amounts, UsageFileError, UsageKey, is_writable, read_spent
 from edge.routing.decision import Reason
 from edge.telemetry.model_calls import runs_model
-from edge.wire.errors import SPENDING_RETRY_S
 from edge.wire.faults import Cause
 
 log = logging.getLogger("edge.usage")
@@ -47,7 +51,7 @@ class _FilterMetadata:
     __slots__ = ()
 
     config: ClassVar[type[Options]] = Options
-    traits: ClassVar[Traits] = Traits(reads=frozenset({"cluster", "model"}))
+    traits: ClassVar[Traits] = Traits(reads=frozenset({"cluster", "model"}), is_body_filter=True)
 
 
 class Usage(_FilterMetadata):
@@ -56,9 +60,13 @@ class Usage(_FilterMetadata):
     def __init__(self, options: Options, journal: Journal, wall: Callable[[], float]) -> None:
         self.options = options
         self.journal = journal
-        self.tariffs = read_tariffs(options)
+        self.tariffs = read_tariffs(options, wall())
         self._wall = wall
         self._asked = frozenset(options.request_usage)
+        self._free = frozenset(options.free_clusters)
+        self._budgets = read_budgets(options)
+        self._spend_path = (options.spend_path or "").encode()
+        self._spend_answers: dict[Exchange, Response] = {}
 
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> Usage:
@@ -75,6 +83,28 @@ class Usage(_FilterMetadata):
         open_journal = partial(_open_journal, file, context.wall())
         return cls(options, context.state.get_or_create(f"usage:{file}", Journal, open_journal), context.wall)
 
+    def on_head(self, exchange: Exchange) -> Response | None:
+        """Tell a client its tenant's spend, once the file has every request that has ended here."""
+        request = exchange.request
+        if not self._spend_path or request.path != self._spend_path or request.method != b"GET":
+            return None
+        answer = self._spend_answers.get(exchange)
+        if answer is not None:
+            return answer
+        self.journal.read_spend(exchange.tenant or "", partial(self._tell_spend, exchange))
+        return WAIT
+
+    def _tell_spend(self, exchange: Exchange, statement: CommitResult | None) -> None:
+        tenant = exchange.tenant or ""
+        if statement is None:
+            why = "Spending cannot be read. Try again later."
+            answer = refuse(exchange, 503, "upstream_spending_unsaved", why, retry_after_s=1)
+        else:
+            answer = spend_response(tenant, self._budgets.of(tenant), statement, self._wall())
+        self._spend_answers[exchange] = answer
+        exchange.retry_head()
+        del self._spend_answers[exchange]
+
     def on_body(self, exchange: Exchange) -> Response | None:
         self.journal.release(exchange)  # an earlier attempt's
         if isinstance(exchange.rewriter, _OwnRemover):
@@ -86,8 +116,10 @@ class Usage(_FilterMetadata):
             meter = TokenMeter(exchange.request, _BYTES_PER_TOKEN, _LIKELY_OUTPUT_TOKENS)
             exchange.usage = meter
         meter.is_priced_upstream = False
-        self._ask_for_usage(exchange, meter)
+        meter.is_free_upstream = exchange.cluster in self._free
+        exchange.outlives_client = False
         tariff = self.tariff_for(exchange)
+        self._ask_for_usage(exchange, meter, tariff)
         if tariff is not None:
             return self._begin_paid(exchange, meter, tariff)
         self.journal.begin(exchange, None)
@@ -103,13 +135,14 @@ class Usage(_FilterMetadata):
             return self.tariffs.get((ANY_EXTERNAL, model))
         return tariff
 
-    def _ask_for_usage(self, exchange: Exchange, meter: TokenMeter) -> None:
+    def _ask_for_usage(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff | None) -> None:
         """Ask the upstream for an answer whose usage can be read."""
         request = exchange.request
         request.fields.pop(b"accept-encoding", None)
         if exchange.is_external and not self.options.request_external_usage:
             return
-        if meter.can_ask and ("*" in self._asked or exchange.cluster in self._asked):
+        is_listed = "*" in self._asked or exchange.cluster in self._asked
+        if meter.can_ask and (is_listed if tariff is None else tariff.request_usage):
             body = with_usage(request.body)
             if body is not None:
                 request.body = body
@@ -117,48 +150,66 @@ class Usage(_FilterMetadata):
 
     def _begin_paid(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> Response | None:
         """Refuse the attempt at a cap. Below one, it waits until its reservation is in the file."""
-        usage_key = self._usage_key(exchange, is_paid=True)
-        if self.journal.is_capped(tariff, usage_key.day):
-            return self._refuse_at_cap(exchange, tariff)
-        meter.begin_paid(exchange.request, tariff.output_limit)
+        request, wall = exchange.request, self._wall()
+        reads_on = tariff.spending.read_after_hang_up
+        meter.begin_paid(request, tariff.output_limit, exchange.clock(), is_billed_whole=reads_on)
+        meter.is_free_upstream = tariff.prices.is_free
+        claim = Claim(
+            tariff,
+            self._usage_key(exchange, is_paid=not tariff.prices.is_free),
+            tariff.caps_for(exchange.tenant or ""),
+            most_usd(meter.most_tokens(request), tariff, wall),
+            self._running_charge(exchange, meter, tariff),
+            wall,
+        )
+        if self.journal.is_capped(claim):
+            return self._refuse_at_cap(exchange, claim)
         self.journal.begin(exchange, tariff)
-        if not tariff.spending.has_cap:
+        if not any(caps.has_cap for caps in claim.caps.values()):
+            self._send(exchange, meter, claim)
             return None
-        reserved_usd = tariff.price.most_micro_usd(*meter.most_tokens(exchange.request)) / 1e6
-        charged_usd = tariff.spending.cost(*meter.unseen_tokens())
-        claim = Claim(tariff, usage_key, reserved_usd, charged_usd, self._wall())
         # A request that only spilled here can wait for our own servers instead.
         wait_s = 0 if exchange.decision is Reason.SPILL else self.options.wait_secs
-        self.journal.wait(exchange, claim, wait_s, partial(self._resume, exchange, meter, tariff))
+        self.journal.wait(exchange, claim, wait_s, partial(self._resume, exchange, meter, claim))
         return WAIT
 
-    def _resume(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff, verdict: Verdict) -> None:
-        exchange.resume(partial(self._after_waiting, exchange, meter, tariff, verdict))
+    def _send(self, exchange: Exchange, meter: TokenMeter, claim: Claim) -> None:
+        meter.sent_at = exchange.clock()
+        exchange.outlives_client = claim.tariff.spending.read_after_hang_up
+        self.journal.run(exchange, claim, partial(self._running_charge, exchange, meter, claim.tariff))
+
+    def _running_charge(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> Charge:
+        return running_charge(meter, tariff, exchange.clock(), self._wall())
+
+    def _resume(self, exchange: Exchange, meter: TokenMeter, claim: Claim, verdict: Verdict) -> None:
+        exchange.resume(partial(self._after_waiting, exchange, meter, claim, verdict))
 
     def _after_waiting(
-        self, exchange: Exchange, meter: TokenMeter, tariff: Tariff, verdict: Verdict
+        self, exchange: Exchange, meter: TokenMeter, claim: Claim, verdict: Verdict
     ) -> Response | None:
         """The wait may have been long, so the client's key and the tariff are checked again."""
         current = self._tariff_in_force(exchange)
         if isinstance(current, Response):
             return current
-        if verdict is Verdict.ADMITTED and current == tariff:
-            self.journal.capped.discard(tariff.payee)
+        if verdict is Verdict.ADMITTED and current == claim.tariff:
+            self.journal.capped.discard(current.payee)
+            self._send(exchange, meter, claim)
             return None
         self.journal.release(exchange)
-        if current != tariff:
+        if current != claim.tariff:
             return self._begin_paid(exchange, meter, current)
         if verdict is Verdict.CAPPED:
-            return self._refuse_at_cap(exchange, tariff)
-        if verdict is Verdict.UNSAVED:
-            return _skip_paid_api(exchange, Cause.SPENDING_UNSAVED)
-        return _skip_paid_api(exchange, Cause.SPENDING_CAP)
+            return self._refuse_at_cap(exchange, claim)
+        cause = Cause.SPENDING_UNSAVED if verdict is Verdict.UNSAVED else Cause.SPENDING_CAP
+        return exchange.skip_paid_api(cause, PASSING_REFUSALS[verdict])
 
-    def _refuse_at_cap(self, exchange: Exchange, tariff: Tariff) -> Response:
-        if tariff.payee not in self.journal.capped:
-            self.journal.capped.add(tariff.payee)
+    def _refuse_at_cap(self, exchange: Exchange, claim: Claim) -> Response:
+        refusal = refusal_at_cap(claim, self.journal.statement.spend, self._wall())
+        is_budget = refusal.status == 429
+        if not is_budget and claim.tariff.payee not in self.journal.capped:
+            self.journal.capped.add(claim.tariff.payee)
             log.warning("spending cap reached", extra={"cluster": exchange.cluster, "model": exchange.model})
-        return _skip_paid_api(exchange, Cause.SPENDING_CAP)
+        return exchange.skip_paid_api(Cause.SPENDING_CAP, refusal)
 
     def on_end(self, exchange: Exchange) -> None:
         meter = exchange.usage
@@ -169,12 +220,10 @@ class Usage(_FilterMetadata):
         if exchange.observer is None and not (tokens[0] or tokens[1]):
             return
         amounts = Amounts(1, tokens[0], tokens[1], meter.cache_read, meter.cache_write, sum(meter.estimated))
-        if tariff is None:
-            amounts.usd = meter.reported_usd or 0.0
-            self.journal.add(self._usage_key(exchange, is_paid=exchange.is_external), amounts, UNPRICED)
-        else:
-            amounts.usd = meter.micro_usd(tokens, tariff.price) / 1e6
-            self.journal.add(self._usage_key(exchange, is_paid=True), amounts, tariff.payee.billed_as)
+        usage_key = self._usage_key(exchange, is_paid=meter.is_paid(exchange.is_external))
+        has_cost = tariff is not None or meter.reported_usd is not None
+        charges = final_charges(meter, tariff, self._wall()) if has_cost else {}
+        self.journal.add(usage_key, amounts, tariff, charges)
 
     def _usage_key(self, exchange: Exchange, *, is_paid: bool) -> UsageKey:
         key_id = "" if exchange.api_key is None else exchange.api_key[:_KEY_ID_BYTES].hex()
@@ -194,12 +243,6 @@ class Usage(_FilterMetadata):
                     if tariff is not None and (step.applies is None or step.applies(exchange)):
                         return tariff
         return refuse(exchange, 503, "configuration_changed", retry_after_s=1)
-
-
-def _skip_paid_api(exchange: Exchange, cause: Cause) -> Response:
-    """Move on to another candidate. The response applies if there is none."""
-    exchange.skip_candidate(cause)
-    return refuse(exchange, 503, f"upstream_{cause.value}", retry_after_s=SPENDING_RETRY_S)
 
 
 def _open_journal(file: Path | None, wall: float) -> Journal:

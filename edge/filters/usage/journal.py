@@ -1,15 +1,17 @@
-"""The usage that has yet to be added to one usage file, and the paid requests that wait for it."""
+"""The usage that has yet to be added to one usage file, and the requests that wait for that file."""
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from edge.chain import Exchange
-from edge.money.caps import Claim, Costs, Spend, Verdict
-from edge.money.tariffs import Payee, Tariff
+from edge.money.caps import Claim, Reservation, Verdict, reached_caps
+from edge.money.charges import Basis, Charge, ChargeKey, Entries
+from edge.money.periods import day_of
+from edge.money.tariffs import UNPRICED, Scope, Tariff
 from edge.money.transaction import Batch, CommitResult
 from edge.money.usage_file import Amounts, UsageKey
 
@@ -23,12 +25,18 @@ class _Waiter(NamedTuple):
     go_on: Callable[[Verdict], None]
 
 
-def day_of(wall: float) -> str:
-    return time.strftime("%Y-%m-%d", time.gmtime(wall))
+@dataclass(slots=True)
+class _Running:
+    """A paid request that has left.
 
+    charged: what is booked for it on `day`; None if nothing is yet.
+    estimate: returns what it has cost so far.
+    """
 
-def first_of_month(wall: float) -> str:
-    return time.strftime("%Y-%m-01", time.gmtime(wall))
+    claim: Claim
+    day: str
+    charged: Charge | None
+    estimate: Callable[[], Charge] | None = None
 
 
 class Journal:
@@ -36,21 +44,22 @@ class Journal:
 
     tariffs: those of the configuration in force.
     statement: the result of the last transaction.
-    capped: the payees whose cap has been reported as reached.
+    capped: the scopes whose cap has been reported as reached.
     save_soon: asks for a transaction; None until the gateway runs.
     """
 
     def __init__(self, file: Path | None) -> None:
         self.file = file
         self.tariffs: list[Tariff] = []
-        self.statement = CommitResult("", {}, {}, {})
-        self.capped: set[Payee] = set()
+        self.statement = CommitResult()
+        self.capped: set[Scope] = set()
         self.save_soon: Callable[[], None] | None = None
-        self._running: dict[Exchange, Tariff | None] = {}
+        self._begun: dict[Exchange, Tariff | None] = {}
         self._waiting: dict[Exchange, _Waiter] = {}
-        self._admitted: dict[Exchange, tuple[Claim, str]] = {}  # with the day of the charge
-        self._rows: dict[UsageKey, Amounts] = {}
-        self._costs: Costs = {}
+        self._running: dict[Exchange, _Running] = {}
+        self._entries = Entries()
+        self._next_readers: list[tuple[str, Callable[[CommitResult | None], None]]] = []
+        self._readers: list[tuple[str, Callable[[CommitResult | None], None]]] = []
 
     @property
     def has_waiting(self) -> bool:
@@ -58,69 +67,110 @@ class Journal:
 
     @property
     def needs_file(self) -> bool:
-        return bool(self._rows or self.tariffs or self._waiting or self._admitted)
+        return bool(
+            self._entries.rows or self.tariffs or self._waiting or self._running or self._next_readers
+        )
 
-    def spend(self, payee: Payee) -> Spend:
-        return self.statement.spend.get(payee, Spend())
+    def is_capped(self, claim: Claim) -> bool:
+        """Return whether the last transaction already shows why *claim* is refused.
 
-    def is_capped(self, tariff: Tariff, today: str) -> bool:
-        """Return whether the last transaction already showed that a cap is reached."""
-        return self.statement.today == today and self.spend(tariff.payee).room(tariff.spending) <= 0
+        It does not if the tenant has a budget, since it has only the tenants that it was asked for.
+        """
+        tariff = claim.tariff
+        if self.statement.today != claim.usage_key.day or tariff.budgets.of(claim.usage_key.tenant).has_cap:
+            return False
+        return bool(reached_caps(tariff.shared_caps(), self.statement.spend))
 
     def begin(self, exchange: Exchange, tariff: Tariff | None) -> None:
-        self._running[exchange] = tariff
+        self._begun[exchange] = tariff
 
     def tariff_of(self, exchange: Exchange) -> Tariff | None:
-        return self._running.get(exchange)
+        return self._begun.get(exchange)
 
     def wait(self, exchange: Exchange, claim: Claim, wait_s: float, go_on: Callable[[Verdict], None]) -> None:
-        """Have *go_on* told the verdict. It is told WAIT after *wait_s*, or if the tariff changes."""
+        """Have *go_on* told the verdict. It is told to wait after *wait_s*, or if the tariff changes."""
         self._waiting[exchange] = _Waiter(claim, exchange.clock() + wait_s, go_on)
         self._ask_to_save()
 
+    def run(self, exchange: Exchange, claim: Claim, estimate: Callable[[], Charge]) -> None:
+        """Book *estimate* for a paid request with every transaction, until `release`."""
+        running = self._running.setdefault(exchange, _Running(claim, claim.usage_key.day, None))
+        running.estimate = estimate
+
     def release(self, exchange: Exchange) -> bool:
         """Take back what a request reserved and was charged ahead, and return whether it had begun."""
-        if exchange not in self._running:
+        if exchange not in self._begun:
             return False
-        if self._running.pop(exchange) is not None:
+        if self._begun.pop(exchange) is not None:
             self._waiting.pop(exchange, None)
-            if exchange in self._admitted:
-                self._refund(*self._admitted.pop(exchange))
+            running = self._running.pop(exchange, None)
+            if running is not None and running.charged is not None:
+                self._refund(running.claim, running.day, running.charged)
         return True
 
-    def add(self, usage_key: UsageKey, amounts: Amounts, billed_as: str) -> None:
+    def add(
+        self, usage_key: UsageKey, amounts: Amounts, tariff: Tariff | None, charges: dict[Basis, Charge]
+    ) -> None:
+        """Book an ended request. Its USD are those of *charges*."""
         if self.file is None:
             return
-        if usage_key not in self._rows and len(self._rows) >= _MAX_UNSAVED_ROWS:
+        rows = self._entries.rows
+        if usage_key not in rows and len(rows) >= _MAX_UNSAVED_ROWS:
             usage_key = usage_key._replace(
-                tenant=_OTHER, key="", model=usage_key.model if amounts.usd else _OTHER
+                tenant=_OTHER, key="", model=usage_key.model if charges else _OTHER
             )
-        self._rows.setdefault(usage_key, Amounts()).add(amounts)
-        if amounts.usd:
-            key = (usage_key.day, Payee(usage_key.model, billed_as))
-            self._costs[key] = self._costs.get(key, 0.0) + amounts.usd
+        self._entries.count(usage_key, amounts)
+        billed_as, account = (UNPRICED, "") if tariff is None else (tariff.payee.billed_as, tariff.account)
+        for basis, charge in charges.items():
+            self._entries.charge(ChargeKey(usage_key, billed_as, account, basis), charge)
+
+    def read_spend(self, tenant: str, tell: Callable[[CommitResult | None], None]) -> None:
+        """Have *tell* given the next statement, with the spend of *tenant*; None if the file is unusable."""
+        self._next_readers.append((tenant, tell))
+        self._ask_to_save()
 
     def take_batch(self, wall: float) -> Batch:
         """Hand over what is to be written. `on_saved` or `on_unsaved` must follow."""
-        claims = [waiter.claim for waiter in self._waiting.values()]
-        running = [claim.running(day) for claim, day in self._admitted.values()]
-        payees = frozenset(tariff.payee for tariff in self.tariffs)
-        batch = Batch(day_of(wall), self._rows, self._costs, running, claims, payees)
-        self._rows = {}
-        self._costs = {}
-        return batch
+        reservations: list[Reservation] = []
+        for running in self._running.values():
+            charge = self._update_charge(running)
+            reservations += running.claim.running(running.day, charge.usd)
+        self._readers, self._next_readers = self._next_readers, []
+        entries, self._entries = self._entries, Entries()
+        return Batch(
+            day_of(wall),
+            entries,
+            reservations,
+            [waiter.claim for waiter in self._waiting.values()],
+            {tariff.payee: tariff.account for tariff in self.tariffs},
+            frozenset(tenant for tenant, _ in self._readers),
+        )
 
     def on_saved(self, statement: CommitResult) -> None:
         self.statement = statement
         self._announce(statement.verdicts)
+        self._tell_readers(statement)
 
     def on_unsaved(self, batch: Batch) -> None:
         """Keep the batch for the next try. Its requests cannot leave: a restart would forget their cost."""
-        for usage_key, amounts in batch.rows.items():
-            self._rows.setdefault(usage_key, Amounts()).add(amounts)
-        for key, usd in batch.costs.items():
-            self._costs[key] = self._costs.get(key, 0.0) + usd
+        self._entries.add(batch.entries)
         self._announce(dict.fromkeys(batch.claims, Verdict.UNSAVED))
+        self._tell_readers(None)
+
+    def _update_charge(self, running: _Running) -> Charge:
+        claim, before = running.claim, running.charged
+        charge = claim.first_charge if running.estimate is None else running.estimate()
+        if charge != before:
+            if before is not None:
+                claim.charge_ahead(self._entries, running.day, before, -1)
+            claim.charge_ahead(self._entries, running.day, charge)
+            running.charged = charge
+        return charge
+
+    def _tell_readers(self, statement: CommitResult | None) -> None:
+        readers, self._readers = self._readers, []
+        for _, tell in readers:
+            tell(statement)
 
     def _announce(self, verdicts: dict[Claim, Verdict]) -> None:
         exchanges = {waiter.claim: exchange for exchange, waiter in self._waiting.items()}
@@ -128,24 +178,19 @@ class Journal:
             exchange = exchanges.get(claim)
             if exchange is None or exchange not in self._waiting:  # its client left during the transaction
                 if verdict is Verdict.ADMITTED:
-                    self._refund(claim, self.statement.today)
+                    self._refund(claim, self.statement.today, claim.first_charge)
                 continue
             waiter = self._waiting[exchange]
-            if (
-                verdict is Verdict.WAIT
-                and exchange.clock() < waiter.deadline
-                and claim.tariff in self.tariffs
-            ):
+            must_wait = verdict in (Verdict.WAIT, Verdict.WAIT_FOR_BUDGET)
+            if must_wait and exchange.clock() < waiter.deadline and claim.tariff in self.tariffs:
                 continue
             if verdict is Verdict.ADMITTED:
-                self._admitted[exchange] = (claim, self.statement.today)
+                self._running[exchange] = _Running(claim, self.statement.today, claim.first_charge)
             del self._waiting[exchange]
             waiter.go_on(verdict)
 
-    def _refund(self, claim: Claim, day: str) -> None:
-        self.add(
-            claim.usage_key._replace(day=day), Amounts(usd=-claim.charged_usd), claim.tariff.payee.billed_as
-        )
+    def _refund(self, claim: Claim, day: str, charge: Charge) -> None:
+        claim.charge_ahead(self._entries, day, charge, -1)
         self._ask_to_save()
 
     def _ask_to_save(self) -> None:

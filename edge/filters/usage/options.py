@@ -7,9 +7,13 @@ from typing import Annotated
 from pydantic import Field
 
 from edge.config.expand import FilePath
-from edge.config.spending import Spending
+from edge.config.problems import Path, did_you_mean
+from edge.config.spending import Budgets, Caps, Spending
 from edge.config.strict import StrictModel, rule
-from edge.money.tariffs import ANY_EXTERNAL, Payee, Tariff
+from edge.config.values import Name
+from edge.filters.context import FilterConfigError
+from edge.money.price_list import PriceList, UnknownPrice, find_prices
+from edge.money.tariffs import ANY_EXTERNAL, Payee, Tariff, TenantBudgets
 
 Text = Annotated[str, Field(min_length=1, max_length=256)]
 
@@ -23,6 +27,9 @@ class PaidUpstream(StrictModel):
     billed_as: what the vendor bills, in any words. While it stays the same, a renamed model keeps its spend.
         The cluster and the model if unset.
     output_limit: the `max_tokens` that `upstream_rewrite` sets there, or 0 if it drops it.
+    request_usage: ask it for the usage of streams.
+    url: the API's URL, by which `genai-prices` knows the vendor. If unset, the model's maker is assumed.
+    listed_as: the names under which `genai-prices` may list the model; `model` if unset.
     """
 
     cluster: Text
@@ -30,19 +37,27 @@ class PaidUpstream(StrictModel):
     spending: Spending
     billed_as: Annotated[str, Field(min_length=2, max_length=4096)] | None = None
     output_limit: Annotated[int, Field(ge=0)] | None = None
+    request_usage: bool = True
+    url: Annotated[str, Field(max_length=4096)] | None = None
+    listed_as: list[Text] = Field(default_factory=list, max_length=16)
 
 
 class Options(StrictModel):
-    """Put it after routing and before `upstream_rewrite`. Error status: 503.
+    """Put it after routing and before `upstream_rewrite`. Error statuses: 429, 503.
 
     file: the SQLite file that keeps usage by day, key and model across restarts, for `praxis-edge usage`.
-    request_usage: the clusters that are asked for the usage of streams, or `*` for all. Where a stream
-        reports none, its tokens are estimated.
-    request_external_usage: false exempts `external` candidates from `request_usage`, which some APIs refuse.
+    request_usage: the clusters that are asked for the usage of streams, or `*` for all, besides the priced
+        upstreams. Where a stream reports none, its tokens are estimated.
+    request_external_usage: false asks no `external` candidate for usage, which some APIs refuse.
     upstreams: the prices and the caps of models at single clusters.
     wait_secs: seconds that a request may wait while running requests have reserved the rest of a cap.
     paid: by model, the price and the caps of its other `external` candidates together.
     output_limits: by model, the `max_tokens` that `upstream_rewrite` sets for those, or 0 if it drops it.
+    accounts: caps by name, each for all upstreams whose `spending` names that `account`.
+    usd_per_day, usd_per_month: the USD that each tenant may spend at priced upstreams: a number, or numbers
+        by tenant with a `default`. Null in that mapping is unlimited.
+    spend_path: the path at which a GET tells the client its tenant's spend and budgets.
+    free_clusters: `external` clusters whose tokens do not count as paid.
     """
 
     file: FilePath | None = None
@@ -52,12 +67,17 @@ class Options(StrictModel):
     wait_secs: Annotated[int, Field(ge=0, le=3600)] = 600
     paid: dict[Text, Spending] = Field(default_factory=dict, max_length=1024)
     output_limits: dict[Text, Annotated[int, Field(ge=0)]] = Field(default_factory=dict, max_length=1024)
+    accounts: dict[Name, Caps] = Field(default_factory=dict, max_length=1024)
+    usd_per_day: Budgets = None
+    usd_per_month: Budgets = None
+    spend_path: Annotated[str, Field(pattern=r"^/[!-~]{0,255}$")] | None = None
+    free_clusters: list[Text] = Field(default_factory=list, max_length=10_000)
 
     @rule
     def _check_file(self) -> None:
-        if (self.paid or self.upstreams) and self.file is None:
-            name = "paid" if self.paid else "upstreams"
-            raise ValueError(f"{name} needs file, or a restart would forget what was spent")
+        for name in ("paid", "upstreams", "spend_path"):
+            if getattr(self, name) and self.file is None:
+                raise ValueError(f"{name} needs file, or a restart would forget what was spent")
 
     @rule
     def _check_repeats(self) -> None:
@@ -65,14 +85,52 @@ class Options(StrictModel):
             raise ValueError("upstreams lists a model twice for one cluster")
 
 
-def read_tariffs(options: Options) -> dict[tuple[str, str], Tariff]:
-    """Return the tariffs by cluster and model."""
-    tariffs = []
+def read_budgets(options: Options) -> TenantBudgets:
+    return TenantBudgets(options.usd_per_day or {}, options.usd_per_month or {})
+
+
+def read_tariffs(options: Options, wall: float) -> dict[tuple[str, str], Tariff]:
+    """Return the tariffs by cluster and model. Raises FilterConfigError."""
+    budgets = read_budgets(options)
+    tariffs = {}
     for model, spending in options.paid.items():
-        payee = Payee(model, ANY_EXTERNAL)
-        limit = options.output_limits.get(model)
-        tariffs.append(Tariff(ANY_EXTERNAL, payee, spending, spending.price, limit))
-    for each in options.upstreams:
-        payee = Payee(each.model, each.billed_as or f"{each.cluster} {each.model}")
-        tariffs.append(Tariff(each.cluster, payee, each.spending, each.spending.price, each.output_limit))
-    return {(tariff.cluster, tariff.payee.model): tariff for tariff in tariffs}
+        tariffs[ANY_EXTERNAL, model] = Tariff(
+            ANY_EXTERNAL,
+            Payee(model, ANY_EXTERNAL),
+            spending,
+            _prices(spending, None, [model], wall, ("paid", model)),
+            options.output_limits.get(model),
+            account_caps=_account_caps(options, spending, ("paid", model)),
+            budgets=budgets,
+        )
+    for at, each in enumerate(options.upstreams):
+        path = ("upstreams", at, "spending")
+        tariffs[each.cluster, each.model] = Tariff(
+            each.cluster,
+            Payee(each.model, each.billed_as or f"{each.cluster} {each.model}"),
+            each.spending,
+            _prices(each.spending, each.url, each.listed_as or [each.model], wall, path),
+            each.output_limit,
+            each.request_usage,
+            _account_caps(options, each.spending, path),
+            budgets,
+        )
+    return tariffs
+
+
+def _prices(spending: Spending, url: str | None, names: list[str], wall: float, path: Path) -> PriceList:
+    try:
+        return find_prices(spending, url, names, wall)
+    except UnknownPrice as unknown:
+        advice = "set input_price and output_price in spending, in USD per million tokens, or 0 if it is free"
+        raise FilterConfigError(f"{unknown}: {advice}", *path) from None
+
+
+def _account_caps(options: Options, spending: Spending, path: Path) -> Caps:
+    name = spending.account
+    if name is None:
+        return Caps()
+    if name not in options.accounts:
+        why = f"accounts has no {name!r}{did_you_mean(name, options.accounts)}"
+        raise FilterConfigError(why, *path, "account")
+    return options.accounts[name]

@@ -317,8 +317,8 @@ def test_a_damaged_file_is_a_configuration_or_refused(source: random.Random) -> 
             id="an alias of itself",
         ),
         pytest.param(
-            GOOD.replace("name: main\n    address", "name: " + "9" * 9999 + "\n    address"),
-            ["f.yaml:3:5: listeners[0].name: string should have at most 256 characters"],
+            GOOD.replace("name: main\n    address", "name: !!int " + "9" * 9999 + "\n    address"),
+            ["f.yaml:3:11: listeners[0].name: cannot be read as int"],
             id="a number nobody can hold, told once",
         ),
     ],

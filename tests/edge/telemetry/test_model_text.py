@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from edge.telemetry.model_text import event_tokens, text_tokens
+from edge.telemetry.model_text import event_bytes, text_tokens
 from edge.telemetry.usage_fields import read_event
 
 DATA = "A" * 1000
@@ -60,4 +60,4 @@ def test_a_schema_is_all_text_and_a_token_id_is_one_token() -> None:
     ],
 )
 def test_an_event_counts_its_new_text(event, size) -> None:
-    assert event_tokens(read_event(json.dumps(event).encode()), 1) == size
+    assert event_bytes(read_event(json.dumps(event).encode())) == size

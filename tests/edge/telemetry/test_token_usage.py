@@ -199,3 +199,9 @@ async def test_through_the_gateway(tmp_path: Path, answer: backends.Answer, is_s
 )
 def test_no_cached_tokens_differs_from_no_report(usage, expected) -> None:
     assert read(json.dumps({"usage": usage}).encode(), [], 0).cached_tokens() == expected
+
+
+@pytest.mark.parametrize(("word", "tokens"), [(" word", 125), (",", 100)])
+def test_a_streams_text_is_rounded_once_and_each_event_is_a_token_at_least(word, tokens) -> None:
+    event = sse({"choices": [{"delta": {"content": word}}]})
+    assert read(event * 100, [], 4).unreported == tokens

@@ -1,0 +1,52 @@
+"""Find the money settings that are valid, but probably leave spending unlimited by mistake."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from edge.config.document import YamlDocument
+from edge.config.problems import ConfigProblem, Path
+from edge.config.short_form import BUDGETS
+from edge.config.spending import Price
+
+_LOWEST_PRICE: Final = 0.001  # per million tokens; every price per token is lower
+_PRICE_NAMES: Final = tuple(f"{name}_price" for name in Price.model_fields)
+
+
+def find_warnings(document: YamlDocument) -> tuple[ConfigProblem, ...]:
+    """Check a file of either form, as it was written."""
+    found = []
+    for path, value in _scalars(document.value, ()):
+        if "set_params" in path or "params" in path:  # the upstream's own fields
+            continue
+        if value is None and _is_cap(path, document):
+            found.append(document.problem(path, "is empty, so it sets no limit"))
+        elif isinstance(value, float) and 0 < value < _LOWEST_PRICE and _is_price(path):
+            why = f"looks like a price per token; it is in USD per million tokens, so try {value * 1e6:g}"
+            found.append(document.problem(path, why))
+    return tuple(found)
+
+
+def _scalars(value: object, path: Path) -> Iterator[tuple[Path, object]]:
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            yield from _scalars(inner, (*path, key))
+    elif isinstance(value, list):
+        for at, inner in enumerate(value):
+            yield from _scalars(inner, (*path, at))
+    else:
+        yield path, value
+
+
+def _is_cap(path: Path, document: YamlDocument) -> bool:
+    """A tenant's budget may be `null` on purpose, but an unfinished line is a mistake."""
+    is_tenants_budget = len(path) > 1 and path[-2] in BUDGETS
+    if is_tenants_budget:
+        return path in document.blank
+    return bool(path) and path[-1] in BUDGETS
+
+
+def _is_price(path: Path) -> bool:
+    is_in_quota = len(path) > 2 and path[-3] == "prices" and path[-1] in Price.model_fields
+    return is_in_quota or (bool(path) and path[-1] in _PRICE_NAMES)

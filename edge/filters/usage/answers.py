@@ -1,0 +1,72 @@
+"""What a client is told about money: why a paid API is closed to it, and what its tenant has spent."""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Mapping
+from typing import Final
+
+from edge.chain import Response
+from edge.config.spending import Caps
+from edge.money.caps import Claim, Spend, Verdict, reached_caps
+from edge.money.periods import end_of_day, end_of_month, format_time
+from edge.money.tariffs import Payer, Scope
+from edge.money.transaction import CommitResult
+from edge.wire.errors import MESSAGES
+from edge.wire.faults import LocalFault
+
+_CAP: Final = "upstream_spending_cap"
+_UNSAVED: Final = "upstream_spending_unsaved"
+_BUDGET: Final = "budget_exhausted"
+_RETRY_S: Final = 5
+
+PASSING_REFUSALS: Final = {
+    Verdict.WAIT: LocalFault(
+        503, _CAP, "Running requests have reserved the rest of the paid API's spending cap.", None, _RETRY_S
+    ),
+    Verdict.WAIT_FOR_BUDGET: LocalFault(
+        429, _BUDGET, "Your running requests have reserved the rest of your budget.", None, _RETRY_S
+    ),
+    Verdict.UNSAVED: LocalFault(503, _UNSAVED, MESSAGES[_UNSAVED], None, _RETRY_S),
+}
+
+
+def refusal_at_cap(claim: Claim, spend: Mapping[Scope, Spend], wall: float) -> LocalFault:
+    """Return the refusal of a request whose tenant's budget, or another of its caps, is used up."""
+    reached = reached_caps(claim.caps, spend)
+    tenant = Payer("tenant", claim.usage_key.tenant)
+    if tenant in reached:
+        reached = [tenant]
+    is_monthly = any(spend.get(scope, Spend()).fills_month(claim.caps[scope]) for scope in reached)
+    resets_at = end_of_month(wall) if is_monthly else end_of_day(wall)
+    reset = f"It resets at {format_time(resets_at)}."
+    wait_s = math.ceil(resets_at - wall)
+    if tenant not in reached:
+        return LocalFault(503, _CAP, f"{MESSAGES[_CAP]} {reset}", retry_after_s=wait_s, may_retry=False)
+    budget = claim.caps[tenant]
+    period, usd = ("monthly", budget.usd_per_month) if is_monthly else ("daily", budget.usd_per_day)
+    why = f"Your {period} budget of {usd:g} USD is used up, and no free server is available. {reset}"
+    return LocalFault(429, _BUDGET, why, retry_after_s=wait_s, may_retry=False)
+
+
+def spend_response(tenant: str, budget: Caps, statement: CommitResult, wall: float) -> Response:
+    scope = Payer("tenant", tenant)
+    spend = statement.spend.get(scope, Spend())
+    estimated = statement.estimated.get(scope, Spend())
+    report = {
+        "tenant": tenant or None,
+        "day": _period(spend.day, estimated.day, budget.usd_per_day, end_of_day(wall)),
+        "month": _period(spend.month, estimated.month, budget.usd_per_month, end_of_month(wall)),
+    }
+    fields = ((b"content-type", b"application/json"), (b"cache-control", b"no-store"))
+    return Response(200, json.dumps(report).encode() + b"\n", fields)
+
+
+def _period(usd: float, estimated_usd: float, budget_usd: float | None, resets_at: int) -> dict[str, object]:
+    return {
+        "usd": round(usd, 6),
+        "estimated_usd": round(estimated_usd, 6),
+        "budget_usd": budget_usd,
+        "resets_at": format_time(resets_at),
+    }

@@ -1,0 +1,31 @@
+"""The days and months of caps and budgets, which begin at 00:00 UTC. Times are Unix seconds."""
+
+from __future__ import annotations
+
+import calendar
+import time
+from typing import Final
+
+_DAY_S: Final = 86_400
+
+
+def day_of(wall: float) -> str:
+    return time.strftime("%Y-%m-%d", time.gmtime(wall))
+
+
+def first_of_month(wall: float) -> str:
+    return time.strftime("%Y-%m-01", time.gmtime(wall))
+
+
+def end_of_day(wall: float) -> int:
+    return (int(wall) // _DAY_S + 1) * _DAY_S
+
+
+def end_of_month(wall: float) -> int:
+    today = time.gmtime(wall)
+    days_left = calendar.monthrange(today.tm_year, today.tm_mon)[1] - today.tm_mday
+    return end_of_day(wall) + days_left * _DAY_S
+
+
+def format_time(wall: float) -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(wall))

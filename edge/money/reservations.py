@@ -1,0 +1,58 @@
+"""The reservations in the usage file. Those of payers have their own table, which 0.5.0 does not know.
+
+Every function blocks, and belongs within a transaction.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Final
+
+from edge.money.caps import Reservation
+from edge.money.liveness_lock import LivenessLock
+from edge.money.tariffs import Payee, Payer
+
+if TYPE_CHECKING:
+    import sqlite3
+
+_CREATE_FOR_PAYEES: Final = """
+    CREATE TABLE IF NOT EXISTS reservations (
+        process INTEGER, day TEXT, model TEXT, billed_as TEXT,
+        reserved_usd REAL, charged_usd REAL, since REAL
+    )
+"""
+_CREATE_FOR_PAYERS: Final = """
+    CREATE TABLE IF NOT EXISTS payer_reservations (
+        process INTEGER, day TEXT, kind TEXT, name TEXT, reserved_usd REAL, charged_usd REAL, since REAL
+    )
+"""
+
+
+def read_live(database: sqlite3.Connection, liveness_lock: LivenessLock) -> dict[int, list[Reservation]]:
+    """Return the reservations by process, and delete those of dead ones. What they were charged stays."""
+    database.execute(_CREATE_FOR_PAYEES)
+    database.execute(_CREATE_FOR_PAYERS)
+    by_process: dict[int, list[Reservation]] = {}
+    for process, day, model, billed_as, *rest in database.execute("SELECT * FROM reservations"):
+        by_process.setdefault(process, []).append(Reservation(day, Payee(model, billed_as), *rest))
+    for process, day, kind, name, *rest in database.execute("SELECT * FROM payer_reservations"):
+        by_process.setdefault(process, []).append(Reservation(day, Payer(kind, name), *rest))
+    for process in list(by_process):
+        if process != liveness_lock.id and not liveness_lock.is_running(process):
+            del by_process[process]
+            store(database, process, [])
+    return by_process
+
+
+def store(database: sqlite3.Connection, process: int, reservations: Iterable[Reservation]) -> None:
+    """Replace the reservations of *process*."""
+    database.execute("DELETE FROM reservations WHERE process = ?", (process,))
+    database.execute("DELETE FROM payer_reservations WHERE process = ?", (process,))
+    for day, scope, *rest in reservations:
+        if isinstance(scope, Payee):
+            database.execute(
+                "INSERT INTO reservations VALUES (?, ?, ?, ?, ?, ?, ?)", (process, day, *scope, *rest)
+            )
+        else:
+            row = (process, day, scope.kind, scope.name, *rest)
+            database.execute("INSERT INTO payer_reservations VALUES (?, ?, ?, ?, ?, ?, ?)", row)

@@ -1,0 +1,50 @@
+"""`praxis-edge reprice`, which corrects a day's books and needs no running gateway."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import time
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from edge.config.load import load
+from edge.filters.context import FilterConfigError
+from edge.filters.usage.options import Options, read_tariffs
+from edge.money.correction import reprice, set_total
+from edge.money.price_list import PriceList
+from edge.money.tariffs import Payee
+from edge.money.usage_file import UsageFileError
+from edge.output import print_text
+from edge.reports import configured_usage_file
+
+
+def reprice_day(args: argparse.Namespace, config: Path) -> int:
+    """Raises ConfigRejected or UsageFileError."""
+    file = args.usage_file or configured_usage_file(config, os.environ)
+    if not file.exists():
+        raise UsageFileError(f"{file} does not exist")
+    if args.usd is None:
+        change = reprice(file, args.day, args.model, _configured_prices(config))
+    else:
+        change = set_total(file, args.day, args.model, args.usd)
+    return print_text(
+        f"{args.model} on {args.day}: {change.before_usd:.4f} USD are now {change.after_usd:.4f}\n"
+    )
+
+
+def _configured_prices(config: Path) -> dict[Payee, PriceList]:
+    loaded = load(config, os.environ)
+    prices: dict[Payee, PriceList] = {}
+    for chain in loaded.gateway.filter_chains:
+        for entry in chain.filters:
+            if entry.filter != "usage":
+                continue
+            try:
+                options = Options.model_validate(entry.options, context=loaded.load_context)
+                tariffs = read_tariffs(options, time.time())
+            except (ValidationError, FilterConfigError):
+                raise UsageFileError(f"{config} has invalid prices: check it with -t") from None
+            prices |= {tariff.payee: tariff.prices for tariff in tariffs.values()}
+    return prices

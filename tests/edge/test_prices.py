@@ -1,0 +1,187 @@
+"""Published prices, the warnings about typed ones, and the correction of a day's books."""
+
+import asyncio
+import json
+import sqlite3
+import time
+from contextlib import closing
+from datetime import UTC, datetime
+
+import genai_prices
+import pytest
+
+from edge.config.spending import Spending
+from edge.key_store import create_key
+from edge.main import main
+from edge.money.charges import Charge
+from edge.money.periods import day_of
+from edge.money.price_list import find_prices
+from edge.money.usage_file import read_totals
+from tests.kit.backends import backend
+from tests.kit.edges import write
+from tests.kit.offices import Office, in_virtual_time
+from tests.kit.two_hops import response
+
+# An answer has 11 input and 7 output tokens, and so costs 0.25 USD.
+PRICE = {"input_price": 10_000, "output_price": 20_000}
+WALL = 1_790_000_000
+ANTHROPIC = "https://api.anthropic.com/v1"
+
+
+def usd_by_tenant(folder):
+    return {key.tenant: each.usd for key, each in read_totals(folder / "praxis.usage.db").items()}
+
+
+@pytest.mark.parametrize("prompt", [1000, 200_000, 200_001, 300_000])
+@pytest.mark.parametrize(
+    ("url", "model"),
+    [
+        (ANTHROPIC, "claude-sonnet-4-5"),
+        ("https://api.openai.com/v1", "gpt-5.4"),
+        ("https://generativelanguage.googleapis.com/v1beta/openai", "gemini-2.5-pro"),
+        ("https://api.deepseek.com/v1", "deepseek-chat"),
+    ],
+)
+def test_a_published_price_is_the_packages_own(url, model, prompt):
+    price = find_prices(Spending(), url, [model], WALL).price(prompt, WALL)
+    usage = genai_prices.Usage(input_tokens=prompt, output_tokens=700, cache_read_tokens=500)
+    when = datetime.fromtimestamp(WALL, UTC)
+    theirs = genai_prices.calc_price(usage, model, provider_api_url=url, genai_request_timestamp=when)
+    assert Charge(prompt, 700, 500).usd_at(price) == pytest.approx(float(theirs.total_price))
+
+
+def test_a_typed_price_wins_in_every_tier():
+    prices = find_prices(Spending(output_price=1), ANTHROPIC, ["claude-sonnet-4-5"], WALL)
+    short, long = prices.price(1000, WALL), prices.price(300_000, WALL)
+    assert (short.input, short.output, long.input, long.output) == (3, 1, 6, 1)
+
+
+@in_virtual_time
+async def test_a_long_prompt_is_booked_at_its_tier(tmp_path):
+    body = json.dumps({"usage": {"input_tokens": 300_000, "output_tokens": 1000}}).encode()
+    async with backend(response(200, body=body)) as api, Office(tmp_path) as office:
+        server = {"url": f"http://127.0.0.1:{api.port}", "model": "claude-sonnet-4-5"}
+        office.model["servers"] = [server | {"spending": {"usd_per_day": 100}}]
+        await office.start()
+        await office.ask(path=b"/v1/messages")
+    assert usd_by_tenant(tmp_path) == {"alice": pytest.approx(0.3 * 6 + 0.001 * 22.5)}
+
+
+def check(folder, capfd, server, top=""):
+    create_key(folder / "keys.json", "alice")
+    (folder / "api.key").write_text("secret")
+    text = f"keys_file: keys.json\n{top}\nmodels:\n  - name: m\n    servers:\n      - {{{server}}}\n"
+    code = main(["-t", "-c", str(write(folder, text))])
+    return code, *capfd.readouterr()
+
+
+@pytest.mark.parametrize(
+    ("server", "top", "printed"),
+    [
+        (f"url: '{ANTHROPIC}', model: claude-sonnet-4-5, spending: {{usd_per_day: 5}}", "", "above 200,000 prompt tokens: input_price 6,"),
+        (f"url: '{ANTHROPIC}', model: claude-sonnet-4-5, spending: {{input_price: 2}}", "", "input_price 2 (yours), output_price 15,"),
+        (f"url: '{ANTHROPIC}', model: claude-sonnet-4-5, api_key_file: api.key", "usd_per_day: 5", "anthropic's claude-sonnet-4-5"),
+        ("url: 'https://x.openai.azure.com/openai/deployments/gpt-4o?api-version=1', spending: {usd_per_day: 5}", "", "azure's gpt-4o"),
+    ],
+    ids=["a cap", "one typed price", "a budget", "a deployment"],
+)  # fmt: skip
+def test_validation_prints_the_prices_that_it_took(tmp_path, capfd, server, top, printed):
+    code, out, err = check(tmp_path, capfd, server, top)
+    assert (code, err) == (0, "")
+    assert printed in out
+
+
+@pytest.mark.parametrize(
+    ("server", "top", "said"),
+    [
+        (f"url: '{ANTHROPIC}', model: gpt-4o, spending: {{usd_per_day: 5}}", "", "no price for 'gpt-4o' at anthropic"),
+        ("url: 'https://api.example.com', api_key_file: api.key", "usd_per_day: 5", "no price for 'm'"),
+        ("url: 'https://api.openai.com', model: whisper-1, spending: {usd_per_day: 5}", "", "by tokens"),
+    ],
+)  # fmt: skip
+def test_a_cap_without_any_price_is_refused(tmp_path, capfd, server, top, said):
+    code, _, err = check(tmp_path, capfd, server, top)
+    assert code == 1
+    assert said in err
+    assert ": models[0].servers[0]" in err
+
+
+@pytest.mark.parametrize(
+    ("spending", "top", "warning"),
+    [
+        ("input_price: 0.000003, output_price: 15", "", "input_price: looks like a price per token"),
+        ("input_price: 3, output_price: 1.5e-5", "", "so try 15\n"),
+        ("input_price: 3, output_price: 15, usd_per_day: ", "", "spending.usd_per_day: is empty"),
+        ("input_price: 3, output_price: 15", "usd_per_day:\n  default: 5\n  alice:", "usd_per_day.alice: is empty"),
+        ("input_price: 0, output_price: 0.02, cache_read_price: 0.0028", "usd_per_day: {default: null}", ""),
+    ],
+)  # fmt: skip
+def test_validation_warns_of_a_limit_that_would_not_hold(tmp_path, capfd, spending, top, warning):
+    code, out, err = check(tmp_path, capfd, f"url: 'http://127.0.0.1:1', spending: {{{spending}}}", top)
+    assert (code, out, err.count("warning")) == (0, "", 1 if warning else 0)
+    assert warning in err
+
+
+def reprice(folder, *arguments, model="llama"):
+    return main(["reprice", "-c", str(folder / "praxis.yaml"), day_of(time.time()), model, *arguments])
+
+
+def forget_charges(folder):
+    """Leave what a release that did not itemise would have written."""
+    with closing(sqlite3.connect(folder / "praxis.usage.db")) as database, database:
+        database.execute("DELETE FROM charges")
+
+
+@pytest.mark.parametrize("is_itemised", [True, False])
+@pytest.mark.parametrize("arguments", [[], ["--usd", "0.5"]], ids=["by tokens", "by total"])
+@in_virtual_time
+async def test_a_mistyped_price_is_corrected_while_the_gateway_runs(tmp_path, capfd, arguments, is_itemised):
+    spending = PRICE | {"output_price": 1_000_000, "usd_per_month": 10}
+    async with Office(tmp_path) as office:
+        bob = create_key(tmp_path / "keys.json", "bob")
+        await office.add(spending=spending)
+        await office.start(usd_per_day=5)
+        statuses = [(await office.ask(key=key)).status for key in (None, bob, None)]
+        spending.update(PRICE)
+        await office.reload()
+        if not is_itemised:
+            forget_charges(tmp_path)
+        assert reprice(tmp_path, *arguments) == 0
+        statuses.append((await office.ask()).status)
+    assert statuses == [200, 200, 429, 200]
+    assert "14.2200 USD are now 0.5000" in capfd.readouterr().out
+    assert usd_by_tenant(tmp_path) == pytest.approx({"alice": 0.5, "bob": 0.25})
+
+
+@in_virtual_time
+async def test_a_correction_leaves_a_running_request_to_its_end(tmp_path):
+    async with Office(tmp_path) as office:
+        await office.add(spending=PRICE | {"usd_per_day": 100})
+        await office.start()
+        await office.ask()
+        running = office.later("work 5", max_tokens=100)
+        await asyncio.sleep(2)
+        assert reprice(tmp_path, "--usd", "1") == 0
+        await running
+    assert usd_by_tenant(tmp_path) == pytest.approx({"alice": 1.25})
+
+
+@pytest.mark.parametrize("is_itemised", [True, False])
+@in_virtual_time
+async def test_each_upstream_is_corrected_by_its_own_prices(tmp_path, capfd, is_itemised):
+    mistyped = PRICE | {"output_price": 1_000_000, "usd_per_day": 1}
+    async with Office(tmp_path) as office:
+        await office.add(spending=mistyped)
+        await office.add_fallback(spending={"input_price": 0, "output_price": 10_000})
+        await office.start()
+        for _ in range(2):
+            await office.ask()
+        mistyped.update(PRICE)
+        await office.reload()
+    if not is_itemised:
+        forget_charges(tmp_path)
+        assert reprice(tmp_path) == 1
+        assert "give its total with --usd" in capfd.readouterr().err
+    assert reprice(tmp_path, *([] if is_itemised else ["--usd", "0.32"])) == 0
+    assert reprice(tmp_path, model="lama") == 1
+    assert usd_by_tenant(tmp_path) == pytest.approx({"alice": 0.32})
