@@ -133,7 +133,7 @@ def _requested(name: str, cluster: str) -> Deletion:
     return Deletion(name, is_ours=False, holds_data=True, cluster=cluster, is_requested=True)
 
 
-def pods(refs: Collection[ObjectRef], kube: Kube, context: ApplyContext, grace_s: int) -> bool:
+def pods(refs: Collection[ObjectRef], kube: Kube, context: ApplyContext, grace_s: int | None) -> bool:
     """Delete the pods of a workload that a fault names, and return whether there were any."""
     return bool(kube.delete(refs, grace_s=grace_s, cancel=context.cancel))
 

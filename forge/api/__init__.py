@@ -8,7 +8,7 @@ from forge import moved
 from forge.api.addresses import Address
 from forge.api.bounds import Duration, MeasuredTime, parse_bounds
 from forge.api.certificates import Certificate
-from forge.api.faults import Faults, Injection
+from forge.api.faults import Faults, Injection, fault_kinds
 from forge.api.history import CompareAndSet, Finding, Read, Write, check_no_lost_writes, register_operations
 from forge.api.history.linearizability import check_linearizable
 from forge.api.inputs import unique_values
@@ -56,6 +56,7 @@ __all__ = [
     "check_linearizable",
     "check_no_lost_writes",
     "draw_timeline",
+    "fault_kinds",
     "open_lab",
     "parse_bounds",
     "register_operations",

@@ -79,14 +79,24 @@ def missing_evidence(recording: Recording, mistakes: Collection[str] = MISTAKES)
                 f"a call ended with `{request.error}`, which points to a mistake in the function and says "
                 "nothing about the system; if the system caused it, catch it and return False"
             )
-    sent = [request for request in recording.requests if request.was_sent]
+    sent_at = [request.at for request in recording.requests if request.was_sent]
     for span in recording.faults:
-        if span.lapse:
-            return f"`{span.text}` did not last: {span.lapse}"
-        if span.in_effect_at == math.inf:
-            return f"`{span.text}` never took effect"
-        if not any(span.in_effect_at <= request.at < span.ending_at for request in sent):
-            return f"no request was sent while `{span.text}` was in effect; {HOLD_LONGER}"
+        missing = missing_fault_evidence(span, sent_at)
+        if missing:
+            return missing
+    return ""
+
+
+def missing_fault_evidence(span: FaultSpan, sent_at: Collection[float]) -> str:
+    """Return why requests that were sent at these times say nothing about a fault, or an empty string."""
+    if span.lapse:
+        return f"`{span.text}` did not last: {span.lapse}"
+    if span.in_effect_at == math.inf:
+        return f"`{span.text}` never took effect"
+    if not any(span.in_effect_at <= at < span.ending_at for at in sent_at):
+        return f"no request was sent while `{span.text}` was in effect; {HOLD_LONGER}"
+    if span.idle:
+        return f"undecided: `{span.text}` had nothing to act on: {span.idle}"
     return ""
 
 

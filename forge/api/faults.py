@@ -10,22 +10,23 @@ import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
-from typing import Literal, Self
+from typing import Any, Literal, Self
 
 from forge.api import verdicts
 from forge.api.bounds import Duration, invalid, seconds
 from forge.api.calls import function_name
+from forge.api.fault_settings import parse_settings
 from forge.api.observations import FAULT, NOTE, RESTORE, FaultSpan, TimelineEvent
 from forge.api.runner import OnEvent, Runner, UseCase
 from forge.api.schedule import KINDS, Target, draw
 from forge.api.timeline import Timeline
 from forge.api.waiting import poll
 from forge.app.faults import inject as use_case
-from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions
+from forge.app.faults.kind import FaultKind
+from forge.app.faults.kinds import KINDS as REGISTRY
 from forge.app.logs.bundle import workload_logs
 from forge.errors import LockHeld, UsageError
-from forge.plan.faults import Direction, Fault, FaultMode, matching_faults, parse
-from forge.spec.links import fraction
+from forge.plan.faults import Fault, FaultMode, matching_faults, parse
 
 Way = Literal["both", "out", "in"]
 """The traffic that a fault affects: what its targets send (`out`), what they receive (`in`), or both."""
@@ -65,7 +66,8 @@ class Faults:
 
     Each call returns once its faults are in effect. If it fails, it restores what it had injected.
     With *duration*, they end by themselves after that time. *peers* are the clusters and services on the
-    other side of a network fault; the default is all others.
+    other side of a network fault; the default is all others. *pod* aims at one pod of a workload: its name,
+    or `any`.
     """
 
     def __init__(
@@ -76,27 +78,73 @@ class Faults:
         self._timeline = timeline
         self._ended_on_request: set[str] = set()
 
-    def stop(self, *targets: str, grace: Duration = "10s", duration: Duration | None = None) -> Injection:
+    def inject(
+        self, kind: str, *targets: str, duration: Duration | None = None, **settings: Any
+    ) -> Injection:
+        """Inject a fault by its name, such as `power-loss`, with the settings of its method."""
+        if kind not in KINDS:
+            raise invalid(f"{kind!r} is not a kind of fault", f"choose from {', '.join(KINDS)}")
+        found = REGISTRY[FaultMode(kind)]
+        for name in settings.keys() - set(found.settings):
+            raise invalid(
+                f"`{kind}` has no setting {name!r}", f"it takes {', '.join(('duration', *found.settings))}"
+            )
+        lab = self._runner.lab
+        parsed = parse_settings(settings)
+        duration_s = None if duration is None else seconds(duration, "duration")
+        if found.ends_processes:
+            for target in targets:
+                self._timeline.keep_logs(workload_logs(lab, target))
+        injection = self._injection(
+            kind,
+            targets,
+            lambda listener, cancel, options: use_case.inject(
+                lab,
+                targets,
+                found.mode,
+                replace(listener, note=self._note),
+                cancel,
+                grace_s=parsed.grace_s,
+                timeout_s=options.timeout_s,
+                request=options,
+                duration_s=duration_s,
+                traffic=parsed.traffic,
+                pod=parsed.pod,
+                whole_disk=parsed.whole_disk,
+            ),
+        )
+        if found.acts_on_traffic:
+            self._timeline.watch_connections(injection.faults)
+        if any(fault.volumes for fault in injection.faults):
+            self._timeline.find_crashes()  # notes that their services may exit from now on
+        return injection
+
+    def stop(
+        self, *targets: str, grace: Duration = "10s", duration: Duration | None = None, pod: str | None = None
+    ) -> Injection:
         """Stop services, workloads or clusters. A service gets SIGKILL *grace* after SIGTERM."""
-        return self._inject(FaultMode.STOP, targets, duration, grace_s=seconds(grace, "grace"))
+        return self.inject("stop", *targets, duration=duration, grace=grace, pod=pod)
 
-    def kill(self, *targets: str, duration: Duration | None = None) -> Injection:
-        """Send SIGKILL to services or workloads, and keep them down."""
-        return self._inject(FaultMode.KILL, targets, duration)
+    def kill(self, *targets: str, duration: Duration | None = None, pod: str | None = None) -> Injection:
+        """Send SIGKILL to services or workloads, and keep them down. One *pod* is replaced at once."""
+        return self.inject("kill", *targets, duration=duration, pod=pod)
 
-    def power_loss(self, *services: str, duration: Duration | None = None) -> Injection:
-        """Kill services together, discard what they have not synced to named volumes, and keep them down."""
-        return self._inject(FaultMode.POWER_LOSS, services, duration)
+    def power_loss(
+        self, *services: str, duration: Duration | None = None, whole_disk: bool = False
+    ) -> Injection:
+        """Kill services together, discard what they have not synced to named volumes, and keep them down.
+
+        *whole_disk* refuses a volume that is only a folder, where a test cannot rule out a loss.
+        """
+        return self.inject("power-loss", *services, duration=duration, whole_disk=whole_disk)
 
     def disk_full(self, *services: str, duration: Duration | None = None) -> Injection:
         """Fill the services' volumes that have a `size`. The restore starts a service that has exited."""
-        injection = self._inject(FaultMode.DISK_FULL, services, duration)
-        self._timeline.find_crashes()  # notes that they may exit from now on
-        return injection
+        return self.inject("disk-full", *services, duration=duration)
 
-    def pause(self, *targets: str, duration: Duration | None = None) -> Injection:
+    def pause(self, *targets: str, duration: Duration | None = None, pod: str | None = None) -> Injection:
         """Freeze services or workloads. They keep their connections and answer nothing."""
-        return self._inject(FaultMode.PAUSE, targets, duration)
+        return self.inject("pause", *targets, duration=duration, pod=pod)
 
     def partition(
         self,
@@ -109,7 +157,7 @@ class Faults:
 
         This machine still reaches their ports, APIs and forwards.
         """
-        return self._inject(FaultMode.PARTITION, targets, duration, _traffic(peers, direction))
+        return self.inject("partition", *targets, duration=duration, peers=peers, direction=direction)
 
     def delay(
         self,
@@ -121,8 +169,9 @@ class Faults:
         duration: Duration | None = None,
     ) -> Injection:
         """Delay the packets of clusters or services. *by* is one way, and adds to a declared link."""
-        traffic = _traffic(peers, direction, delay_s=seconds(by, "by"), jitter_s=seconds(jitter, "jitter"))
-        return self._inject(FaultMode.DELAY, targets, duration, traffic)
+        return self.inject(
+            "delay", *targets, duration=duration, by=by, jitter=jitter, peers=peers, direction=direction
+        )
 
     def loss(
         self,
@@ -133,11 +182,9 @@ class Faults:
         duration: Duration | None = None,
     ) -> Injection:
         """Drop a share of the packets of clusters or services, in each direction. *percent* is 5 or "5%"."""
-        try:
-            loss = fraction(str(percent))
-        except ValueError:
-            raise invalid(f"percent={percent!r} is not a percentage", 'write 5 or "5%"') from None
-        return self._inject(FaultMode.LOSS, targets, duration, _traffic(peers, direction, loss=loss))
+        return self.inject(
+            "loss", *targets, duration=duration, percent=percent, peers=peers, direction=direction
+        )
 
     def random(
         self,
@@ -146,12 +193,13 @@ class Faults:
         kinds: Sequence[str] = ("kill", "pause", "partition"),
         hold: Duration = "2s",
         seed: int | None = None,
+        whole_disk: bool = False,
     ) -> int:
         """Inject and restore one random fault after another, and return the seed, which it prints first.
 
         Each is held for *hold*, give or take half, and followed by a rest of up to *hold*. *kinds* may also
         have `stop`, `delay`, `loss`, `power-loss` and `disk-full`. Without *seed*, `FORGE_SEED` replays a
-        schedule.
+        schedule. *whole_disk* is passed to `power_loss`.
 
         A target may be a function that returns a name, such as the leader's. It is called when its round
         begins, and again for up to a minute while it raises or returns nothing.
@@ -169,8 +217,10 @@ class Faults:
         self._timeline.events.append(TimelineEvent(time.time(), NOTE, announcement))
         began = time.time()
         for one in schedule:
-            inject = getattr(self, one.kind.replace("-", "_"))
-            with inject(self._resolve_target(one.target), **one.settings):
+            settings = dict(one.settings)
+            if "whole_disk" in REGISTRY[FaultMode(one.kind)].settings:
+                settings["whole_disk"] = whole_disk
+            with self.inject(one.kind, self._resolve_target(one.target), **settings):
                 time.sleep(one.hold_s)
             time.sleep(one.rest_s)
         self._timeline.warn(self._timeline.undisturbed(began))
@@ -236,35 +286,6 @@ class Faults:
             self._ended_on_request |= before - identities(self.active())
         self._timeline.find_crashes(report=False)
 
-    def _inject(
-        self,
-        how: FaultMode,
-        targets: Sequence[str],
-        duration: Duration | None,
-        traffic: TrafficOptions = ALL_TRAFFIC,
-        grace_s: float = 10.0,
-    ) -> Injection:
-        lab, duration_s = self._runner.lab, None if duration is None else seconds(duration, "duration")
-        if how in (FaultMode.STOP, FaultMode.KILL):
-            for target in targets:
-                self._timeline.keep_logs(workload_logs(lab, target))
-        return self._injection(
-            how,
-            targets,
-            lambda listener, cancel, options: use_case.inject(
-                lab,
-                targets,
-                how,
-                replace(listener, note=self._note),
-                cancel,
-                grace_s=grace_s,
-                timeout_s=options.timeout_s,
-                request=options,
-                duration_s=duration_s,
-                traffic=traffic,
-            ),
-        )
-
     def _note(self, text: str) -> None:
         """A warning about what a fault could not do also belongs in the report."""
         self._runner.note(text)
@@ -321,6 +342,11 @@ class Faults:
         replaced.clear()
 
 
+def fault_kinds() -> tuple[FaultKind, ...]:
+    """Return each kind of fault, with its name as `mode`, and the `targets` and `settings` that it takes."""
+    return tuple(REGISTRY.values())
+
+
 def _seed(given: int | None) -> int:
     written = os.environ.get("FORGE_SEED", "")
     if given is not None:
@@ -337,14 +363,6 @@ def _names(target: str, fault: Fault) -> bool:
     with suppress(ValueError):
         return target == fault.name or bool(matching_faults([fault], parse(target)))
     return False
-
-
-def _traffic(peers: str | Sequence[str], direction: Way, **values: float) -> TrafficOptions:
-    if direction not in tuple(Direction):
-        raise invalid(f"{direction!r} is not a direction", "use both, out or in")
-    return TrafficOptions(
-        (peers,) if isinstance(peers, str) else tuple(peers), Direction(direction), **values
-    )
 
 
 def identities(faults: Sequence[Fault]) -> set[str]:

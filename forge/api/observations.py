@@ -79,6 +79,7 @@ class FaultSpan:
 
     name: as in `fault list`. at, in_effect_at: when its injection began, and was complete.
     ending_at, ended_at: the same for its restore. lapse: how it lost its effect before that, if it did.
+    idle: why it had nothing to act on, if so.
     """
 
     name: str
@@ -88,6 +89,7 @@ class FaultSpan:
     ending_at: float = math.inf
     ended_at: float = math.inf
     lapse: str = ""
+    idle: str = ""
 
     def contains(self, request: Request) -> bool:
         """Whether the fault was in effect for the whole of a request."""

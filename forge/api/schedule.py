@@ -7,7 +7,10 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any, Final
 
-KINDS: Final = ("stop", "kill", "pause", "partition", "delay", "loss", "power-loss", "disk-full")
+from forge.app.faults.kinds import KINDS as REGISTRY
+from forge.plan.faults import FaultMode
+
+KINDS: Final = tuple(mode.value for mode in REGISTRY)
 
 Target = str | Callable[[], object]
 """A target's name, or a function that returns the name when its round begins."""
@@ -17,7 +20,7 @@ Target = str | Callable[[], object]
 class Round:
     """One fault of a schedule, with the seconds for which it is held and for which the lab then rests.
 
-    settings: keyword arguments of the method of `Faults` that *kind* names.
+    settings: keyword arguments of `Faults.inject`.
     """
 
     kind: str
@@ -36,11 +39,6 @@ def draw(
     for _ in range(rounds):
         kind = kinds[int(random() * len(kinds))]
         target = targets[int(random() * len(targets))]
-        strength = random()
-        settings: dict[str, Any] = {}
-        if kind == "delay":
-            settings["by"] = round(0.02 + 0.48 * strength, 3)
-        elif kind == "loss":
-            settings["percent"] = round(5 + 45 * strength)
+        settings = REGISTRY[FaultMode(kind)].random_settings(random())
         schedule.append(Round(kind, target, settings, hold_s * (0.5 + random()), hold_s * random()))
     return schedule

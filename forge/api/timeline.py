@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -17,8 +17,17 @@ from forge.api.runner import Runner
 from forge.api.spans import spans_from_log
 from forge.api.traffic import Traffic
 from forge.app.faults import checks
+from forge.app.faults.entrances import (
+    Endpoint,
+    OwnConnections,
+    SocketTable,
+    endpoints_since,
+    read_socket_table,
+)
 from forge.app.faults.inject import active_faults
+from forge.app.up import RunOptions
 from forge.plan.crashes import ServiceRun, crashes
+from forge.plan.faults import Fault
 from forge.state.activity import INJECTED, Activity, ActivityLog, describe
 from forge.state.lock import current_holder
 from forge.threads import in_background
@@ -30,7 +39,8 @@ _KEPT_FILES = 100
 class Timeline:
     """What happened to a lab since one Lab object was opened. Lists are in order of completion.
 
-    may_crash: the services whose crash the test expects.
+    may_crash: the services whose crash the test expects. forwards: the cluster behind each of `Lab.forward`'s
+    ports.
     """
 
     runner: Runner
@@ -40,8 +50,11 @@ class Timeline:
     measured: list[MeasuredTime] = field(default_factory=list)
     logs: dict[str, object] = field(default_factory=dict, repr=False)
     may_crash: set[str] = field(default_factory=set)
+    forwards: dict[Endpoint, str] = field(default_factory=dict)
     _activity: dict[Activity, None] = field(default_factory=dict, repr=False)
     _lapses: dict[tuple[str, float], str] = field(default_factory=dict)
+    _idle: dict[tuple[str, float], str] = field(default_factory=dict)
+    _sockets_before: dict[str, SocketTable | None] = field(default_factory=dict, repr=False)
     _runs: dict[str, ServiceRun] | None = None
     _inspected_at: float = 0.0
     _read_at: float = 0.0
@@ -82,10 +95,20 @@ class Timeline:
         with self._lock:
             self._read_activity()
             spans = [span for span in spans_from_log(self._activity) if span.ended_at >= self.started]
-            return [replace(span, lapse=self._lapses.get((span.name, span.at), "")) for span in spans]
+            return [self._with_findings(span) for span in spans]
+
+    def _with_findings(self, span: FaultSpan) -> FaultSpan:
+        key = (span.name, span.at)
+        return replace(span, lapse=self._lapses.get(key, ""), idle=self._idle.get(key, ""))
+
+    def watch_connections(self, faults: Collection[Fault]) -> None:
+        """Note this machine's connections as faults begin, so that those made during them stand out."""
+        table = read_socket_table()
+        with self._lock:
+            self._sockets_before.update(dict.fromkeys((fault.name for fault in faults), table))
 
     def inspect(self) -> list[FaultSpan]:
-        """Look for services that crashed and faults that lost their effect, and return `faults`."""
+        """Look for crashes, and for faults that lost their effect or have none, and return `faults`."""
         with self._lock:
             self.find_crashes()
             before = self.faults()
@@ -95,11 +118,24 @@ class Timeline:
                 return before
             with self.runner.reading() as options:
                 lapses = checks.lapses(self.runner.lab, options)
+                idle = {(span.name, span.at): self._why_idle(span, options) for span in holding}
             if self.faults() == before:  # otherwise another command was changing the faults meanwhile
+                self._idle.update(idle)
                 for span in holding:
                     if span.name in lapses:
                         self._lapses[span.name, span.at] = lapses[span.name]
             return self.faults()
+
+    def _why_idle(self, span: FaultSpan, options: RunOptions) -> str:
+        """Ask the fault's kind, unless a request that has failed since it took effect is the evidence."""
+        met: list[Request] = []
+        for traffic in self.traffic:
+            met += [request for request in traffic.requests if request.at >= span.in_effect_at]
+        if not met or not all(request.ok for request in met):
+            return ""
+        endpoints = endpoints_since(self._sockets_before.get(span.name), read_socket_table())
+        connections = OwnConnections(endpoints, dict(self.forwards))
+        return checks.missing_evidence(self.runner.lab, span.name, connections, options)
 
     def find_crashes(self, *, report: bool = True) -> None:
         """Record each crash since the last call as an event, which lasts back to that call."""

@@ -31,6 +31,8 @@ OVERDUE_S: Final = 10.0
 
 
 class FaultMode(StrEnum):
+    """The names under which faults are stored. Each has a class in forge/app/faults/kinds."""
+
     STOP = "stop"
     KILL = "kill"
     PAUSE = "pause"
@@ -44,13 +46,16 @@ class FaultMode(StrEnum):
     def outcome(self) -> str:
         """The state that it leaves its target in."""
         outcomes = {
+            "stop": "stopped",
+            "kill": "stopped",
+            "power-loss": "stopped",
             "pause": "paused",
             "partition": "partitioned",
             "delay": "delayed",
             "loss": "made lossy",
             "disk-full": "filled",
         }
-        return outcomes.get(self, "stopped")
+        return outcomes.get(self, "impaired")
 
 
 class Direction(StrEnum):
@@ -151,7 +156,9 @@ class Fault:
 
     A target may have several faults with `traffic`. Their names are MODE[-DIRECTION]:TARGET[:PEERS], such as
     `delay:east` or `partition-out:east:north,west`. A full disk is named `disk-full:SERVICE`, and `volumes`
-    are those that it filled.
+    are those that it filled. The target of a fault with such a name keeps running.
+
+    pod: the only pod of the workload that it hits. had_no_pods: none of them was running.
     """
 
     name: str
@@ -163,15 +170,25 @@ class Fault:
     until: float | None = None
     traffic: Traffic | None = None
     volumes: tuple[Key, ...] = ()
+    pod: str = ""
+    had_no_pods: bool = False
+
+    @property
+    def _is_named_by_mode(self) -> bool:
+        return ":" in self.name
 
     @property
     def target(self) -> FaultTarget:
-        if self.mode is FaultMode.DISK_FULL:
+        if self.traffic:
+            return parse(str(self.traffic.target))
+        if self._is_named_by_mode:
             return FaultTarget(TargetType.SERVICE, self.name.partition(":")[2])
-        return parse(str(self.traffic.target) if self.traffic else self.name)
+        return parse(self.name)
 
     def __str__(self) -> str:
-        return f"fault {self.name}" if self.traffic or self.volumes else f"fault {self.mode} {self.name}"
+        if self._is_named_by_mode:
+            return f"fault {self.name}"
+        return f"fault {self.mode} {self.name}" + (f" --pod {self.pod}" if self.pod else "")
 
     def is_overdue(self, now: float) -> bool:
         return self.until is not None and now > self.until + OVERDUE_S
@@ -180,7 +197,7 @@ class Fault:
     def key(self) -> Key:
         """Key of the action that restores the target."""
         target = self.target
-        keeps_running = self.mode in (FaultMode.PARTITION, FaultMode.DISK_FULL) or self.traffic
+        keeps_running = self._is_named_by_mode or self.mode is FaultMode.PARTITION
         if target.type is TargetType.WORKLOAD or keeps_running:
             return Key(KIND, self.name)
         return Key(str(target.type), target.name)
@@ -225,7 +242,7 @@ def faulted_uids(faults: Iterable[Fault]) -> frozenset[str]:
 
 
 def services_with_full_disks(faults: Iterable[Fault]) -> list[Key]:
-    return [Key("service", fault.target.name) for fault in faults if fault.mode is FaultMode.DISK_FULL]
+    return [Key("service", fault.target.name) for fault in faults if fault.volumes]
 
 
 def with_faults_restored(
@@ -243,8 +260,8 @@ def with_faults_restored(
         if fault.key.kind != KIND:
             if fault.key in wanted:
                 wanted[fault.key] = replace(wanted[fault.key], start=True)
-        elif fault.mode is FaultMode.DISK_FULL:
-            wanted |= _freeing_space(fault, wanted)
+        elif fault.traffic is None and fault.target.type is TargetType.SERVICE:
+            wanted |= _restoring_in_service(fault, wanted)
         elif fault.traffic is not None:
             wanted[fault.key] = Desired(fault.key, fault.name, "", None)
             for key in (k for k in wanted if k.kind in ("step", "service")):
@@ -259,8 +276,8 @@ def with_faults_restored(
     return wanted
 
 
-def _freeing_space(fault: Fault, desired: Mapping[Key, Desired]) -> dict[Key, Desired]:
-    """Free a full disk after it is mounted, and before the services that use it start."""
+def _restoring_in_service(fault: Fault, desired: Mapping[Key, Desired]) -> dict[Key, Desired]:
+    """End the fault of a service that kept running, once its volumes exist and before their users start."""
     mounted = tuple(Need(volume) for volume in fault.volumes if volume in desired)
     wanted = {fault.key: Desired(fault.key, fault.name, "", None, needs=mounted)}
     for key, one in desired.items():

@@ -29,7 +29,9 @@ def injected_lines(faults: Sequence[Fault], now: float) -> list[str]:
 
 def _details(fault: Fault, now: float) -> str:
     parts = [f"began {duration(max(0.0, now - fault.at))} ago"]
-    if fault.target.type is TargetType.WORKLOAD and fault.mode is not FaultMode.PAUSE:
+    if fault.pod:
+        parts.append(f"only the pod {fault.pod}")
+    elif fault.target.type is TargetType.WORKLOAD and fault.mode is not FaultMode.PAUSE:
         parts.append(f"had {fault.replicas} replica{'' if fault.replicas == 1 else 's'}")
     if fault.traffic and fault.mode is not FaultMode.PARTITION:
         parts.append(str(fault.traffic.impairment))
@@ -58,6 +60,8 @@ def fault_json(fault: Fault) -> dict[str, Any]:
     found: dict[str, Any] = {"name": fault.name, "how": fault.mode.value, "at": fault.at}
     if fault.until is not None:
         found["until"] = fault.until
+    if fault.pod:
+        found["pod"] = fault.pod
     if traffic := fault.traffic:
         found |= {
             "target": str(traffic.target),

@@ -258,6 +258,8 @@ def _fault_json(fault: Fault) -> dict[str, Any]:
         **({"until": fault.until} if fault.until is not None else {}),
         **({"traffic": _traffic_json(fault.traffic)} if fault.traffic else {}),
         **({"volumes": [key.name for key in fault.volumes]} if fault.volumes else {}),
+        **({"pod": fault.pod} if fault.pod else {}),
+        **({"hadNoPods": True} if fault.had_no_pods else {}),
     }
 
 
@@ -291,6 +293,8 @@ def _fault(value: Mapping[str, Any]) -> Fault:
         until,
         traffic,
         volumes,
+        str(value.get("pod", "")),
+        bool(value.get("hadNoPods")),
     )
 
 

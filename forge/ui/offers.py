@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any
 
-from forge.api import Faults, Item, ItemHealth, Snapshot
+from forge.api import Faults, Item, ItemHealth, Snapshot, fault_kinds
 
 _SCALABLE = ("Deployment", "StatefulSet", "ReplicaSet")
 _RUNS = (ItemHealth.HEALTHY, ItemHealth.STARTING, ItemHealth.FAILING)
@@ -71,11 +72,15 @@ def offers(lab: Snapshot, item_id: str, chosen: Mapping[str, str]) -> list[Group
 
 def _modes(item: Item) -> tuple[str, ...]:
     """The faults that act on an item as a whole. A cluster that is not attached is not Forge's to stop."""
-    if item.health not in _RUNS:
+    is_scalable = item.kind == "workload" and item.caption in _SCALABLE
+    is_own_cluster = item.kind == "cluster" and item.attached
+    if item.health not in _RUNS or not (item.kind == "service" or is_scalable or is_own_cluster):
         return ()
-    if item.kind == "service" or (item.kind == "workload" and item.caption in _SCALABLE):
-        return ("stop", "kill", "pause")
-    return ("stop",) if item.kind == "cluster" and item.attached else ()
+    modes = []
+    for kind in fault_kinds():
+        if item.kind in kind.targets and not kind.acts_on_traffic and not kind.acts_on_volumes:
+            modes.append(kind.mode.value)
+    return tuple(modes)
 
 
 def _network(lab: Snapshot, item: Item, chosen: Mapping[str, str]) -> tuple[list[FaultButton], list[Choice]]:
@@ -92,11 +97,11 @@ def _network(lab: Snapshot, item: Item, chosen: Mapping[str, str]) -> tuple[list
         return [], []
     direction = Choice("direction", "Traffic", (("", "both ways"), ("out", ways[0]), ("in", ways[1])))
     scope = {"peers": peer, "direction": direction.of(chosen), "duration": _DURATION.of(chosen)}
-    found = [
-        _injection("partition", target, **scope),
-        _injection("delay", target, by=_DELAY.of(chosen), **scope),
-        _injection("loss", target, percent=_LOSS.of(chosen), **scope),
-    ]
+    found = []
+    for kind in fault_kinds():
+        if kind.acts_on_traffic:
+            values = {one.name: one.of(chosen) for one in (_DELAY, _LOSS) if one.name in kind.settings}
+            found.append(_injection(kind.mode.value, target, **values, **scope))
     return found, [*choices, direction, _DELAY, _LOSS]
 
 
@@ -114,7 +119,9 @@ def _injection(mode: str, target: str, **settings: str) -> FaultButton:
     """settings: by their names in `Faults`; empty for the default."""
     given = {name: value for name, value in settings.items() if value}
     flags = (word for name, value in given.items() for word in (_FLAGS.get(name, f"--{name}"), value))
-    keywords = {name: float(value) if name == "percent" else value for name, value in given.items()}
+    keywords: dict[str, Any] = {
+        name: float(value) if name == "percent" else value for name, value in given.items()
+    }
     return FaultButton(
-        mode, mode.title(), (mode, target, *flags), lambda f: getattr(f, mode)(target, **keywords)
+        mode, mode.title(), (mode, target, *flags), lambda f: f.inject(mode, target, **keywords)
     )

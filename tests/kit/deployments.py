@@ -6,6 +6,8 @@ import threading
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from forge.app.faults.kind import RestoreContext
+from forge.app.faults.kinds import KINDS
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import Fault, FaultMode
 from forge.plan.interfaces.kube import Kube
@@ -82,6 +84,13 @@ class Place:
     def fault(self, how: FaultMode = FaultMode.STOP) -> Fault:
         meta = self.thing["metadata"]
         return Fault(NAME, how, 1.0, self.thing["spec"]["replicas"], meta["uid"], meta["generation"])
+
+    def inject(self, fault: Fault) -> None:
+        KINDS[fault.mode].halt_workload(fault, self.site)
+
+    def restore(self, fault: Fault, *, faults_remain: bool = False) -> int | None:
+        context = RestoreContext(None, None, self.site, faults_remain)
+        return KINDS[fault.mode].restore_workload(fault, context)
 
     @property
     def clusters(self) -> fake_clusters.FakeClusters:

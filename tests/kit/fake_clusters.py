@@ -215,6 +215,9 @@ class FakeClusters:
     def set_partitioned(self, name: str, *, partitioned: bool) -> None:
         self.fleet.began(f"{'partition' if partitioned else 'heal'} {name}")
 
+    def partition_has_met_traffic(self, name: str, since: float) -> bool:
+        return False
+
     def _named(self, name: str) -> FakeCluster | None:
         with self.fleet.lock:
             return next((c for c in self.fleet.clusters.values() if c.resource.name == name), None)
@@ -335,6 +338,9 @@ class FakeLinks:
     def apply(self, wanted, verify):
         self.fleet.began("apply_links")
         self.fleet.paths = dict(wanted.paths)
+
+    def has_met_traffic(self, wanted, paths, since):
+        return False
 
     def drift(self, wanted):
         return {

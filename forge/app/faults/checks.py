@@ -4,40 +4,43 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+from forge.app.faults.entrances import OwnConnections
+from forge.app.faults.kinds import KINDS
+from forge.app.faults.view import LabView
 from forge.app.lab import Lab
 from forge.app.services import observe_services
 from forge.app.up import DEFAULTS, RunOptions
 from forge.errors import ForgeError
-from forge.plan import links
 from forge.plan.crashes import ServiceRun
 from forge.plan.faults import services_with_full_disks
 from forge.plan.values import Key, Phase
 
 
 def lapses(lab: Lab, request: RunOptions = DEFAULTS) -> dict[str, str]:
-    """Return why each fault of a service or the network that is recorded as active has no effect, by name."""
+    """Return why each fault that is recorded as active has no effect, by name."""
+    view = _view(lab, request)
+    if view is None:
+        return {}
+    found = {fault.name: KINDS[fault.mode].lapse(fault, view) for fault in view.state.faults}
+    return {name: lapse for name, lapse in found.items() if lapse}
+
+
+def missing_evidence(lab: Lab, name: str, connections: OwnConnections, request: RunOptions = DEFAULTS) -> str:
+    """Return why the active fault of this name has had nothing to act on, or ""."""
+    view = _view(lab, request, connections)
+    if view is None:
+        return ""
+    for fault in view.state.faults:
+        if fault.name == name:
+            return KINDS[fault.mode].missing_evidence(fault, view)
+    return ""
+
+
+def _view(lab: Lab, request: RunOptions, connections: OwnConnections | None = None) -> LabView | None:
     state = lab.store.read()
     if state is None or state.is_stopped or state.suspension:
-        return {}
-    found = {}
-    halting = [fault for fault in state.faults if fault.key.kind == "service"]
-    services = observe_services(lab, request.open_host).live if halting else {}
-    for fault in halting:
-        live = services.get(fault.key.name)
-        if live is not None and live.phase is Phase.RUNNING:
-            found[fault.name] = f"{fault.key} runs again"
-        elif live is not None and live.unpaused:
-            found[fault.name] = f"{live.unpaused} of the processes of {fault.key} are not paused"
-    paths = {fault.name: fault.traffic.paths for fault in state.faults if fault.traffic}
-    if not paths:
-        return found
-    adapters = request.factories(lab, state.owner).adapters(state.runtime)
-    drift = adapters.links.drift(links.topology(state.resources, state.faults))
-    for name, pairs in paths.items():
-        for pair in pairs:
-            if frozenset(pair) in drift:
-                found[name] = drift[frozenset(pair)]
-    return found
+        return None
+    return LabView(lab, state, request.factories(lab, state.owner), connections)
 
 
 def service_runs(lab: Lab) -> dict[str, ServiceRun]:

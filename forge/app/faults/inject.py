@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 
-from forge.app.faults import disks, timer, workloads
-from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions, check_duration, impairment_of
+from forge.app.faults import timer, workloads
+from forge.app.faults.kind import FaultKind, FaultRequest
+from forge.app.faults.kinds import KINDS
+from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions, refused
 from forge.app.faults.restore import end_faults
-from forge.app.faults.targets import FaultContext, network_injections, parse_target, whole_injections
+from forge.app.faults.targets import FaultContext, parse_target, refusal, target_type
 from forge.app.lab import Lab, now, require_running
 from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.link_sync import LinkSync, tool_images
@@ -50,6 +53,8 @@ def inject(  # noqa: PLR0913 - the options of every fault command
     request: RunOptions = DEFAULTS,
     duration_s: float | None = None,
     traffic: TrafficOptions = ALL_TRAFFIC,
+    pod: str = "",
+    whole_disk: bool = False,
 ) -> tuple[Fault, ...]:
     """Inject a fault into each named target and return the faults. All names are validated first.
 
@@ -59,18 +64,14 @@ def inject(  # noqa: PLR0913 - the options of every fault command
     change, Unhealthy FG0782, OperationFailed FG0841, or LockHeld. Faults injected before a failure stay.
     """
     command = f"praxis-forge fault {how}"
-    impairment = impairment_of(how, traffic)
-    check_duration(how, duration_s)
+    kind = KINDS[how]
+    asked = FaultRequest(lab, tuple(dict.fromkeys(names)), traffic, pod, whole_disk)
+    _check_settings(kind, asked, duration_s)
     limit = Deadline(cancel, timeout_s)
     with _locked_context(lab, command, listener, limit, grace_s, request) as context:
-        if how is FaultMode.POWER_LOSS:
-            injections = disks.power_loss_injections(context, names)
-        elif how is FaultMode.DISK_FULL:
-            injections = disks.disk_full_injections(context, names)
-        elif impairment is None:
-            injections = whole_injections(lab, context, names, how)
-        else:
-            injections = network_injections(lab, context, names, how, traffic, impairment)
+        for name in asked.names:
+            _check_target(kind, context, name)
+        injections = kind.injections(context, asked)
 
         def record(fault: Fault) -> Fault:
             return context.journal.add_fault(replace(fault, until=duration_s and now() + duration_s))
@@ -82,6 +83,36 @@ def inject(  # noqa: PLR0913 - the options of every fault command
                 act(injected[-1])
             context.journal.activity.injected(injected)
             return tuple(map(record, injected) if duration_s else injected)
+
+
+def _check_settings(kind: FaultKind, request: FaultRequest, duration_s: float | None) -> None:
+    if duration_s is not None and not 0 < duration_s < math.inf:
+        raise refused(kind.mode, "its duration must be above 0")
+    traffic = request.traffic
+    is_given = {
+        "peers": bool(traffic.peers),
+        "direction": traffic.direction is not ALL_TRAFFIC.direction,
+        "by": bool(traffic.delay_s),
+        "jitter": bool(traffic.jitter_s),
+        "percent": bool(traffic.loss),
+        "pod": bool(request.pod),
+        "whole_disk": request.whole_disk,
+    }
+    for setting, given in is_given.items():
+        if given and setting not in kind.settings:
+            raise refused(kind.mode, f"it does not take `{setting}`")
+
+
+def _check_target(kind: FaultKind, context: FaultContext, name: str) -> None:
+    found = target_type(context, name)
+    if found not in kind.targets:
+        supported = " and ".join(f"{one}s" for one in kind.targets)
+        others = ", ".join(other.mode for other in KINDS.values() if found in other.targets)
+        raise refusal(
+            f"cannot inject `fault {kind.mode}` into {name}",
+            f"`fault {kind.mode}` supports only {supported}",
+            f"the faults of a {found} are: {others}",
+        )
 
 
 def reinstate(
@@ -129,7 +160,7 @@ def restore_foreign_workloads(context: FaultContext, observed: Mapping[Key, Obse
         if not fault.uid or fault.uid in ours or cluster is None or not cluster.kept:
             continue
         try:
-            workloads.restore(fault, context.apply_context(fault.name))
+            workloads.scale_up(fault, context.apply_context(fault.name))
         except ForgeError as error:
             context.note(
                 f"cannot scale {fault.name} back to {fault.replicas} replicas: {error.why or error.what}"

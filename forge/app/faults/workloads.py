@@ -2,8 +2,9 @@
 
 A pause sends SIGSTOP to the current pods, behind the back of Kubernetes, whose probes then see a hang.
 
-Stop and kill scale the workload to zero, so no pod comes back. The Kubernetes API cannot send SIGKILL
-without SIGTERM, so a kill depends on the cluster's driver:
+Stop and kill scale the workload to zero, so no pod comes back. Aimed at one pod, they delete it, and its
+controller replaces it as after the loss of any pod. The Kubernetes API cannot send SIGKILL without SIGTERM,
+so a kill depends on the cluster's driver:
 
     kind      freeze the containers, delete the pods, then SIGKILL through the node's containerd
     embedded  annotate the pods; the embedded kubelet then skips SIGTERM
@@ -17,8 +18,9 @@ from collections.abc import Sequence
 from typing import Final
 
 from forge import delete
-from forge.errors import Interrupted, OperationFailed, Unhealthy
-from forge.plan.faults import API_VERSION, Fault, FaultMode
+from forge.app.faults.targets import not_running
+from forge.errors import Interrupted, OperationFailed, Unhealthy, UsageError
+from forge.plan.faults import API_VERSION, Fault
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import Object, ObjectRef
@@ -28,6 +30,9 @@ from forge.stack.workloads import managers_before_scaling, pod_selector
 
 KILL_ANNOTATION: Final = "dev.praxis.forge/kill"
 """Pod annotation that makes the embedded kubelet skip SIGTERM and send SIGKILL on deletion."""
+
+ANY_POD: Final = "any"
+"""Lets Forge choose the pod. A workload's pods have a suffix, so none has this name."""
 
 READY_S: Final = 300.0
 """Maximum wait for a restored workload to become available, unless the step times out first."""
@@ -59,8 +64,38 @@ def find(fault: Fault, kube: Kube) -> Object | None:
     return found if found is not None and found["metadata"]["uid"] == fault.uid else None
 
 
-def inject(fault: Fault, context: ApplyContext) -> None:
-    """Pause the workload, or scale it to zero and wait for its pods to terminate.
+def pods_of(workload: Object, kube: Kube) -> tuple[Object, ...]:
+    return kube.find("pods", workload["metadata"]["namespace"], selector=pod_selector(workload))
+
+
+def running_pods(workload: Object, kube: Kube) -> list[str]:
+    """Return the names of the pods that run and are not being deleted, the ready ones first."""
+    running = [pod for pod in pods_of(workload, kube) if _is_running(pod) and _is_active(pod)]
+    running.sort(key=lambda pod: (not _is_ready(pod), pod["metadata"]["name"]))
+    return [pod["metadata"]["name"] for pod in running]
+
+
+def choose_pod(workload: str, running: Sequence[str], wanted: str) -> str:
+    """Return the pod that a fault hits, or "" for all. Raises UsageError FG0780 or FG0781."""
+    if not wanted or wanted in running:
+        return wanted
+    if not running:
+        raise not_running(workload, "none of its pods is running")
+    if wanted == ANY_POD:
+        return running[0]
+    hint = f"write {ANY_POD}, or one of: {', '.join(running)}"
+    raise UsageError("FG0780", f"{workload} has no running pod called {wanted!r}", hint=hint, changed=False)
+
+
+def pause(fault: Fault, context: ApplyContext) -> None:
+    kube = context.kube(fault.target.cluster)
+    workload = find(fault, kube)
+    if workload is not None:
+        _suspend(kube, fault, workload, context, suspended=True)
+
+
+def stop(fault: Fault, context: ApplyContext) -> None:
+    """End the pods gracefully, and wait for that.
 
     Raises Interrupted FG0406 on cancel or Unhealthy FG0782 on timeout; the fault then stays active.
     """
@@ -68,40 +103,55 @@ def inject(fault: Fault, context: ApplyContext) -> None:
     workload = find(fault, kube)
     if workload is None:
         return
-    if fault.mode is FaultMode.PAUSE:
-        _suspend(kube, fault, workload, context, suspended=True)
-        return
     selector = pod_selector(workload)
-    if fault.mode is FaultMode.KILL:
-        _kill(kube, fault, selector, context)
-    else:
-        _scale_to_zero(kube, fault)
+    if fault.pod:
+        delete.pods([pod_ref(pod) for pod in _pods(kube, fault, selector)], kube, context, grace_s=None)
+        return
+    _scale_to_zero(kube, fault)
     _await_termination(kube, fault, selector, context)
 
 
-def restore(fault: Fault, context: ApplyContext, *, faults_remain: bool = False) -> int | None:
-    """Heal a partition, or resume or scale up a workload and wait until it is available.
-
-    Returns its generation, or None if someone else changed it. A workload that was deleted or scaled up in
-    the meantime is left alone. faults_remain: other faults may keep its pods from becoming ready.
-    """
-    await_workload = _await_running if faults_remain else _await_available
-    if fault.mode is FaultMode.PARTITION:
-        context.clusters.set_partitioned(fault.target.name, partitioned=False)
-        return None
+def kill(fault: Fault, context: ApplyContext) -> None:
+    """Like `stop`, with SIGKILL."""
     kube = context.kube(fault.target.cluster)
     workload = find(fault, kube)
-    if workload is not None and fault.mode is FaultMode.PAUSE:
-        _suspend(kube, fault, workload, context, suspended=False)
-        await_workload(kube, fault, context)
+    if workload is None:
+        return
+    selector = pod_selector(workload)
+    _kill(kube, fault, selector, context)
+    if not fault.pod:
+        _await_termination(kube, fault, selector, context)
+
+
+def resume(fault: Fault, context: ApplyContext, *, faults_remain: bool = False) -> None:
+    """End a pause, and wait until the workload is available. For *faults_remain*, see `scale_up`."""
+    kube = context.kube(fault.target.cluster)
+    workload = find(fault, kube)
+    if workload is None:
+        context.progress("the workload no longer exists")
+        return
+    _suspend(kube, fault, workload, context, suspended=False)
+    await_workload = _await_running if faults_remain else _await_available
+    await_workload(kube, fault, context)
+
+
+def scale_up(fault: Fault, context: ApplyContext, *, faults_remain: bool = False) -> int | None:
+    """End a stop or a kill, and wait until the workload is available.
+
+    Returns its new generation, or None if someone else changed it. A workload that was deleted or scaled up
+    in the meantime is left alone. faults_remain: other faults may keep its pods from becoming ready.
+    """
+    await_workload = _await_running if faults_remain else _await_available
+    kube = context.kube(fault.target.cluster)
+    workload = find(fault, kube)
+    if workload is None:
+        context.progress("the workload no longer exists")
         return None
-    if workload is not None and replicas(workload) and _replace_marked(kube, fault, workload, context):
-        await_workload(kube, fault, context)
-        return None
-    if workload is None or replicas(workload):
-        context.progress(
-            "the workload no longer exists" if workload is None else "the workload is already scaled up"
-        )
+    if replicas(workload) or fault.pod:
+        if _replace_marked(kube, fault, workload, context) or fault.pod:
+            await_workload(kube, fault, context)
+        else:
+            context.progress("the workload is already scaled up")
         return None
     untouched = generation(workload) == fault.generation + 1
     scaled = generation(_scale(kube, workload, fault.replicas))
@@ -137,20 +187,21 @@ def _scale_to_zero(kube: Kube, fault: Fault) -> None:
 def _kill(kube: Kube, fault: Fault, selector: str, context: ApplyContext) -> None:
     pods = _pods(kube, fault, selector)
     for pod in pods:
-        _mark(kube, _ref(pod))
+        _mark(kube, pod_ref(pod))
     match context.clusters.driver(fault.target.cluster):
         case Driver.KIND:
             _kill_on_nodes(kube, fault, selector, pods, context)
+        case Driver.EMBEDDED if fault.pod:
+            delete.pods([pod_ref(pod) for pod in pods], kube, context, grace_s=None)
         case Driver.EMBEDDED:
             _scale_to_zero(kube, fault)
         case Driver.EXISTING:
             context.progress(
                 "warning: Forge cannot reach an existing cluster's nodes; pods get SIGTERM first"
             )
-            _scale_to_zero(kube, fault)
             # With a grace period of 0 the API would drop the pod before its processes have exited.
-            remaining = _await_scale_down(kube, fault, selector, pods, context)
-            delete.pods([_ref(pod) for pod in remaining], kube, context, grace_s=1)
+            remaining = _pods_to_delete(kube, fault, selector, pods, context)
+            delete.pods([pod_ref(pod) for pod in remaining], kube, context, grace_s=1)
 
 
 def _kill_on_nodes(
@@ -161,10 +212,9 @@ def _kill_on_nodes(
     placement = _placement(pods)
     try:
         context.clusters.pause_pods(fault.target.cluster, placement)
-        _scale_to_zero(kube, fault)
-        remaining = _await_scale_down(kube, fault, selector, pods, context)
+        remaining = _pods_to_delete(kube, fault, selector, pods, context)
         placement |= _placement(remaining)
-        delete.pods([_ref(pod) for pod in remaining], kube, context, grace_s=0)
+        delete.pods([pod_ref(pod) for pod in remaining], kube, context, grace_s=0)
         _await_kubelets(kube, fault, pods, context)
     finally:
         context.clusters.kill_pods(fault.target.cluster, placement)
@@ -188,10 +238,23 @@ def _is_running(pod: Object) -> bool:
     return any("running" in (container.get("state") or {}) for container in containers)
 
 
-def _await_scale_down(
+def _is_ready(pod: Object) -> bool:
+    conditions = (pod.get("status") or {}).get("conditions") or ()
+    return any(one["type"] == "Ready" and one["status"] == "True" for one in conditions)
+
+
+def _is_active(pod: Object) -> bool:
+    return not pod["metadata"].get("deletionTimestamp")
+
+
+def _pods_to_delete(
     kube: Kube, fault: Fault, selector: str, before: Sequence[Object], context: ApplyContext
-) -> tuple[Object, ...]:
-    """Return the remaining pods once the controller has begun deleting them, and so replaces none."""
+) -> Sequence[Object]:
+    """Return the fault's one pod. Without one, scale to zero, and return the remaining pods once the
+    controller has begun deleting them, and so replaces none."""
+    if fault.pod:
+        return before
+    _scale_to_zero(kube, fault)
     active, deadline = _active_uids(before), time.monotonic() + _SCALE_DOWN_S
     while True:
         pods = _pods(kube, fault, selector)
@@ -203,7 +266,7 @@ def _await_scale_down(
 def _replace_marked(kube: Kube, fault: Fault, workload: Object, context: ApplyContext) -> bool:
     """Delete pods that an interrupted kill may have left frozen. Returns whether there were any."""
     pods = _pods(kube, fault, pod_selector(workload))
-    marked = [_ref(pod) for pod in pods if KILL_ANNOTATION in (pod["metadata"].get("annotations") or {})]
+    marked = [pod_ref(pod) for pod in pods if KILL_ANNOTATION in (pod["metadata"].get("annotations") or {})]
     return bool(marked) and delete.pods(marked, kube, context, grace_s=1)
 
 
@@ -217,18 +280,20 @@ def _mark(kube: Kube, pod: ObjectRef) -> None:
 
 
 def _pods(kube: Kube, fault: Fault, selector: str) -> tuple[Object, ...]:
-    return kube.find("pods", fault.target.namespace or "", selector=selector)
+    """Return the pods that the fault hits."""
+    pods = kube.find("pods", fault.target.namespace or "", selector=selector)
+    return tuple(pod for pod in pods if fault.pod in ("", pod["metadata"]["name"]))
 
 
 def _active_uids(pods: Sequence[Object]) -> set[str]:
-    return {pod["metadata"]["uid"] for pod in pods if not pod["metadata"].get("deletionTimestamp")}
+    return {pod["metadata"]["uid"] for pod in pods if _is_active(pod)}
 
 
 def _placement(pods: Sequence[Object]) -> dict[str, str]:
     return {pod["metadata"]["uid"]: (pod.get("spec") or {}).get("nodeName", "") for pod in pods}
 
 
-def _ref(pod: Object) -> ObjectRef:
+def pod_ref(pod: Object) -> ObjectRef:
     meta = pod["metadata"]
     return ObjectRef("v1", "Pod", meta["namespace"], meta["name"], meta["uid"])
 
@@ -261,7 +326,7 @@ def _await_running(kube: Kube, fault: Fault, context: ApplyContext) -> None:
         workload = find(fault, kube)
         if workload is None:
             return
-        running = sum(map(_is_running, _pods(kube, fault, pod_selector(workload))))
+        running = sum(map(_is_running, pods_of(workload, kube)))
         if running < replicas(workload):
             _await_available(kube, fault, context)
         else:

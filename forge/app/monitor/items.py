@@ -65,10 +65,11 @@ def items(found: LabObservations) -> Iterator[Item]:
         names = tuple(by_target.get(item.id, ()))
         fault = by_name.get(item.id)
         if fault is not None:
+            outcome = "killed" if fault.mode is FaultMode.KILL else fault.mode.outcome
             yield replace(
                 item,
                 health=ItemHealth.FAULTED,
-                summary="killed" if fault.mode is FaultMode.KILL else fault.mode.outcome,
+                summary=f"one pod {outcome}" if fault.pod else outcome,
                 reason="",
                 faults=names,
                 isolated=fault.mode is FaultMode.PARTITION,

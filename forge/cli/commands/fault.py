@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import time
 from contextlib import suppress
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 from typer import Argument, Option
+from typer.core import TyperGroup
 
 from forge.cli.commands.sweep import sweep
 from forge.cli.completion import names_of
@@ -27,9 +28,26 @@ from forge.errors import UsageError
 if TYPE_CHECKING:
     from forge.app.faults.network import TrafficOptions
 
+
+class FaultCommands(TyperGroup):
+    """Gives a plain command to each kind of fault that has none below. The registry is slow to import."""
+
+    def list_commands(self, ctx: Any) -> list[str]:
+        from forge.plan.faults import FaultMode
+
+        return list(dict.fromkeys((*super().list_commands(ctx), *(mode.value for mode in FaultMode))))
+
+    def get_command(self, ctx: Any, cmd_name: str) -> Any:
+        command = super().get_command(ctx, cmd_name)
+        if command is None and cmd_name in self.list_commands(ctx):
+            return _plain_command(cmd_name)
+        return command
+
+
 app = typer.Typer(
+    cls=FaultCommands,
     help="Inject faults into services, workloads or clusters.\n\n"
-    "NAME is a service, a cluster, CLUSTER/KIND/NAME or CLUSTER/NAMESPACE/KIND/NAME. `up` ends all faults."
+    "NAME is a service, a cluster, CLUSTER/KIND/NAME or CLUSTER/NAMESPACE/KIND/NAME. `up` ends all faults.",
 )
 Targets = Annotated[
     list[str],
@@ -69,6 +87,21 @@ def _percent(text: str) -> float:
     raise typer.BadParameter("write 0.001 to 100, such as 5 or 5%")
 
 
+def _pod_name(text: str) -> str:
+    if not text:  # as from an unset variable, which must not widen the fault to all pods
+        raise typer.BadParameter("write the name of a pod, or `any`")
+    return text
+
+
+Pod = Annotated[
+    str | None,
+    Option(
+        "--pod",
+        parser=_pod_name,
+        metavar="NAME",
+        help="Hit only this pod of a workload, or `any` one of them.",
+    ),
+]
 Duration = Annotated[
     float | None,
     Option(
@@ -89,6 +122,7 @@ def stop(
     grace: Annotated[
         float, Option(min=0.1, metavar="SECONDS", help="Time between a service's SIGTERM and SIGKILL.")
     ] = 10.0,
+    pod: Pod = None,
     duration: Duration = None,
     timeout: Timeout = TIMEOUT_S,
 ) -> None:
@@ -99,30 +133,41 @@ def stop(
       praxis-forge fault stop web
       praxis-forge fault stop east/shop/deployment/api --for 30s
     """
-    _inject(flags, names, "stop", timeout, duration, grace=grace)
+    _inject(flags, names, "stop", timeout, duration, grace=grace, pod=pod)
 
 
 @app.command()
 @global_flags(*LAB, "output", "lock_timeout")
 def kill(
-    flags: GlobalFlags, *, names: Targets, duration: Duration = None, timeout: Timeout = TIMEOUT_S
+    flags: GlobalFlags,
+    *,
+    names: Targets,
+    pod: Pod = None,
+    duration: Duration = None,
+    timeout: Timeout = TIMEOUT_S,
 ) -> None:
     """SIGKILL services or workloads until `fault restore`.
 
     Returns when the processes have exited. In an `existing` cluster, pods get SIGTERM first.
+    With --pod, the workload's controller replaces that pod at once.
 
     \b
     Examples:
       praxis-forge fault kill primary
-      praxis-forge fault kill east/statefulset/db
+      praxis-forge fault kill east/statefulset/db --pod db-0
     """
-    _inject(flags, names, "kill", timeout, duration)
+    _inject(flags, names, "kill", timeout, duration, pod=pod)
 
 
 @app.command()
 @global_flags(*LAB, "output", "lock_timeout")
 def pause(
-    flags: GlobalFlags, *, names: Targets, duration: Duration = None, timeout: Timeout = TIMEOUT_S
+    flags: GlobalFlags,
+    *,
+    names: Targets,
+    pod: Pod = None,
+    duration: Duration = None,
+    timeout: Timeout = TIMEOUT_S,
 ) -> None:
     """Freeze services or workloads until `fault restore`.
 
@@ -132,7 +177,7 @@ def pause(
     Examples:
       praxis-forge fault pause web --for 10s
     """
-    _inject(flags, names, "pause", timeout, duration)
+    _inject(flags, names, "pause", timeout, duration, pod=pod)
 
 
 @app.command()
@@ -220,7 +265,14 @@ def loss(
 @app.command("power-loss")
 @global_flags(*LAB, "output", "lock_timeout")
 def power_loss(
-    flags: GlobalFlags, *, names: Services, duration: Duration = None, timeout: Timeout = TIMEOUT_S
+    flags: GlobalFlags,
+    *,
+    names: Services,
+    whole_disk: Annotated[
+        bool, Option("--whole-disk", help="Refuse a volume that is only a folder, and so loses less.")
+    ] = False,
+    duration: Duration = None,
+    timeout: Timeout = TIMEOUT_S,
 ) -> None:
     """Kill services, and discard what they have not synced.
 
@@ -232,7 +284,7 @@ def power_loss(
       praxis-forge fault power-loss db
       praxis-forge fault power-loss n1 n2 n3 --for 5s
     """
-    _inject(flags, names, "power-loss", timeout, duration)
+    _inject(flags, names, "power-loss", timeout, duration, whole_disk=whole_disk)
 
 
 @app.command("disk-full")
@@ -251,6 +303,22 @@ def disk_full(
     _inject(flags, names, "disk-full", timeout, duration)
 
 
+def _plain_command(name: str) -> Any:
+    """Make the command of a fault that takes only targets and a duration. Its class has the help."""
+    from forge.app.faults.kinds import KINDS
+    from forge.plan.faults import FaultMode
+
+    def command(
+        flags: GlobalFlags, *, names: Targets, duration: Duration = None, timeout: Timeout = TIMEOUT_S
+    ) -> None:
+        _inject(flags, names, name, timeout, duration)
+
+    single = typer.Typer(add_completion=False, rich_markup_mode=None)
+    register = single.command(name, help=KINDS[FaultMode(name)].__doc__)
+    register(global_flags(*LAB, "output", "lock_timeout")(command))
+    return typer.main.get_command(single)
+
+
 def _traffic(peers: list[str] | None, direction: str, **values: float) -> TrafficOptions:
     from forge.app.faults.network import TrafficOptions
     from forge.plan.faults import Direction
@@ -267,6 +335,8 @@ def _inject(
     *,
     grace: float = 10.0,
     traffic: TrafficOptions | None = None,
+    pod: str | None = None,
+    whole_disk: bool = False,
 ) -> None:
     from forge.app.faults import inject as use_case
     from forge.app.faults.network import ALL_TRAFFIC
@@ -287,6 +357,8 @@ def _inject(
             timeout_s=timeout,
             duration_s=duration,
             traffic=traffic or ALL_TRAFFIC,
+            pod=pod or "",
+            whole_disk=whole_disk,
         )
         console.result(injected_lines(held, time.time()), faults_json(held))
 

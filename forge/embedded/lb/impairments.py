@@ -12,6 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from forge.embedded.lb import encounters
 from forge.embedded.process import record
 from forge.embedded.process.sessions import OwnedSockets
 from forge.embedded.process.shapers import DIRECT, Route, Shaper
@@ -70,8 +71,11 @@ class Links:
     def route(self, protocol: str, client: tuple[str, int], service: tuple[str, int]) -> Route:
         tables: dict[str, list[str]] = {}
         owned = self._snapshot or (peer.sockets(tables) for peer in self._peers.values())
-        pairs = zip(self._peers.values(), owned, strict=True)
-        return next((peer.route for peer, sockets in pairs if sockets.has(protocol, client, service)), DIRECT)
+        for (name, peer), sockets in zip(self._peers.items(), owned, strict=True):
+            if sockets.has(protocol, client, service):
+                encounters.record(self.folder, name)
+                return peer.route
+        return DIRECT
 
 
 def _shaper(settings: dict[str, float]) -> Shaper | None:

@@ -14,6 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from forge.embedded.lb import encounters
 from forge.embedded.process import record
 from forge.embedded.process.sessions import OwnedSockets
 from forge.embedded.process.spec import ProcessStatus
@@ -57,7 +58,10 @@ class Partition:
         if not self._isolated:
             return False
         sockets = self._snapshot or self._sockets()
-        return sockets.has(protocol, client, service) != (self.folder in self._isolated)
+        is_blocked = sockets.has(protocol, client, service) != (self.folder in self._isolated)
+        if is_blocked:
+            encounters.record(self.folder, encounters.PARTITION)
+        return is_blocked
 
     def _sockets(self) -> OwnedSockets:
         """Return this cluster's sockets if it is isolated, and otherwise those of the isolated ones."""

@@ -39,6 +39,10 @@ class PeerRelay:
         self._is_server_down = False
         loop.add_reader(self._listener, self._accept)
 
+    @property
+    def has_connections(self) -> bool:
+        return bool(self._connections)
+
     def connect(self, client: socket.socket) -> int:
         """Begin to connect another process's socket, and return the error number of its `connect`."""
         if self._plug is None:

@@ -18,6 +18,7 @@ import logging
 import os
 import select
 import socket
+import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -69,7 +70,8 @@ class Switch:
         self._members: dict[str, _Member] = {}
         self._escapes: dict[str, str] = {}  # what commands in a service did unseen under the present paths
         self._relays: dict[tuple[str, str, str, Address], PeerRelay] = {}
-        self._datagrams = Datagrams(self._route, self._receiver_at)
+        self._used: dict[tuple[str, str], float] = {}  # when a connection or a datagram last took a route
+        self._datagrams = Datagrams(self._use_route, self._receiver_at)
         self._owners: dict[Address, str | None] = {}
         self.reload()
 
@@ -146,20 +148,27 @@ class Switch:
         self._paths = paths
         self._shapers = shapers
         for (sender, receiver, _, _), relay in self._relays.items():
+            if relay.has_connections:
+                self._use_route(sender, receiver)
             relay.follow(self._route(sender, receiver))
         self._datagrams.recheck()
 
     def report(self) -> dict[str, object]:
-        """The paths in effect, and by service, why some of its traffic escapes them."""
+        """The paths in effect, when each was last used, and by service, why some traffic escapes them."""
         unseen = {name: member.unseen for name, member in self._members.items() if member.unseen}
         return {
             "paths": self._paths,
+            "used": [(*pair, at) for pair, at in self._used.items()],
             "unseen": self._escapes | unseen,
             "localhost": self._localhost_connections(),
         }
 
     def _route(self, sender: str, receiver: str) -> Route:
         return Route(self._shapers.get((sender, receiver)), self._shapers.get((receiver, sender)))
+
+    def _use_route(self, sender: str, receiver: str) -> Route:
+        self._used[sender, receiver] = time.time()
+        return self._route(sender, receiver)
 
     def _on_ready(self, name: str, listener: int, report: Callable[[str], None]) -> None:
         events = _events(listener)
@@ -213,6 +222,7 @@ class Switch:
                 return True
             if client.type != socket.SOCK_STREAM or not _is_unconnected(client):
                 return False
+            self._use_route(sender, receiver)
             code = self._relay(sender, receiver, source, endpoint).connect(client)
             if code == errno.EINPROGRESS and os.get_blocking(client.fileno()):
                 return False  # the kernel now only waits for the connection that has begun

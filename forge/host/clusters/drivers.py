@@ -260,6 +260,16 @@ class ClusterDrivers:
         with _engine_errors(f"cannot signal pods in cluster {name}"):
             pod_faults.suspend(self._engine, target.full_name, pods, suspended=suspended)
 
+    def partition_has_met_traffic(self, name: str, since: float) -> bool:
+        target = self._by_name(name)
+        if target.driver is Driver.EMBEDDED:
+            with IMPORT_LOCK:
+                from forge.host.clusters import embedded_faults
+
+            return embedded_faults.partition_has_met_traffic(self._state_dir, since)
+        with _engine_errors(f"cannot read the partition of cluster {name}"):
+            return partition.has_dropped_packets(self._engine, target.full_name)
+
     def set_partitioned(self, name: str, *, partitioned: bool) -> None:
         target = self._by_name(name)
         if target.driver is Driver.EMBEDDED:

@@ -9,7 +9,7 @@ import time
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
-from forge.embedded.lb import partition
+from forge.embedded.lb import encounters, partition
 from forge.embedded.process import sessions
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.spec import ProcessPhase
@@ -35,6 +35,12 @@ def set_partitioned(state_dir: Path, cluster: str, *, partitioned: bool) -> None
     target = {str(data_folder(state_dir, cluster))}
     text = json.dumps(sorted(isolated | target if partitioned else isolated - target))
     publish(state_dir, dict.fromkeys(names, text), partition.WANTED, partition.APPLIED)
+
+
+def partition_has_met_traffic(state_dir: Path, since: float) -> bool:
+    """Ask every cluster, because the one that receives a connection blocks it."""
+    folders = [data_folder(state_dir, name) for name in embedded_clusters(state_dir)]
+    return any(encounters.has_happened(folder, encounters.PARTITION, since) for folder in folders)
 
 
 def publish(state_dir: Path, texts: Mapping[str, str], file: str, receipt: str) -> None:

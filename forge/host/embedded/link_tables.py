@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from forge import atomic
-from forge.embedded.lb import impairments, partition
+from forge.embedded.lb import encounters, impairments, partition
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.socket_calls import why_unsupported
 from forge.embedded.process.switch import OPT_OUT
@@ -72,6 +72,18 @@ class EmbeddedLinks:
                 if any(one.get(peer) != settings for one in known):
                     found[frozenset((own, Key.parse(peer)))] = f"the relays of cluster {name} do not apply it"
         return found
+
+    def has_met_traffic(self, wanted: Topology, paths: Paths, since: float) -> bool:  # noqa: ARG002 - the relays know
+        for pair in paths:
+            for own, peer in (pair, reversed(pair)):
+                if own.kind != "cluster":
+                    continue
+                folder = embedded_faults.data_folder(self._state_dir, own.name)
+                if encounters.has_happened(folder, str(peer), since):
+                    return True
+        pairs = {frozenset((sender.name, receiver.name)) for sender, receiver in _between_services(paths)}
+        used = self._report().get("used", ()) if pairs else ()
+        return any(frozenset(names) in pairs and at >= since for *names, at in used)
 
     def _service_drift(self, wanted: Topology) -> dict[frozenset[Key], str]:
         paths = _between_services(wanted.paths)

@@ -96,6 +96,17 @@ class ContainerLinks:
                     found[frozenset((member.end, Key.parse(tc_class.peer)))] = lost or why
         return found
 
+    def has_met_traffic(self, wanted: Topology, paths: Paths, since: float) -> bool:  # noqa: ARG002 - a queue counts from its creation
+        pairs = set(map(frozenset, paths))
+        for member in self._members(wanted):
+            classes = [
+                c for c in member.applied.classes if frozenset((member.end, Key.parse(c.peer))) in pairs
+            ]
+            counters = self._run(member, tc.COUNTERS)[0] if classes else ""
+            if any(tc.has_packets(counters, tc_class) for tc_class in classes):
+                return True
+        return False
+
     def _members(self, wanted: Topology) -> list[_Member]:
         """Only containers on the lab's network count: another lab's cluster may have the same name."""
         network = wanted.names.get(Key("network", "lab"))
@@ -133,12 +144,8 @@ class ContainerLinks:
 
     def _execute(self, member: _Member, script: str) -> str | None:
         """Run a script and return a hash of the resulting rules, or None if the container has just ended."""
-        container, script = member.container, f"set -e\n{script}{tc.SHOW}"
-        if member.end.kind == "cluster":
-            done = self._engine.exec(container.id, ("sh", "-c", script))
-            output, error = done.out, "" if done.code == 0 else done.err.strip() or "tc did not finish"
-        else:
-            output, error = self._execute_beside(container, script)
+        container = member.container
+        output, error = self._run(member, f"set -e\n{script}{tc.SHOW}")
         if not error:
             return hashlib.sha256(tc.stable(output).encode()).hexdigest()
         now = self._engine.container(container.id)
@@ -151,9 +158,14 @@ class ContainerLinks:
             hint="run `praxis-forge doctor`, which lists missing kernel modules",
         )
 
-    def _execute_beside(self, service: ContainerInfo, script: str) -> tuple[str, str]:
+    def _run(self, member: _Member, script: str) -> tuple[str, str]:
+        """Return a script's output and error. It runs in a node, or in a container beside a service."""
+        container = member.container
+        if member.end.kind == "cluster":
+            done = self._engine.exec(container.id, ("sh", "-c", script))
+            return done.out, "" if done.code == 0 else done.err.strip() or "tc did not finish"
         try:
-            return kernel.run_as_admin(self._engine, self._image(), f"container:{service.id}", script), ""
+            return kernel.run_as_admin(self._engine, self._image(), f"container:{container.id}", script), ""
         except EngineError as error:
             return "", error.reason
 

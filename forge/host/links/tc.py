@@ -40,6 +40,9 @@ tc filter show {_REDIRECT} 2>/dev/null || :
 """
 """Prints the rules, for `stable`."""
 
+COUNTERS: Final = f"tc -s qdisc show dev {OUT}; tc -s qdisc show dev {IN} 2>/dev/null || :"
+"""Prints what each queue has sent and dropped, for `has_packets`."""
+
 
 @dataclass(frozen=True, slots=True)
 class Interface:
@@ -171,3 +174,12 @@ def _change_class(old: TrafficClass | None, new: TrafficClass | None) -> Iterato
 def stable(shown: str) -> str:
     """Remove from the output of SHOW what changes by itself, and the hook that others may add too."""
     return re.sub(r"(refcnt|direct_packets_stat) \d+|qdisc \w+ ffff:.*\n?", "", shown).strip()
+
+
+def has_packets(counters: str, tc_class: TrafficClass) -> bool:
+    """Whether the queue of a class has sent, dropped or still holds a packet."""
+    queue = (
+        rf"parent {_ROOT}{tc_class.number:x}\b.*\n"
+        r"\s*Sent \d+ bytes (\d+) pkt \(dropped (\d+).*\n\s*backlog \S+ (\d+)p"
+    )
+    return any(any(map(int, counts)) for counts in re.findall(queue, counters))

@@ -134,6 +134,10 @@ class Clusters(Protocol):
         """Cut a cluster off from the rest of the lab, or reconnect it. Idempotent. Not for EXISTING."""
         ...
 
+    def partition_has_met_traffic(self, name: str, since: float) -> bool:
+        """Whether the cluster's partition, which began at *since*, has held up a packet or a connection."""
+        ...
+
     def set_routes(self, name: str, wanted: RoutesResource | None) -> None:
         """Route a KIND cluster's running nodes to its peers; None removes the routes. Idempotent."""
         ...

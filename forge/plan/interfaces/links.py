@@ -24,3 +24,7 @@ class Links(Protocol):
     def drift(self, wanted: Topology) -> Mapping[frozenset[Key], str]:
         """Describe how the running lab differs, by pair of ends."""
         ...
+
+    def has_met_traffic(self, wanted: Topology, paths: Paths, since: float) -> bool:
+        """Whether a packet or a connection has used these paths of a fault, which began at *since*."""
+        ...

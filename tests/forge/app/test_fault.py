@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from forge.app.faults import inject as use_case
-from forge.app.faults import workloads as kinds_fault
 from forge.app.reconcile.journal import Journal
 from forge.app.status import status
 from forge.errors import UsageError
@@ -192,7 +191,7 @@ def test_down_restores_workloads_that_forge_does_not_own(
 ) -> None:
     place = Place()
     fault = place.fault()
-    kinds_fault.inject(fault, place.site)
+    place.inject(fault)
     made = (ObjectRef(*SIM, uid=fault.uid),) if ours else ()
     step = Recorded(Key("step", "east/app/01-manifest"), RecordPhase.CREATED, objects=made)
     state = State(Owner("lab", "1"), resources={step.key: step}, faults=(fault,))
@@ -208,7 +207,7 @@ def test_down_restores_workloads_that_forge_does_not_own(
 def test_down_continues_when_a_restore_fails(tmp_path: Path) -> None:
     place = Place()
     fault = place.fault()
-    kinds_fault.inject(fault, place.site)
+    place.inject(fault)
     place.cluster.down = True
     recorder = Journal(StateStore(tmp_path), State(Owner("lab", "1"), faults=(fault,)), lambda: 1.0)
     scene = use_case.FaultContext(recorder, FakeHost(Machine()), place, place.said.append, place.cancel)  # type: ignore[arg-type]  # the port it uses

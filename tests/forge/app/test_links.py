@@ -181,7 +181,7 @@ def test_a_failed_restore_keeps_the_fault(lab):
         ("partition", "a", {"peers": ("b", "a")}, "FG0783.*cluster/a is on both sides"),
         ("partition", "a", {"peers": ("outside",)}, "FG0783.*service/outside is not on the lab network"),
         ("partition", "a", {"peers": ("nobody",)}, "FG0780"),
-        ("loss", "a/deploy/x", {"loss": 1}, "FG0783: cannot impair the traffic of a/deploy/x"),
+        ("loss", "a/deploy/x", {"loss": 1}, "FG0783.*a/deploy/x.*only services and clusters"),
     ],
 )
 def test_a_fault_is_refused_before_any_change(lab, how, name, options, error):

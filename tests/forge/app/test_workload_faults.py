@@ -24,9 +24,9 @@ def place() -> Place:
 @pytest.mark.parametrize("how", [FaultMode.STOP, FaultMode.KILL])
 def test_a_workload_is_stopped_and_restored_unchanged(place: Place, how: FaultMode) -> None:
     fault = place.fault(how)
-    faults.inject(fault, place.site)
+    place.inject(fault)
     assert (place.thing["spec"]["replicas"], place.pods()) == (0, [])
-    assert faults.restore(fault, place.site) == place.thing["metadata"]["generation"]
+    assert place.restore(fault) == place.thing["metadata"]["generation"]
     assert (place.thing["spec"]["replicas"], place.pods()) == (2, ["sim-0", "sim-1"])
 
 
@@ -39,14 +39,14 @@ def test_kill_annotates_pods_before_scaling_down(place: Place) -> None:
             marks.append([p["metadata"].get("annotations", {}).get(faults.KILL_ANNOTATION) for p in pods])
 
     place.cluster.before = before
-    faults.inject(place.fault(FaultMode.KILL), place.site)
+    place.inject(place.fault(FaultMode.KILL))
     assert marks == [["true", "true"]]
 
 
 def test_kind_pods_are_frozen_before_deletion_and_killed_after(place: Place) -> None:
     seen = []
     place.fleet.before = lambda call: seen.append((call, place.pods()))
-    faults.inject(place.fault(FaultMode.KILL), place.site)
+    place.inject(place.fault(FaultMode.KILL))
     assert seen == [("pause_pods east", ["sim-0", "sim-1"]), ("kill_pods east", [])]
 
 
@@ -72,14 +72,14 @@ def test_running_pods_stay_frozen_until_their_kubelet_stops_each(place: Place) -
 
     place.cancel, seen = SlowKubelet(), []
     place.fleet.before = lambda call: seen.append((call, len(unsent)))
-    faults.inject(place.fault(FaultMode.KILL), place.site)
+    place.inject(place.fault(FaultMode.KILL))
     assert seen == [("pause_pods east", 3), ("kill_pods east", 0)]
 
 
 def test_pods_do_not_stay_frozen_when_the_api_fails(place: Place) -> None:
     place.fleet.before = lambda _: setattr(place.cluster, "down", True)
     with pytest.raises(OperationFailed):
-        faults.inject(place.fault(FaultMode.KILL), place.site)
+        place.inject(place.fault(FaultMode.KILL))
     assert place.fleet.calls == ["pause_pods east", "kill_pods east"]
 
 
@@ -88,8 +88,8 @@ def test_restore_replaces_pods_of_an_interrupted_kill(place: Place) -> None:
     uid = place.cluster.objects[pod]["metadata"]["uid"]
     place.fleet.fail["pause_pods east"] = [OperationFailed("FG0788", "cannot pause")]
     with pytest.raises(OperationFailed):
-        faults.inject(fault, place.site)
-    faults.restore(fault, place.site)
+        place.inject(fault)
+    place.restore(fault)
     assert place.cluster.objects[pod]["metadata"]["uid"] != uid
 
 
@@ -97,50 +97,50 @@ def test_embedded_kill_waits_for_the_kubelet_to_remove_the_pods(place: Place) ->
     place.driver, place.frozen = Driver.EMBEDDED, True
     place.cancel.set()
     with pytest.raises(Interrupted):
-        faults.inject(place.fault(FaultMode.KILL), place.site)
+        place.inject(place.fault(FaultMode.KILL))
     assert place.pods() == ["sim-0", "sim-1"]
 
 
 def test_kill_in_an_existing_cluster_warns_about_sigterm(place: Place) -> None:
     place.driver = Driver.EXISTING
-    faults.inject(place.fault(FaultMode.KILL), place.site)
+    place.inject(place.fault(FaultMode.KILL))
     assert "SIGTERM first" in place.said[0]
     assert (place.pods(), place.fleet.calls) == ([], [])
 
 
 def test_injection_is_idempotent(place: Place) -> None:
     fault = place.fault()
-    faults.inject(fault, place.site)
+    place.inject(fault)
     generation = place.thing["metadata"]["generation"]
-    faults.inject(fault, place.site)
+    place.inject(fault)
     assert place.thing["metadata"]["generation"] == generation
 
 
 def test_restore_skips_a_workload_that_was_never_stopped(place: Place) -> None:
     """Simulates a kill after the fault was recorded but before it was injected."""
-    assert faults.restore(place.fault(), place.site) is None
+    assert place.restore(place.fault()) is None
     assert place.said == ["the workload is already scaled up"]
 
 
 def test_restore_skips_an_externally_scaled_workload(place: Place) -> None:
     fault = place.fault()
-    faults.inject(fault, place.site)
+    place.inject(fault)
     place.kube("east").patch(*SIM, {"spec": {"replicas": 1}})
-    assert faults.restore(fault, place.site) is None
+    assert place.restore(fault) is None
     assert place.thing["spec"]["replicas"] == 1
 
 
 def test_an_externally_changed_workload_is_restored_without_returning_a_generation(place: Place) -> None:
     fault = place.fault()
-    faults.inject(fault, place.site)
+    place.inject(fault)
     place.kube("east").patch(*SIM, {"spec": {"paused": True}})
-    assert faults.restore(fault, place.site) is None
+    assert place.restore(fault) is None
     assert place.thing["spec"]["replicas"] == 2
 
 
 def test_restore_skips_a_different_workload_with_the_same_name(place: Place) -> None:
     fault = place.fault()
-    faults.inject(fault, place.site)
+    place.inject(fault)
     place.cluster.drop(SIM)
     place.cluster.put(
         {
@@ -150,7 +150,7 @@ def test_restore_skips_a_different_workload_with_the_same_name(place: Place) -> 
             "spec": {"replicas": 0},
         }
     )
-    assert faults.restore(fault, place.site) is None
+    assert place.restore(fault) is None
     assert place.thing["spec"]["replicas"] == 0
     assert place.said[-1:] == ["the workload no longer exists"]
 
@@ -159,19 +159,19 @@ def test_terminating_pods_are_waited_for_until_cancelled(place: Place) -> None:
     place.frozen = True
     place.cancel.set()
     with pytest.raises(Interrupted):
-        faults.inject(place.fault(), place.site)
+        place.inject(place.fault())
     assert place.said == ["2 pods still terminating"]
     assert place.thing["spec"]["replicas"] == 0
 
 
 def test_restore_reports_an_exceeded_progress_deadline(place: Place) -> None:
     fault = place.fault()
-    faults.inject(fault, place.site)
+    place.inject(fault)
     place.frozen = True
     late = {"type": "Progressing", "status": "False", "reason": "ProgressDeadlineExceeded"}
     place.cluster.objects[SIM]["status"] = {"conditions": [late]}
     with pytest.raises(Unhealthy, match="ProgressDeadlineExceeded") as raised:
-        faults.restore(fault, place.site)
+        place.restore(fault)
     assert raised.value.code == "FG0782"
 
 
@@ -186,16 +186,16 @@ def test_beside_other_faults_a_restore_accepts_unready_pods_only_if_they_run(pla
             "containerStatuses": [{"state": {state: {}}}]
         }
     with pytest.raises(Unhealthy):
-        faults.restore(fault, place.site)
+        place.restore(fault)
     with nullcontext() if state == "running" else pytest.raises(Unhealthy):
-        faults.restore(fault, place.site, faults_remain=True)
+        place.restore(fault, faults_remain=True)
 
 
 def test_an_unreachable_cluster_is_a_retryable_error(place: Place) -> None:
     fault = place.fault()
     place.cluster.down = True
     with pytest.raises(OperationFailed) as raised:
-        faults.inject(fault, place.site)
+        place.inject(fault)
     assert raised.value.may_pass
 
 
@@ -215,7 +215,7 @@ def test_pod_selector_formatting(selector: Object, text: str) -> None:
 
 def test_a_paused_workload_keeps_its_pods_and_its_spec(place: Place) -> None:
     fault, generation = place.fault(FaultMode.PAUSE), place.thing["metadata"]["generation"]
-    faults.inject(fault, place.site)
-    faults.restore(fault, place.site)
+    place.inject(fault)
+    place.restore(fault)
     assert place.fleet.calls == ["suspend_pods east", "resume_pods east"]
     assert (place.thing["metadata"]["generation"], place.pods()) == (generation, ["sim-0", "sim-1"])

@@ -7,6 +7,7 @@ clusters, whose ranges routes.py keeps in the chain FORGE-PEERS.
 
 from __future__ import annotations
 
+import re
 from itertools import product
 
 from forge.errors import OperationFailed
@@ -47,6 +48,22 @@ rule -A FORGE-POSTROUTING -o eth0 -d "$subnet" -j DROP
 rule -I PREROUTING -j FORGE-PREROUTING
 rule -I POSTROUTING -j FORGE-POSTROUTING
 """
+_COUNTERS = r"""
+for tables in iptables ip6tables; do
+  for chain in FORGE-PREROUTING FORGE-POSTROUTING FORGE-PEERS; do
+    $tables -w -t mangle -L $chain -n -v -x 2>/dev/null || : no such chain
+  done
+done
+"""
+_HAS_DROPPED = re.compile(r"^\s*[1-9]\d*\s+\d+\s+DROP\b", re.MULTILINE)
+
+
+def has_dropped_packets(engine: Engine, cluster: str) -> bool:
+    """Read the counters of the rules, which begin at 0 with each partition."""
+    for node in nodes.find(engine, cluster).get(cluster, ()):
+        if node.running and _HAS_DROPPED.search(engine.exec(node.id, ("sh", "-c", _COUNTERS)).out):
+            return True
+    return False
 
 
 def set_partitioned(engine: Engine, cluster: str, *, partitioned: bool) -> None:

@@ -1,0 +1,47 @@
+"""Read the keyword arguments of a fault. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from forge.api.bounds import invalid, seconds
+from forge.app.faults.network import TrafficOptions
+from forge.plan.faults import Direction
+from forge.spec.links import fraction
+
+
+@dataclass(frozen=True, slots=True)
+class FaultSettings:
+    grace_s: float
+    traffic: TrafficOptions
+    pod: str
+    whole_disk: bool
+
+
+def parse_settings(given: Mapping[str, Any]) -> FaultSettings:
+    """Raises UsageError for a value that is not of its kind."""
+    peers = given.get("peers", ())
+    direction = given.get("direction", Direction.BOTH)
+    if direction not in tuple(Direction):
+        raise invalid(f"{direction!r} is not a direction", "use both, out or in")
+    traffic = TrafficOptions(
+        peers=(peers,) if isinstance(peers, str) else tuple(peers),
+        direction=Direction(direction),
+        delay_s=seconds(given.get("by", 0), "by"),
+        jitter_s=seconds(given.get("jitter", 0), "jitter"),
+        loss=_share(given["percent"]) if "percent" in given else 0.0,
+    )
+    pod = given.get("pod")
+    if pod is not None and not (pod and isinstance(pod, str)):  # it must not widen to all pods
+        raise invalid(f"pod={pod!r} is not the name of a pod", 'write its name, or "any"')
+    grace_s = seconds(given.get("grace", "10s"), "grace")
+    return FaultSettings(grace_s, traffic, pod or "", bool(given.get("whole_disk")))
+
+
+def _share(percent: float | str) -> float:
+    try:
+        return fraction(str(percent))
+    except ValueError:
+        raise invalid(f"percent={percent!r} is not a percentage", 'write 5 or "5%"') from None

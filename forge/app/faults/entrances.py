@@ -1,0 +1,137 @@
+"""Find where the requests of this machine enter a lab. No network fault lies on that way.
+
+The kernel's socket table shows it for any client. A closed connection stays there for a minute.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from ipaddress import ip_address
+
+from forge.plan.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
+from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.values import Key
+from forge.spec.model import EnvironmentSpec
+from forge.state.model import State
+from forge.threads import IMPORT_LOCK
+
+Endpoint = tuple[str, int]
+_Entrance = Callable[[Endpoint], bool]
+_NODE_PORTS = range(30_000, 32_768)
+
+
+@dataclass(frozen=True, slots=True)
+class SocketTable:
+    """This machine's connections, each as its local and its remote end."""
+
+    open: frozenset[tuple[Endpoint, Endpoint]]
+    closed: frozenset[tuple[Endpoint, Endpoint]]
+
+
+@dataclass(frozen=True, slots=True)
+class OwnConnections:
+    """What this machine has connected to during a fault.
+
+    endpoints: None if the system does not tell. forwards: the cluster behind each of `Lab.forward`'s ports.
+    """
+
+    endpoints: Collection[Endpoint] | None
+    forwards: Mapping[Endpoint, str] = field(default_factory=dict)
+
+
+def read_socket_table() -> SocketTable | None:
+    """Return None where only root may read it, as on macOS."""
+    with IMPORT_LOCK:
+        import psutil
+
+    try:
+        sockets = psutil.net_connections("inet")
+    except (psutil.Error, OSError):
+        return None
+    is_open = set()
+    is_closed = set()
+    for one in sockets:
+        if one.laddr and one.raddr:
+            ends = (_endpoint(*one.laddr), _endpoint(*one.raddr))
+            if one.status == psutil.CONN_TIME_WAIT:
+                is_closed.add(ends)
+            else:
+                is_open.add(ends)
+    return SocketTable(frozenset(is_open), frozenset(is_closed))
+
+
+def _endpoint(address: str, port: int) -> Endpoint:
+    return address.removeprefix("::ffff:"), port
+
+
+def endpoints_since(before: SocketTable | None, now: SocketTable | None) -> set[Endpoint] | None:
+    """Return the ends of the connections that are open, or were made since *before*.
+
+    Both ends count, because only the side that closes first keeps its entry.
+    """
+    if now is None:
+        return None
+    earlier = set(map(frozenset, before.open | before.closed)) if before else set()
+    endpoints: set[Endpoint] = set()
+    for ends in now.open | now.closed:
+        if ends in now.open or frozenset(ends) not in earlier:
+            endpoints.update(ends)
+    return endpoints
+
+
+def reaches(
+    connections: OwnConnections, target: Key, spec: EnvironmentSpec, state: State, adapters: LabAdapters
+) -> bool:
+    """Whether one of the connections leads into the target. If they are unknown, whether one could."""
+    if target.kind == "service":
+        entrances = list(_service_entrances(target.name, spec, state))
+    else:
+        entrances = list(_cluster_entrances(target.name, spec, state, adapters))
+        for local, cluster in connections.forwards.items():
+            if cluster == target.name:
+                entrances.append(_listening_at(*local))
+    if connections.endpoints is None:
+        return bool(entrances)
+    return any(any(map(entrance, connections.endpoints)) for entrance in entrances)
+
+
+def _listening_at(bind: str, port: int) -> _Entrance:
+    return lambda endpoint: endpoint[1] == port and bind in (endpoint[0], ALL_ADDRESSES, "::")
+
+
+def _service_entrances(name: str, spec: EnvironmentSpec, state: State) -> Iterator[_Entrance]:
+    for service in spec.services:
+        if service.name != name:
+            continue
+        own_ports = [port.container for port in service.ports]
+        for published in port_bindings(service, state.allocation.ports):
+            yield _listening_at(published.bind, published.host)
+        if service.health_check and service.health_check.port:
+            own_ports.append(service.health_check.port)
+        for port in own_ports:
+            yield _listening_at(state.allocation.addresses.get(name, ""), port)
+
+
+def _cluster_entrances(
+    name: str, spec: EnvironmentSpec, state: State, adapters: LabAdapters
+) -> Iterator[_Entrance]:
+    for forward in spec.forwards:
+        if forward.cluster == name:
+            local = forward_binding(forward, state.allocation.ports)
+            yield _listening_at(local.bind, local.host)
+    for cluster in spec.clusters:
+        if cluster.name == name:
+            for port in cluster.ports:
+                yield _listening_at(port.bind_address or ALL_ADDRESSES, port.host)
+    if name in state.allocation.pools:
+        first, last = state.allocation.pools[name].split("-")
+        yield lambda endpoint: _is_between(endpoint[0], first, last)
+    addresses = adapters.clusters.addresses(name)
+    if addresses is not None:
+        nodes = addresses.node_addresses
+        yield lambda endpoint: endpoint[0] in nodes and endpoint[1] in _NODE_PORTS
+
+
+def _is_between(address: str, first: str, last: str) -> bool:
+    return int(ip_address(first)) <= int(ip_address(address)) <= int(ip_address(last))

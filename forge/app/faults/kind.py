@@ -1,0 +1,82 @@
+"""What a kind of fault must say about itself. Each class in `kinds` is one."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import ClassVar
+
+from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions
+from forge.app.faults.targets import FaultContext
+from forge.app.faults.view import LabView
+from forge.app.lab import Lab
+from forge.app.reconcile.journal import Journal
+from forge.app.reconcile.link_sync import LinkSync
+from forge.plan.faults import Fault, FaultMode, TargetType
+from forge.plan.interfaces.resource_kind import ApplyContext
+
+Injection = tuple[Fault, Callable[[Fault], None]]
+"""A fault to record, and the action that injects it once it is recorded."""
+
+
+@dataclass(frozen=True, slots=True)
+class FaultRequest:
+    """The targets and settings of one command.
+
+    pod: the one pod of a workload to hit, or `any`. whole_disk: refuse a volume that is only a folder.
+    """
+
+    lab: Lab
+    names: tuple[str, ...]
+    traffic: TrafficOptions = ALL_TRAFFIC
+    pod: str = ""
+    whole_disk: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreContext:
+    """What a restore may use. faults_remain: other faults may keep its target from becoming ready."""
+
+    journal: Journal
+    links: LinkSync
+    applying: ApplyContext
+    faults_remain: bool = False
+
+
+class FaultKind(ABC):
+    """A kind of fault, such as `kill`. The commands, `lab.fault`, the sweep and the page all ask it.
+
+    mode: its name, as the state stores it. targets: the types of target that it accepts.
+    swept: those on which `fault sweep` tries it. settings: its keyword arguments in `lab.fault.inject`.
+    ends_processes: its targets lose their memory. acts_on_traffic: they keep running, and lose packets or
+    time. acts_on_volumes: it needs a named volume.
+    """
+
+    mode: ClassVar[FaultMode]
+    targets: ClassVar[tuple[TargetType, ...]]
+    swept: ClassVar[tuple[TargetType, ...]] = ()
+    settings: ClassVar[tuple[str, ...]] = ()
+    ends_processes: ClassVar[bool] = False
+    acts_on_traffic: ClassVar[bool] = False
+    acts_on_volumes: ClassVar[bool] = False
+
+    @abstractmethod
+    def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
+        """Validate every target and change nothing. Raises UsageError."""
+
+    @abstractmethod
+    def restore(self, fault: Fault, context: RestoreContext) -> None:
+        """Undo the fault, even if it was injected only in part, and remove it from the journal."""
+
+    @abstractmethod
+    def lapse(self, fault: Fault, lab: LabView) -> str:
+        """Return how an active fault has lost its effect, or ""."""
+
+    @abstractmethod
+    def missing_evidence(self, fault: Fault, lab: LabView) -> str:
+        """Return why an active fault has had nothing to act on, so that it could fail no test, or ""."""
+
+    def random_settings(self, strength: float) -> dict[str, float]:  # noqa: ARG002 - for subclasses
+        """Return the settings of a round of `lab.fault.random`. *strength* is from 0 to 1."""
+        return {}

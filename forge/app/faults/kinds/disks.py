@@ -1,0 +1,231 @@
+"""The faults that act on a service's named volumes: `power-loss` and `disk-full`."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import final
+
+from forge import delete
+from forge.app.faults.kind import FaultKind, FaultRequest, Injection, RestoreContext
+from forge.app.faults.kinds.halting import service_lapse
+from forge.app.faults.targets import FaultContext, not_running, recorded_key, refusal
+from forge.app.faults.view import LabView
+from forge.app.lab import now
+from forge.app.reconcile.observed import ObservedState, observe_lab
+from forge.errors import UsageError
+from forge.plan.data import is_named_volume
+from forge.plan.deletion_policy import POWER_LOSS, DeletionPolicy
+from forge.plan.faults import Fault, FaultMode, TargetType
+from forge.plan.values import PAUSED, Key, Observed, Phase
+from forge.threads import parallel_map
+
+_NEEDS_A_DISK = "give the volume a `size`, and run on Docker or as root"
+
+_freeing = threading.Lock()
+"""Without it, two faults that end together would each leave a shared volume to the other."""
+
+
+@final
+class PowerLoss(FaultKind):
+    """Kill services together, and discard what they have not synced."""
+
+    mode = FaultMode.POWER_LOSS
+    targets = (TargetType.SERVICE,)
+    settings = ("whole_disk",)
+    ends_processes = True
+    acts_on_volumes = True
+
+    def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
+        """The last action applies them all, so that the services die together."""
+        observed = _observe(context)
+        services = _services(context, observed, request.names)
+        volumes: dict[Key, Observed] = {}
+        for service in services:
+            _require_running(context, service)
+            for volume in _volumes(context, observed, service, self.mode):
+                self._require_a_switch(context, service, volume, whole_disk=request.whole_disk)
+                volumes[volume.key] = volume
+        _require_every_user(context, observed, services, list(volumes.values()))
+
+        def act(fault: Fault) -> None:
+            if fault.key == services[-1].key:
+                _cut_power(context, fault, services, list(volumes.values()))
+
+        return [(Fault(str(service.key), self.mode, now()), act) for service in services]
+
+    def _require_a_switch(
+        self, context: FaultContext, service: Observed, volume: Observed, *, whole_disk: bool
+    ) -> None:
+        if whole_disk and not volume.size:
+            why = f"a whole disk was demanded, and {volume.key} is a folder: "
+            why += context.host.disks.why_no_size() or "it has no size"
+            raise _unsuitable(self.mode, service, why, _NEEDS_A_DISK)
+        why = context.host.disks.why_no_power_loss(volume)
+        if why:
+            hint = "give the volume a `size` with Docker or as root, or run embedded with the lab on ext4"
+            raise _unsuitable(self.mode, service, why, hint)
+
+    def restore(self, fault: Fault, context: RestoreContext) -> None:
+        """Nothing brings the data back. The plan starts the service, like any that is down."""
+        context.journal.remove_fault(fault)
+
+    def lapse(self, fault: Fault, lab: LabView) -> str:
+        return service_lapse(fault, lab)
+
+    def missing_evidence(self, fault: Fault, lab: LabView) -> str:  # noqa: ARG002 - the injection shows it
+        """It is refused unless the service runs on a volume. In a folder, it warns that it proves less."""
+        return ""
+
+
+def _cut_power(
+    context: FaultContext, fault: Fault, services: Sequence[Observed], volumes: Sequence[Observed]
+) -> None:
+    def kill(service: Observed) -> None:
+        context.host.stop_service(service, 0.0)
+
+    def kill_all() -> None:
+        for service in services:
+            context.journal.mark_stopped(service.key)
+        parallel_map(kill, services, len(services))
+
+    applying = replace(context.apply_context(fault.name), deletions=DeletionPolicy(POWER_LOSS))
+    unchanged = delete.unsynced_data(volumes, kill_all, applying)
+    for volume in volumes:
+        if not volume.size:
+            context.note(_folder_warning(volume.key, has_lost_nothing=volume.key in unchanged))
+
+
+def _folder_warning(volume: Key, *, has_lost_nothing: bool) -> str:
+    effect = "it lost nothing" if has_lost_nothing else "its unsynced new blocks now read as zeros"
+    return (
+        f"warning: {volume} is a folder and not a disk, and {effect}; unsynced overwrites, renames and "
+        f"deletions survive there, so a test that passes does not show that writes are safe; {_NEEDS_A_DISK}"
+    )
+
+
+@final
+class DiskFull(FaultKind):
+    """Fill the volumes of services."""
+
+    mode = FaultMode.DISK_FULL
+    targets = (TargetType.SERVICE,)
+    acts_on_volumes = True
+
+    def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
+        observed = _observe(context)
+
+        def act(fault: Fault) -> None:
+            for key in fault.volumes:
+                context.host.disks.fill(observed[key])
+
+        injections: list[Injection] = []
+        for service in _services(context, observed, request.names):
+            disks = tuple(one.key for one in _volumes(context, observed, service, self.mode) if one.size)
+            if not disks:
+                why = context.host.disks.why_no_size() or "none of its volumes has a size"
+                raise _unsuitable(self.mode, service, why, _NEEDS_A_DISK)
+            injections.append(
+                (Fault(f"{self.mode}:{service.key.name}", self.mode, now(), volumes=disks), act)
+            )
+        return injections
+
+    def restore(self, fault: Fault, context: RestoreContext) -> None:
+        """A volume that services share stays full until the last of their faults ends."""
+        journal = context.journal
+        host = context.applying.host
+        with _freeing:
+            records = journal.state.resources
+            keys = records.keys() & fault.volumes
+            for other in journal.state.faults:
+                if other.name != fault.name:
+                    keys -= set(other.volumes)
+            observed = host.observe(context.applying.owner, {key: records[key].name for key in keys})
+            for key in keys & observed.keys():
+                if observed[key].size:
+                    host.disks.free(observed[key])
+            journal.remove_fault(fault)
+
+    def lapse(self, fault: Fault, lab: LabView) -> str:  # noqa: ARG002 - it cannot lapse
+        """Space that the service frees by itself is a result of the fault, and does not end it."""
+        return ""
+
+    def missing_evidence(self, fault: Fault, lab: LabView) -> str:  # noqa: ARG002 - the injection shows it
+        """It is refused unless the service writes to a disk, and it fails unless that disk is then full."""
+        return ""
+
+
+def _observe(context: FaultContext) -> dict[Key, Observed]:
+    """Observe the lab's own services and named volumes."""
+    state = context.state
+    records = {k: r for k, r in state.resources.items() if k.kind == "service" or is_named_volume(k)}
+    found = observe_lab(ObservedState(context.host, context.adapters, state.owner, now(), records), {}, {})
+    return {key: live for key, live in found.items() if key in records and live.owner == state.owner}
+
+
+def _services(
+    context: FaultContext, observed: Mapping[Key, Observed], names: Sequence[str]
+) -> list[Observed]:
+    services = {}
+    for name in names:
+        key = recorded_key(context, name)
+        if key not in observed:
+            raise not_running(str(key), "it does not exist")
+        services[key] = observed[key]
+    return list(services.values())
+
+
+def _require_running(context: FaultContext, service: Observed) -> None:
+    """An engine has already flushed the disk of a service that is down."""
+    for fault in context.state.faults:
+        if fault.key == service.key:
+            why = f"it is {fault.mode.outcome} by `fault {fault.mode}`"
+            hint = f"run `praxis-forge fault restore {fault.name}` first"
+            raise refusal(f"cannot cut the power of {service.key}", why, hint)
+    if service.phase is not Phase.RUNNING:
+        raise not_running(str(service.key), f"it is {service.phase}")
+
+
+def _volumes(
+    context: FaultContext, observed: Mapping[Key, Observed], service: Observed, how: FaultMode
+) -> list[Observed]:
+    mounted = context.host.disks.mounted_by(service)
+    volumes = [live for key, live in observed.items() if is_named_volume(key) and live.id in mounted]
+    if not volumes:
+        hint = "declare one with a `size` in spec.volumes, and mount it at the service's data directory"
+        raise _unsuitable(how, service, "it mounts no named volume", hint)
+    for volume in volumes:
+        why = context.host.disks.why_bypassed(volume, service)
+        if why:
+            hint = "mount the volume at the data directory itself, with no other mount below it"
+            raise _unsuitable(how, service, why, hint)
+    return volumes
+
+
+def _require_every_user(
+    context: FaultContext,
+    observed: Mapping[Key, Observed],
+    services: Sequence[Observed],
+    volumes: Sequence[Observed],
+) -> None:
+    """A volume cannot lose power under a process that lives on."""
+    for key, other in observed.items():
+        is_alive = other.phase in (Phase.RUNNING, Phase.STARTING) or other.detail == PAUSED
+        if key.kind != "service" or other in services or not is_alive:
+            continue
+        mounted = context.host.disks.mounted_by(other)
+        for volume in volumes:
+            if volume.id in mounted:
+                raise UsageError(
+                    "FG0840",
+                    f"cannot cut the power of {volume.key}",
+                    why=f"{key} also mounts it",
+                    hint=f"name {key.name} too, or stop it first",
+                    changed=False,
+                )
+
+
+def _unsuitable(how: FaultMode, service: Observed, why: str, hint: str) -> UsageError:
+    what = f"cannot inject `fault {how}` into {service.key}"
+    return UsageError("FG0840", what, why=why, hint=hint, changed=False)

@@ -1,0 +1,188 @@
+"""The faults that halt the processes of a service, a workload or a cluster: `stop`, `kill` and `pause`."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from dataclasses import replace
+from functools import partial
+from typing import final
+
+from forge.app.faults import workloads
+from forge.app.faults.kind import FaultKind, FaultRequest, Injection, RestoreContext
+from forge.app.faults.targets import (
+    FaultContext,
+    find_workload,
+    not_running,
+    parse_target,
+    recorded_key,
+    refusal,
+    refuse_other_fault,
+    require_own_cluster,
+)
+from forge.app.faults.view import LabView
+from forge.app.lab import now
+from forge.app.reconcile.executor import retry_transient
+from forge.plan.faults import Fault, FaultMode, FaultTarget, TargetType
+from forge.plan.interfaces.resource_kind import ApplyContext
+from forge.plan.objects import ObjectRef
+from forge.plan.resources import Driver
+from forge.plan.values import PAUSED, Key, Observed, Phase
+from forge.stack.drift import observe_objects
+
+
+class HaltingFault(FaultKind):
+    """A fault whose target does not run. The plan starts a service or a cluster again, like any other."""
+
+    @abstractmethod
+    def halt_service(self, context: FaultContext, service: Observed) -> None: ...
+
+    @abstractmethod
+    def halt_workload(self, fault: Fault, context: ApplyContext) -> None: ...
+
+    def restore_workload(self, fault: Fault, context: RestoreContext) -> int | None:
+        """Return the workload's generation if the restore changed it, and nobody else did."""
+        return workloads.scale_up(fault, context.applying, faults_remain=context.faults_remain)
+
+    def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
+        injections = []
+        for name in request.names:
+            target = parse_target(name)
+            if target.type is TargetType.WORKLOAD:
+                injections.append(self._of_workload(context, target, request.pod))
+                continue
+            key = recorded_key(context, name)
+            if request.pod:
+                hint = "name a workload, as CLUSTER/KIND/NAME"
+                raise refusal(f"cannot {self.mode} one pod of {key}", "only a workload has pods", hint)
+            refuse_other_fault(context, str(key), self.mode)
+            if key.kind == TargetType.SERVICE:
+                injections.append(self._of_service(context, key))
+            else:
+                injections.append(self._of_cluster(context, key))
+        return injections
+
+    def _of_service(self, context: FaultContext, key: Key) -> Injection:
+        service = context.host.inspect_service(key, context.state.resources[key].name)
+        if service is None:
+            raise not_running(str(key), "it does not exist")
+        # Between two attempts of its restart policy, a service can be kept down, but not frozen.
+        runs = service.phase is Phase.RUNNING or (self.ends_processes and service.phase is Phase.STARTING)
+        is_repeat = context.has_fault(str(key)) and (self.ends_processes or service.detail == PAUSED)
+        if not runs and not is_repeat:
+            raise not_running(str(key), f"it is {service.phase}")
+
+        def act(_: Fault) -> None:
+            context.journal.mark_stopped(key)
+            if runs:
+                self.halt_service(context, service)
+
+        return Fault(str(key), self.mode, now()), act
+
+    def _of_cluster(self, context: FaultContext, key: Key) -> Injection:
+        require_own_cluster(context, key, self.mode)
+
+        def act(_: Fault) -> None:
+            context.journal.mark_stopped(key)
+            context.adapters.clusters.stop(key, context.state.resources[key].name)
+
+        return Fault(str(key), self.mode, now()), act
+
+    def _of_workload(self, context: FaultContext, target: FaultTarget, pod: str) -> Injection:
+        workload = find_workload(context, target)
+        meta = workload["metadata"]
+        name = str(replace(target, namespace=meta["namespace"]))
+        refuse_other_fault(context, name, self.mode, pod)
+        count = workloads.replicas(workload)
+        if not count and not context.has_fault(name):
+            raise not_running(name, "it has 0 replicas")
+        running = workloads.running_pods(workload, context.adapters.kube(target.cluster))
+        fault = Fault(name, self.mode, now(), count, meta["uid"], workloads.generation(workload))
+        fault = replace(fault, pod=workloads.choose_pod(name, running, pod), had_no_pods=not running)
+        return fault, lambda recorded: self.halt_workload(recorded, context.apply_context(name))
+
+    def restore(self, fault: Fault, context: RestoreContext) -> None:
+        """A workload's new generation is recorded, so that it is no drift."""
+        journal = context.journal
+        if retry_transient(partial(self.restore_workload, fault, context), context.applying) is not None:
+            refs: set[ObjectRef] = set()
+            for record in journal.state.resources.values():
+                refs.update(ref for ref in record.objects if ref.uid == fault.uid)
+            journal.refresh_objects(observe_objects(context.applying.kube(fault.target.cluster), refs))
+        journal.remove_fault(fault)
+
+    def lapse(self, fault: Fault, lab: LabView) -> str:
+        return service_lapse(fault, lab)
+
+    def missing_evidence(self, fault: Fault, lab: LabView) -> str:  # noqa: ARG002 - the record has it
+        """A service or a cluster that does not run is refused, so only a workload can have had no process."""
+        return "none of its pods was running" if fault.had_no_pods else ""
+
+
+def service_lapse(fault: Fault, lab: LabView) -> str:
+    """Say how a service that a fault has halted runs all the same, if it does."""
+    live = lab.services.get(fault.key) if fault.key.kind == TargetType.SERVICE else None
+    if live is not None and live.phase is Phase.RUNNING:
+        return f"{fault.key} runs again"
+    if live is not None and live.unpaused:
+        return f"{live.unpaused} of the processes of {fault.key} are not paused"
+    return ""
+
+
+@final
+class Stop(HaltingFault):
+    """Shut targets down gracefully."""
+
+    mode = FaultMode.STOP
+    targets = (TargetType.SERVICE, TargetType.WORKLOAD, TargetType.CLUSTER)
+    swept = (TargetType.CLUSTER,)
+    settings = ("grace", "pod")
+    ends_processes = True
+
+    def halt_service(self, context: FaultContext, service: Observed) -> None:
+        context.host.stop_service(service, context.grace_s)
+
+    def halt_workload(self, fault: Fault, context: ApplyContext) -> None:
+        workloads.stop(fault, context)
+
+
+@final
+class Kill(HaltingFault):
+    """Send SIGKILL to targets."""
+
+    mode = FaultMode.KILL
+    targets = (TargetType.SERVICE, TargetType.WORKLOAD)
+    swept = targets
+    settings = ("pod",)
+    ends_processes = True
+
+    def halt_service(self, context: FaultContext, service: Observed) -> None:
+        context.host.stop_service(service, 0.0)
+
+    def halt_workload(self, fault: Fault, context: ApplyContext) -> None:
+        workloads.kill(fault, context)
+
+
+@final
+class Pause(HaltingFault):
+    """Freeze targets."""
+
+    mode = FaultMode.PAUSE
+    targets = (TargetType.SERVICE, TargetType.WORKLOAD)
+    swept = targets
+    settings = ("pod",)
+
+    def _of_workload(self, context: FaultContext, target: FaultTarget, pod: str) -> Injection:
+        fault, act = super()._of_workload(context, target, pod)
+        if context.adapters.clusters.driver(target.cluster) is Driver.EXISTING:
+            why = f"{target.cluster} is an existing cluster, whose nodes Forge cannot reach"
+            raise refusal(f"cannot pause {fault.name}", why, "stop or kill the workload instead")
+        return fault, act
+
+    def halt_service(self, context: FaultContext, service: Observed) -> None:
+        context.host.pause_service(service)
+
+    def halt_workload(self, fault: Fault, context: ApplyContext) -> None:
+        workloads.pause(fault, context)
+
+    def restore_workload(self, fault: Fault, context: RestoreContext) -> None:
+        workloads.resume(fault, context.applying, faults_remain=context.faults_remain)

@@ -1,0 +1,187 @@
+"""The faults that act on traffic: `partition`, `delay` and `loss`."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from dataclasses import replace
+from functools import partial
+from typing import ClassVar, final
+
+from forge.app.faults.kind import FaultKind, FaultRequest, Injection, RestoreContext
+from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions, has_named_peers, network_fault, refused
+from forge.app.faults.targets import FaultContext, recorded_key, refuse_other_fault, require_own_cluster
+from forge.app.faults.view import LabView
+from forge.app.lab import now
+from forge.app.reconcile.executor import retry_transient
+from forge.app.reconcile.link_sync import LinkSync, unsupported_paths
+from forge.plan.faults import Fault, FaultMode, TargetType, Traffic
+from forge.plan.impairment import CUT, Impairment
+from forge.plan.resources import Driver
+from forge.plan.runtimes import traits_of
+from forge.plan.values import Key
+from forge.spec.links import MAX_DELAY_S
+
+
+class TrafficFault(FaultKind):
+    """A fault on the links between a service or a cluster and its peers."""
+
+    targets = (TargetType.SERVICE, TargetType.CLUSTER)
+    settings: ClassVar[tuple[str, ...]] = ("peers", "direction")
+    acts_on_traffic = True
+
+    @abstractmethod
+    def impairment(self, options: TrafficOptions) -> Impairment:
+        """Return what happens to each packet. Raises UsageError FG0783 for a value that is out of range."""
+
+    def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
+        """The last action applies them all, so that a side is cut off at once."""
+        options = request.traffic
+        impairment = self.impairment(options)
+        ends = _on_lab_network(context)
+        targets = sorted({recorded_key(context, name) for name in request.names})
+        peers = sorted({recorded_key(context, name) for name in options.peers})
+        new = []
+        for target in targets:
+            traffic = Traffic(target, tuple(peers), options.direction, impairment)
+            new.append(network_fault(self.mode, traffic, ends, now()))
+        _prepare_links(context, request, new)
+
+        def act(fault: Fault) -> None:
+            if fault.name == new[-1].name:
+                LinkSync(context.journal, context.adapters).apply((*targets, *(peers or ends)))
+
+        return [(fault, act) for fault in new]
+
+    def restore(self, fault: Fault, context: RestoreContext) -> None:
+        context.links.end(fault)
+
+    def lapse(self, fault: Fault, lab: LabView) -> str:
+        for pair in fault.traffic.paths if fault.traffic else ():
+            if frozenset(pair) in lab.link_drift:
+                return lab.link_drift[frozenset(pair)]
+        return ""
+
+    def missing_evidence(self, fault: Fault, lab: LabView) -> str:
+        """A fault around the target that the requests enter must have met some traffic with a peer.
+
+        Any other target, and the way to a named peer, may simply be something that they do not need.
+        """
+        target = Key(fault.target.type.value, fault.target.name)
+        if has_named_peers(fault) or not lab.gets_requests(target) or self.has_met_traffic(fault, lab):
+            return ""
+        return (
+            f"requests from this machine reach {target} directly, which no network fault affects, "
+            "and it exchanged no other traffic that the fault covers"
+        )
+
+    def has_met_traffic(self, fault: Fault, lab: LabView) -> bool:
+        paths = fault.traffic.paths if fault.traffic else {}
+        return lab.adapters.links.has_met_traffic(lab.topology, paths, fault.at)
+
+
+def _on_lab_network(context: FaultContext) -> list[Key]:
+    state = context.state
+    ends = [Key("service", name) for name in state.allocation.addresses]
+    for key in state.resources:
+        if key.kind == "cluster" and context.adapters.clusters.driver(key.name) is not Driver.EXISTING:
+            ends.append(key)
+    return sorted(state.resources.keys() & ends)
+
+
+def _prepare_links(context: FaultContext, request: FaultRequest, faults: list[Fault]) -> None:
+    """Raises ToolMissing if this machine cannot impair their paths."""
+    paths = {str(fault): fault.traffic.paths for fault in faults if fault.traffic}
+    shapes_in_kernel = traits_of(context.state.runtime).shapes_in_kernel
+    if shapes_in_kernel:
+        error = unsupported_paths(paths, request.lab.load().environment, context.host)
+        if error is not None:
+            raise error
+    joins_both_kinds = False
+    for own in paths.values():
+        context.adapters.links.prepare(own)
+        joins_both_kinds |= any(sender.kind != receiver.kind for sender, receiver in own)
+    if joins_both_kinds and not shapes_in_kernel:
+        context.note(
+            "warning: the embedded runtime impairs only what a service sends to a cluster, and the replies"
+        )
+
+
+@final
+class Partition(TrafficFault):
+    """Cut targets off. A whole cluster is cut off by its driver, and its fault then has no `traffic`."""
+
+    mode = FaultMode.PARTITION
+    swept = TrafficFault.targets
+
+    def impairment(self, options: TrafficOptions) -> Impairment:  # noqa: ARG002 - it has no values
+        return CUT
+
+    def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
+        injections = []
+        through_links = []
+        for name in request.names:
+            key = recorded_key(context, name)
+            if key.kind == TargetType.CLUSTER and request.traffic == ALL_TRAFFIC:
+                injections.append(self._of_whole_cluster(context, key))
+            else:
+                through_links.append(name)
+        if through_links:
+            injections += super().injections(context, replace(request, names=tuple(through_links)))
+        return injections
+
+    def _of_whole_cluster(self, context: FaultContext, key: Key) -> Injection:
+        refuse_other_fault(context, str(key), self.mode)
+        require_own_cluster(context, key, self.mode)
+        clusters = context.adapters.clusters
+        return Fault(str(key), self.mode, now()), lambda _: clusters.set_partitioned(
+            key.name, partitioned=True
+        )
+
+    def restore(self, fault: Fault, context: RestoreContext) -> None:
+        if fault.traffic:
+            super().restore(fault, context)
+            return
+        heal = partial(context.applying.clusters.set_partitioned, fault.target.name, partitioned=False)
+        retry_transient(heal, context.applying)
+        context.journal.remove_fault(fault)
+
+    def has_met_traffic(self, fault: Fault, lab: LabView) -> bool:
+        if fault.traffic:
+            return super().has_met_traffic(fault, lab)
+        return lab.adapters.clusters.partition_has_met_traffic(fault.target.name, fault.at)
+
+
+@final
+class Delay(TrafficFault):
+    """Delay the packets of targets."""
+
+    mode = FaultMode.DELAY
+    settings = (*TrafficFault.settings, "by", "jitter")
+
+    def impairment(self, options: TrafficOptions) -> Impairment:
+        for name, value in (("delay", options.delay_s), ("jitter", options.jitter_s)):
+            if not 0 <= value <= MAX_DELAY_S:
+                why = f"the {name} was read as {value:g} seconds, and can be at most {MAX_DELAY_S:g}s"
+                raise refused(self.mode, why, "write a shorter time with its unit, such as 200ms")
+        if not options.delay_s:
+            raise refused(self.mode, "it takes a delay above 0")
+        return Impairment(options.delay_s, options.jitter_s)
+
+    def random_settings(self, strength: float) -> dict[str, float]:
+        return {"by": round(0.02 + 0.48 * strength, 3)}
+
+
+@final
+class Loss(TrafficFault):
+    """Drop a share of the packets of targets."""
+
+    mode = FaultMode.LOSS
+    settings = (*TrafficFault.settings, "percent")
+
+    def impairment(self, options: TrafficOptions) -> Impairment:
+        if not 0 < options.loss <= 1:
+            raise refused(self.mode, "it takes a loss above 0% and of at most 100%")
+        return Impairment(loss=options.loss)
+
+    def random_settings(self, strength: float) -> dict[str, float]:
+        return {"percent": round(5 + 45 * strength)}

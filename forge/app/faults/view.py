@@ -1,0 +1,50 @@
+"""What the checks of active faults may look at. Each part is read when it is first needed."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cached_property
+
+from forge.app.faults.entrances import OwnConnections, reaches
+from forge.app.lab import Lab
+from forge.app.reconcile.desired import RuntimeFactories
+from forge.plan import links
+from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.values import Key, Observed
+from forge.state.model import State
+
+
+@dataclass(frozen=True)
+class LabView:
+    """A lab at one moment. connections: those of this machine since the fault began, if they are known."""
+
+    lab: Lab
+    state: State
+    factories: RuntimeFactories
+    connections: OwnConnections | None = None
+
+    @property
+    def adapters(self) -> LabAdapters:
+        return self.factories.adapters(self.state.runtime)
+
+    @cached_property
+    def services(self) -> Mapping[Key, Observed]:
+        state = self.state
+        names = {key: record.name for key, record in state.resources.items() if key.kind == "service"}
+        observed = self.factories.host(state.runtime).observe(state.owner, names)
+        return {key: live for key, live in observed.items() if key in names and live.owner == state.owner}
+
+    @property
+    def topology(self) -> links.Topology:
+        return links.topology(self.state.resources, self.state.faults)
+
+    @cached_property
+    def link_drift(self) -> Mapping[frozenset[Key], str]:
+        return self.adapters.links.drift(self.topology)
+
+    def gets_requests(self, target: Key) -> bool:
+        """Whether programs on this machine talk to a service or a cluster directly."""
+        if self.connections is None:
+            return False
+        return reaches(self.connections, target, self.lab.load().environment.spec, self.state, self.adapters)
