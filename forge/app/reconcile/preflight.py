@@ -84,11 +84,16 @@ def _changed_users(plan: Plan) -> Iterator[str]:
 
 
 def _state_in_builds(spec: Environment, verbs: Mapping[Key, Verb], adapters: LabAdapters) -> Iterator[str]:
+    names = []
     for image in spec.spec.images:
         if image.build is None or Key("image", image.name) not in verbs:
             continue
         if sends_state(image.build, adapters.files.within(spec.spec.root)):
-            yield f"the build of {image.name} can copy the lab's keys; add .forge to its .dockerignore"
+            names.append(image.name)
+    if len(names) == 1:
+        yield f"the build of {names[0]} can copy the lab's keys; add .forge to its .dockerignore"
+    elif names:
+        yield f"the builds of {', '.join(names)} can copy the lab's keys; add .forge to their .dockerignore"
 
 
 def _ignored_settings(spec: Environment, runtime: str) -> Iterator[str]:

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from forge.errors import Place
-from forge.spec.compose.images import images
+from forge.spec.compose.images import images, root_of_builds
 from forge.spec.compose.keys import RENAMED, refuse_unknown_keys
 from forge.spec.compose.mounts import named_volume
 from forge.spec.compose.networks import lab_subnet
@@ -53,7 +53,8 @@ def compose_document(project: Project, texts: Mapping[str, str], main: str, file
     volumes: list[Node] = []
     for name in project.section("volumes"):
         volumes.append(builder.entry(named_volume(name, project), ("volumes", name)))
-    built: list[Node] = [builder.entry(image, ("services", name)) for name, image in images(project).items()]
+    image_entries = images(project)
+    built: list[Node] = [builder.entry(image, ("services", name)) for name, image in image_entries.items()]
 
     top = builder.span(())
     spec = MapNode(top)
@@ -61,6 +62,9 @@ def compose_document(project: Project, texts: Mapping[str, str], main: str, file
         if entries:
             spec.keys[section] = top
             spec.entries[section] = ListNode(top, entries)
+    if parent := root_of_builds(image_entries.values()):
+        spec.keys["root"] = top
+        spec.entries["root"] = ScalarNode(top, parent, plain=False, text=parent)
     if subnet := lab_subnet(project):
         spec.entries["network"] = builder.entry({"subnet": subnet}, ("networks",))
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import posixpath
+from collections.abc import Iterable
 
 from forge.spec.compose.project import Fields, Project, lab_name
 
@@ -27,6 +28,16 @@ def images(project: Project) -> dict[str, Fields]:
             if entry.setdefault(key, value) != value:
                 project.refuse(("services", name, key), f"{first_user} has the same image with another {key}")
     return entries
+
+
+def root_of_builds(entries: Iterable[Fields]) -> str:
+    """Return the parent directory that holds every build's files, such as `../..`, if one is needed."""
+    levels = 0
+    for entry in entries:
+        build = entry.get("build", {})
+        for path in (build.get("context", ""), build.get("file", "")):
+            levels = max(levels, path.split("/").count(".."))
+    return "/".join([".."] * levels)
 
 
 def _settings(name: str, project: Project) -> Fields:

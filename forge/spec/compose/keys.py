@@ -88,7 +88,7 @@ IGNORED = {
     "configs.*": "labels name",
     "networks.*": "attachable ipam.config.ip_range labels",
     "secrets.*": "labels name",
-    "volumes.*": "labels name",
+    "volumes.*": "external labels name",
 }
 """Keys that change nothing in a lab."""
 

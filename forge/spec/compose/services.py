@@ -20,6 +20,7 @@ _CONDITIONS = {
     "service_healthy": "healthy",
     "service_completed_successfully": "completed",
 }
+_RESOLVER_KEYS = ("dns", "dns_opt", "dns_search")
 _SWARM_RESTART = {"none": "no", "any": "always"}
 
 
@@ -73,6 +74,8 @@ def _shared_fields(name: str, project: Project) -> Fields:
         fields["stopGracePeriod"] = duration(milliseconds(service["stop_grace_period"]))
     for key, field in RENAMED.items():
         value = nested(service, key)
+        if key in _RESOLVER_KEYS and value is not None:  # an unset variable leaves a blank entry
+            value = [entry for entry in value if entry.strip()]
         if value is not None:
             fields[field] = value
     for key in ("ipc", "pid"):

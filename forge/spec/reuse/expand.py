@@ -47,6 +47,7 @@ def expand(roots: Sequence[MapNode]) -> Node:
 def _content(root: MapNode, *, is_main: bool) -> MapNode:
     entries = {key: value for key, value in root.entries.items() if key != "include"}
     if isinstance(spec := entries.get("spec"), MapNode):
-        dropped = ("lists",) if is_main else ("lists", "root")
+        sets_root = is_main or root.span.is_compose  # a Compose file's builds may lie above forge.yaml
+        dropped = ("lists",) if sets_root else ("lists", "root")
         entries["spec"] = replace(spec, entries={k: v for k, v in spec.entries.items() if k not in dropped})
     return replace(root, entries=entries)

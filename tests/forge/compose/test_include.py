@@ -12,7 +12,7 @@ from forge.render.problems import problems_text
 from forge.spec.compose.keys import IGNORED, SUPPORTED, key_paths
 from forge.spec.load import load_text
 from forge.spec.problems import ConfigErrors
-from forge.spec.redaction.origins import known_inputs
+from forge.spec.redaction.origins import known_values
 from forge.spec.show import show
 from tests.kind import fetch
 from tests.kit.compose import HEAD, PASSWORD, compose_environ, write_files
@@ -119,7 +119,7 @@ def test_each_unsupported_key_is_refused_by_name_at_its_line(make):
     volumes: [{type: volume, source: v, target: /v, volume: {subpath: s}}]
     logging: {driver: syslog}
 volumes:
-  v: {external: true}
+  v: {driver_opts: {o: bind}}
 """
     )
     found = [
@@ -130,8 +130,25 @@ volumes:
         ("FG0157", 5, "services.a.network_mode"),
         ("FG0157", 6, "services.a.build.ssh"),
         ("FG0157", 7, "services.a.volumes.volume.subpath"),
-        ("FG0157", 10, "volumes.v.external"),
+        ("FG0157", 10, "volumes.v.driver_opts"),
     ]
+
+
+def test_external_volumes_blank_resolver_settings_and_a_context_above_are_read(make):
+    text = """
+services:
+  a:
+    build: {context: .., dockerfile: shop/Dockerfile}
+    dns_search: ""
+    dns: ["", 192.0.2.1]
+    volumes: ["events:/data"]
+volumes:
+  events: {external: true, name: theirs}
+"""
+    spec = make({"compose.yaml": text, "Dockerfile": "FROM x"}).load().environment.spec
+    assert (spec.root, spec.images[0].build.context) == ("..", "..")
+    assert (spec.services[0].dns_search, spec.services[0].dns) == (None, ("192.0.2.1",))
+    assert [(volume.name, volume.suffix) for volume in spec.volumes] == [("events", "forge")]
 
 
 def test_differences_are_warned_of(make):
@@ -150,7 +167,7 @@ def test_values_of_variables_are_masked(make):
     text = ONE + "    command: [run, $WORD]\n    configs: [c]\nconfigs: {c: {content: canary-inline}}"
     loaded = make({"compose.yaml": text, ".env": f"WORD='{PASSWORD}'"}).load()
     assert loaded.environment.spec.services[0].args == ("run", PASSWORD)
-    assert "canary" not in show(loaded) + show(loaded, resolved=True) + known_inputs(loaded).redactor().text(
+    assert "canary" not in show(loaded) + show(loaded, resolved=True) + known_values(loaded).redactor().text(
         PASSWORD
     )
 
