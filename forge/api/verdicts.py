@@ -92,7 +92,13 @@ def _covers(window: _Window, request: Request) -> bool:
 
 
 def _when(at: float, spans: Sequence[FaultSpan]) -> str:
-    """Place a time after the latest fault or restore before it."""
+    """Place a time after the latest fault or restore before it.
+
+    A fault may take long to prepare, as a power loss does. A time late in that is placed before its effect.
+    """
+    for span in spans:
+        if (span.at + span.in_effect_at) / 2 < at < span.in_effect_at:
+            return f", the first {span.in_effect_at - at:.2f} s before `{span.text}` was in full effect"
     changes = [(span.at, span.text) for span in spans]
     changes += [(span.ending_at, f"restore {span.name}") for span in spans]
     earlier = [change for change in changes if change[0] <= at]

@@ -11,6 +11,7 @@ import os
 import struct
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -22,6 +23,7 @@ BALLAST = ".forge-disk-full"
 READY = "ready"
 SHUT_DOWN = "shut down"
 
+_BUSY_S = 3.0
 _BLOCK = 4096
 _LOOP_MAJOR = 7
 _LOOP_GET_STATUS64 = 0x4C05
@@ -135,10 +137,24 @@ def detach(image: Path, link: Path) -> None:
     """Free the image's loop device. Fails while it is mounted."""
     devices = _devices(image)
     for device in devices:
-        os.close(os.open(device, os.O_RDONLY | os.O_EXCL))
+        _await_unused(device)
     link.unlink(missing_ok=True)  # first, because the next owner of the device may be anyone
     for device in devices:
         _run("losetup", "--detach", device)
+
+
+def _await_unused(device: str) -> None:
+    """The kernel releases a device a moment after its last container has gone."""
+    deadline = time.monotonic() + _BUSY_S
+    while True:
+        try:
+            os.close(os.open(device, os.O_RDONLY | os.O_EXCL))
+        except OSError as error:
+            if error.errno != errno.EBUSY or time.monotonic() > deadline:
+                raise
+            time.sleep(0.05)
+        else:
+            return
 
 
 def _devices(image: Path) -> list[str]:

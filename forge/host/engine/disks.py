@@ -7,6 +7,7 @@ link in /dev, which a reboot removes together with the device.
 
 from __future__ import annotations
 
+import re
 import secrets
 import subprocess
 from collections.abc import Callable, Collection, Iterator
@@ -24,6 +25,8 @@ from forge.plan.resources import Mount
 from forge.plan.values import Key, Observed, Owner
 
 _SHUTDOWN_S: Final = 120.0
+_PYTHON_NOISE: Final = re.compile(r"Could not find platform [^>]+>|Consider setting \$PYTHONHOME to \S+")
+"""What the helper's Python says at each start, because its image has only the modules that it needs."""
 
 
 class EngineDisks:
@@ -160,4 +163,4 @@ def _store(name: str) -> str:
 
 def _failure(what: str, why: str) -> OperationFailed:
     hint = "check that the engine allows privileged containers, and that no other container uses the volume"
-    return OperationFailed("FG0841", what, why=why.strip(), hint=hint)
+    return OperationFailed("FG0841", what, why=_PYTHON_NOISE.sub("", why).strip(), hint=hint)

@@ -18,6 +18,7 @@ from forge.errors import UsageError
 from forge.plan.data import is_named_volume
 from forge.plan.deletion_policy import POWER_LOSS, DeletionPolicy
 from forge.plan.faults import Fault, FaultMode, TargetType
+from forge.plan.runtimes import traits_of
 from forge.plan.values import PAUSED, Key, Observed, Phase
 from forge.threads import parallel_map
 
@@ -88,20 +89,27 @@ def _cut_power(
     def kill_all() -> None:
         for service in services:
             context.journal.mark_stopped(service.key)
+        if len(services) > 1 and traits_of(context.state.runtime).uses_loopback:
+            # One supervisor kills them in turn, and none may live to see the end of another.
+            parallel_map(context.host.pause_service, services, len(services))
         parallel_map(kill, services, len(services))
 
     applying = replace(context.apply_context(fault.name), deletions=DeletionPolicy(POWER_LOSS))
     unchanged = delete.unsynced_data(volumes, kill_all, applying)
-    for volume in volumes:
-        if not volume.size:
-            context.note(_folder_warning(volume.key, has_lost_nothing=volume.key in unchanged))
+    folders = [volume.key for volume in volumes if not volume.size]
+    if folders:
+        context.note(_folder_warning(folders, has_discarded=not unchanged.issuperset(folders)))
 
 
-def _folder_warning(volume: Key, *, has_lost_nothing: bool) -> str:
-    effect = "it lost nothing" if has_lost_nothing else "its unsynced new blocks now read as zeros"
+def _folder_warning(folders: Sequence[Key], *, has_discarded: bool) -> str:
+    names = ", ".join(map(str, folders))
+    subject = (
+        f"{names} is a folder and not a disk" if len(folders) == 1 else f"{names} are folders, not disks"
+    )
+    effect = "only unsynced new blocks were zeroed" if has_discarded else "no block was discarded"
     return (
-        f"warning: {volume} is a folder and not a disk, and {effect}; unsynced overwrites, renames and "
-        f"deletions survive there, so a test that passes does not show that writes are safe; {_NEEDS_A_DISK}"
+        f"warning: {subject}, and {effect}; unsynced overwrites, renames and deletions survive there, "
+        f"so a test that lost nothing does not show that writes are safe; {_NEEDS_A_DISK}"
     )
 
 
