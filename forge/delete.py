@@ -36,6 +36,12 @@ def service(live: Observed, context: ApplyContext) -> None:
         context.host.remove_service(live)
 
 
+def service_at_once(live: Observed, context: ApplyContext) -> None:
+    """Remove a service with whatever it wrote, and give it no time to shut down."""
+    context.deletions.check(Deletion(str(live.key), live.owner == context.owner, holds_data=True))
+    context.host.remove_service(live, 0.0)
+
+
 def volume(live: Observed, context: ApplyContext) -> None:
     context.deletions.check(_of_resource(live, context))
     context.host.remove_volume(live)

@@ -6,12 +6,12 @@ import json
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from typing import Any
-from xml.etree import ElementTree as ET
 
 from e2e.report.failover_times import FailoverTimes, Percentiles
 from e2e.runner.recorder import ScenarioRecord
 from e2e.runner.scenario import StepResult
 from e2e.runner.verdict import FailedRequest
+from forge.api import JUnitCase, JUnitSuite, junit_xml
 
 API_VERSION = "e2e.praxis.dev/v1alpha1"
 STAGE_LABELS = {
@@ -88,36 +88,24 @@ def format_percentiles(percentiles: Percentiles, stage: str = "") -> str:
 
 def as_junit(result: RunReport) -> str:
     """Format each scenario as a test suite and each step as a test case."""
-    root = ET.Element("testsuites", name="grid-e2e")
+    suites = []
     for record in result.records:
         outcome = record.outcome
-        steps = outcome.results
-        suite = ET.SubElement(
-            root,
-            "testsuite",
-            name=outcome.scenario.name,
-            tests=str(len(steps) + len(outcome.not_run)),
-            failures=str(sum(not step.ok for step in steps)),
-            skipped=str(sum(bool(step.skipped) for step in steps) + len(outcome.not_run)),
-            time=f"{record.ended_at - record.at:.3f}",
-        )
-        for step in steps:
-            _case(suite, outcome.scenario.name, step)
-        for left in outcome.not_run:
-            case = ET.SubElement(suite, "testcase", classname=outcome.scenario.name, name=left.title)
-            ET.SubElement(case, "skipped", message=outcome.skipped or "an earlier step failed")
-    return ET.tostring(root, encoding="unicode", xml_declaration=True)
+        cases = [_case(step) for step in outcome.results]
+        why_not_run = outcome.skipped or "an earlier step failed"
+        cases += [JUnitCase(step.title, skipped=why_not_run) for step in outcome.not_run]
+        suites.append(JUnitSuite(outcome.scenario.name, cases, record.ended_at - record.at))
+    return junit_xml("grid-e2e", suites)
 
 
-def _case(suite: ET.Element, scenario: str, step: StepResult) -> None:
-    took = f"{step.ended_at - step.at:.3f}"
-    case = ET.SubElement(suite, "testcase", classname=scenario, name=step.title, time=took)
-    if not step.ok:
-        ET.SubElement(case, "failure", message=step.fault[:500])
-    if step.skipped:
-        ET.SubElement(case, "skipped", message=step.skipped)
-    out = ET.SubElement(case, "system-out")
-    out.text = "\n".join(f"{e.claim}: {e.seen} ({e.within_s:.2f} s)" for e in step.evidence)
+def _case(step: StepResult) -> JUnitCase:
+    return JUnitCase(
+        step.title,
+        failure=step.fault[:500],
+        skipped=step.skipped,
+        output="\n".join(f"{e.claim}: {e.seen} ({e.within_s:.2f} s)" for e in step.evidence),
+        seconds=step.ended_at - step.at,
+    )
 
 
 def _scenario(record: ScenarioRecord) -> dict[str, Any]:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from e2e.runner.observations import Outage, ProviderKill, TrafficSample
 from e2e.runner.outages import explain
 from e2e.runner.scenario import Evidence, StepResult
-from forge.api import FaultSpan, MeasuredTime
+from forge.api import FaultSpan, MeasuredTime, missing_fault_evidence
 
 TRAFFIC = "Background requests succeed, unless in flight at a killed process."
 FLEET_TRAFFIC = "Background requests succeed, unless a fault left no way to serve them."
@@ -94,11 +94,8 @@ def with_evidence(
     problems = [served.fault, crashes]
     if served.ok and not any(request.ok for request in sent):
         problems.append("no background request succeeded")
-    for span in faults:
-        if span.lapse:
-            problems.append(f"`{span.text}` did not last: {span.lapse}")
-        elif not any(r.ended_at >= span.in_effect_at and r.at < span.ending_at for r in sent):
-            problems.append(f"no background request met `{span.text}`")
+    sent_at = [request.at for request in sent]
+    problems += [missing_fault_evidence(span, sent_at) for span in faults]
     evidence = served.evidence
     if len(sent) < _RATE_SHARE * due:
         evidence += (Evidence("the rate was not reached", f"{len(sent)} of {due:.0f} requests were sent"),)

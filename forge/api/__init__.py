@@ -8,10 +8,12 @@ from forge import moved
 from forge.api.addresses import Address
 from forge.api.bounds import Duration, MeasuredTime, parse_bounds
 from forge.api.certificates import Certificate
+from forge.api.evidence import missing_fault_evidence
 from forge.api.faults import Faults, Injection, fault_kinds
 from forge.api.history import CompareAndSet, Finding, Read, Write, check_no_lost_writes, register_operations
 from forge.api.history.linearizability import check_linearizable
 from forge.api.inputs import unique_values
+from forge.api.junit import JUnitCase, JUnitSuite, junit_xml
 from forge.api.lab import Lab, open_lab
 from forge.api.observations import FaultSpan, Request, TimelineEvent
 from forge.api.report.drawing import PAGE_STYLE, Lane, TimelineRow, draw_timeline
@@ -38,6 +40,8 @@ __all__ = [
     "Injection",
     "Item",
     "ItemHealth",
+    "JUnitCase",
+    "JUnitSuite",
     "Lab",
     "LabStatus",
     "Lane",
@@ -57,6 +61,8 @@ __all__ = [
     "check_no_lost_writes",
     "draw_timeline",
     "fault_kinds",
+    "junit_xml",
+    "missing_fault_evidence",
     "open_lab",
     "parse_bounds",
     "register_operations",

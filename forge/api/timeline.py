@@ -40,7 +40,7 @@ class Timeline:
     """What happened to a lab since one Lab object was opened. Lists are in order of completion.
 
     may_crash: the services whose crash the test expects. forwards: the cluster behind each of `Lab.forward`'s
-    ports.
+    ports. opening: HTML with which the report begins. fault_names: its name for the faults from each time on.
     """
 
     runner: Runner
@@ -51,6 +51,8 @@ class Timeline:
     logs: dict[str, object] = field(default_factory=dict, repr=False)
     may_crash: set[str] = field(default_factory=set)
     forwards: dict[Endpoint, str] = field(default_factory=dict)
+    opening: str = ""
+    fault_names: list[tuple[float, str]] = field(default_factory=list)
     _activity: dict[Activity, None] = field(default_factory=dict, repr=False)
     _lapses: dict[tuple[str, float], str] = field(default_factory=dict)
     _idle: dict[tuple[str, float], str] = field(default_factory=dict)
@@ -60,8 +62,12 @@ class Timeline:
     _read_at: float = 0.0
     _lock: threading.RLock = field(default_factory=threading.RLock, repr=False)
 
+    def fault_name(self, at: float) -> str:
+        """Return the name that was given to the faults at this time, if any."""
+        return next((name for since, name in reversed(self.fault_names) if since <= at), "")
+
     def keep_logs(self, files: dict[str, object]) -> None:
-        """Keep the newest files about pods that faults removed."""
+        """Keep the newest files about pods and services that were removed."""
         self.logs = dict([*self.logs.items(), *files.items()][-_KEPT_FILES:])
 
     @contextmanager

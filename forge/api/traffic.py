@@ -6,7 +6,8 @@ import itertools
 import math
 import threading
 import time
-from collections.abc import AsyncIterable, Awaitable, Callable, Hashable, Iterable, Sequence
+from collections.abc import AsyncIterable, Awaitable, Callable, Hashable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -113,6 +114,7 @@ class Traffic:
         self._begun = 0
         self._late_successes: list[float] = []
         self._is_open = False
+        self._is_paused = False
         self._open: dict[int, Request] = {}  # by number, oldest first
         self._finished: dict[int, Request] = {}
         self._stop = threading.Event()
@@ -298,7 +300,8 @@ class Traffic:
             now = time.monotonic()
             due = max(due + self._pause_s, now - _CATCH_UP_S)
             earliest = now + self._pause_s / 2
-            self._send()
+            if not self._is_paused:
+                self._send()
 
     def _now(self) -> float:
         """Unix time by a steady clock, because a step must not reorder the calls."""
@@ -389,3 +392,14 @@ def recording_since(traffic: Traffic, began: float) -> Recording:
     requests = [request for request in whole.requests if request.at >= began]
     spans = [span for span in whole.spans if span.ended_at >= began]
     return replace(whole, requests=requests, began=began, spans=spans)
+
+
+@contextmanager
+def paused(traffic: Traffic) -> Iterator[None]:
+    """Make no calls during the block. Only `recording_since` a later time has the full rate again."""
+    traffic._is_paused = True
+    try:
+        traffic._await(range(traffic._begun), math.inf)
+        yield
+    finally:
+        traffic._is_paused = False

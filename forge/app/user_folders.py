@@ -41,11 +41,14 @@ def _is_special(path: Path) -> bool:
         return False
 
 
-def folder_in_use(prepared: PreparedPlan) -> UsageError | None:
-    """Return the refusal of a plan that starts a service on a folder that the Compose project writes."""
+def folder_in_use(prepared: PreparedPlan, *, restarts_all: bool = False) -> UsageError | None:
+    """Return the refusal of a plan that starts a service on a folder that the Compose project writes.
+
+    restarts_all: the services that the plan leaves alone will start again too.
+    """
     if not prepared.desired_state.loaded.compose_projects:
         return None
-    mounts = list(_mounts_to_start(prepared))
+    mounts = list(_mounts_to_start(prepared, restarts_all=restarts_all))
     writers = _writers(prepared) if mounts else []
     conflicts: dict[str, str] = {}
     projects = set()
@@ -69,14 +72,14 @@ def folder_in_use(prepared: PreparedPlan) -> UsageError | None:
     )
 
 
-def _mounts_to_start(prepared: PreparedPlan) -> Iterator[tuple[str, str, Path]]:
+def _mounts_to_start(prepared: PreparedPlan, *, restarts_all: bool) -> Iterator[tuple[str, str, Path]]:
     """Yield the service, the source and its path for each writable mount that sharedFolders does not list."""
     spec = prepared.desired_state.spec.spec
     root = prepared.lab.root
     shared = {(root / source).resolve() for source in spec.shared_folders}
     starting = {a.change.key for a in prepared.plan.actions if a.change.verb in _STARTS_A_PROCESS}
     for service in spec.services:
-        if Key("service", service.name) in starting:
+        if (restarts_all and service.auto_start) or Key("service", service.name) in starting:
             for source, path in user_folders(service, root).items():
                 if path not in shared:
                     yield service.name, source, path

@@ -11,20 +11,25 @@ from contextlib import AbstractContextManager, closing, contextmanager, nullcont
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from rich.console import Console as RichConsole
 from typer import Exit
 
 from forge.api import Lab
+from forge.api.rounds import Rounds
 from forge.cli.console import Console
 from forge.cli.progress import ProgressDisplay
 from forge.cli.signals import SignalInterrupt, raise_on_signal
-from forge.errors import Interrupted, OperationFailed, Unhealthy, UsageError
+from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy, UsageError
 from forge.sweep import probes, report
+from forge.sweep.curl_flags import PLAIN_GET, RequestShape
+from forge.sweep.fresh import FreshLab
 from forge.sweep.outcomes import Outcome, Row, sweep_passes
+from forge.sweep.page import opening_html
 from forge.sweep.run import Sweep, Timing
 from forge.sweep.selection import Experiment, select
-from forge.sweep.targets import possible_experiments
+from forge.sweep.targets import take_inventory, writable_folders
 
 _JSON = "sweep.json"
 
@@ -35,6 +40,7 @@ class SweepOptions:
 
     url: str | None
     command: str | None
+    shape: RequestShape
     only: Sequence[str]
     skipped: Sequence[str]
     expected: Sequence[str]
@@ -49,32 +55,60 @@ def sweep(lab: Lab, console: Console, options: SweepOptions) -> None:
     open_probe = _probe_opener(lab, options)
     if options.report is not None:
         _clear_report(options.report)
+    rounds = Rounds(lab)
     experiments: list[Experiment] = []
     rows: list[Row] = []
     try:
         with raise_on_signal(console.note_from_signal), _warnings_shown(console):
             with closing(ProgressDisplay(console)) as progress:
-                lab.up(keep_data=True, on_event=progress)
-            experiments = select(possible_experiments(lab), options.only, options.skipped, options.expected)
+                rounds.begin(progress)
+            inventory = take_inventory(lab)
+            experiments = select(inventory.experiments, options.only, options.skipped, options.expected)
+            for folder, targets in writable_folders(lab, experiments).items():
+                console.note(f"warning: {', '.join(targets)} can write {folder}, so a fault can damage it")
+            fresh = FreshLab(rounds, inventory.workloads)
+            fresh.renew()  # the pods of a cluster that was running already
             with open_probe() as probe:
-                _run_rounds(lab, console, options, probe, experiments, rows)
+                _run_rounds(rounds, fresh, console, options, probe, experiments, rows)
     except SignalInterrupt as interrupt:
+        if rounds.is_halted:
+            rounds.start()
         if not experiments:
             raise Interrupted("FG0406", "the sweep was interrupted", signal_number=interrupt.number) from None
         lab.fault.restore()  # the signal may have cancelled a round's own restore
         for experiment in experiments[len(rows) :]:
             rows.append(Row(experiment, Outcome.NOT_JUDGED, ("the sweep was interrupted",)))
-        _finish(lab, console, options, rows)
+        _print_result(console, rows, _write_report(rounds, console, options, rows))
         raise Exit(128 + interrupt.number) from None
-    _finish(lab, console, options, rows)
+    data = _write_report(rounds, console, options, rows)
+    _leave_fresh(rounds, fresh, console)
+    _print_result(console, rows, data)
     if not sweep_passes(rows):
         raise Exit(Unhealthy.exit_code)
+
+
+def _leave_fresh(rounds: Rounds, fresh: FreshLab, console: Console) -> None:
+    """To the next sweep, the last round's failover would be older data, which it may not discard."""
+    try:
+        with raise_on_signal(console.note_from_signal):
+            fresh.renew()
+    except SignalInterrupt as interrupt:
+        rounds.start()
+        raise Exit(128 + interrupt.number) from None
+    except ForgeError as error:
+        console.note(
+            f"warning: the lab did not start again after the sweep: {rounds.lab.masker()(str(error))}"
+        )
 
 
 def _probe_opener(lab: Lab, options: SweepOptions) -> Callable[[], AbstractContextManager[probes.Probe]]:
     """Check the flags now. A URL's address is known only once the lab is up."""
     if options.url and not options.command:
-        return partial(probes.url_probe, lab, probes.parse_url(options.url), options.request_timeout_s)
+        url = probes.parse_url(options.url)
+        return partial(probes.url_probe, lab, url, options.request_timeout_s, options.shape)
+    if options.command and options.shape != PLAIN_GET:
+        hint = "give them to the program in --command"
+        raise UsageError("FG0941", "-H, -d, -X and -k apply only to --url", hint=hint, changed=False)
     if options.command and not options.url:
         probe = partial(probes.run_command, options.command, options.request_timeout_s)
         return lambda: nullcontext(probe)
@@ -83,7 +117,8 @@ def _probe_opener(lab: Lab, options: SweepOptions) -> Callable[[], AbstractConte
 
 
 def _run_rounds(
-    lab: Lab,
+    rounds: Rounds,
+    fresh: FreshLab,
     console: Console,
     options: SweepOptions,
     probe: probes.Probe,
@@ -92,13 +127,13 @@ def _run_rounds(
 ) -> None:
     """Add each row to *rows* as it is printed, so that an interrupt loses none."""
     table = report.Table(experiments, console.out)
-    traffic = lab.traffic(probe, rate=options.rate, timeout=options.request_timeout_s, name="requests")
+    traffic = rounds.lab.traffic(probe, rate=options.rate, timeout=options.request_timeout_s, name="requests")
     with traffic, closing(_StatusLine(console)) as status:
-        rounds = Sweep(lab, traffic, options.timing, status.show)
-        rounds.check_baseline()
+        run = Sweep(rounds, fresh, traffic, options.timing, status.show)
+        run.check_baseline()
         status.close()
         console.line(table.heading())
-        for row in rounds.rows(experiments):
+        for row in run.rows(experiments):
             rows.append(row)
             status.close()
             for line in table.lines(row):
@@ -158,7 +193,10 @@ def _clear_report(folder: Path) -> None:
                 path.unlink()
 
 
-def _finish(lab: Lab, console: Console, options: SweepOptions, rows: Sequence[Row]) -> None:
+def _write_report(
+    rounds: Rounds, console: Console, options: SweepOptions, rows: Sequence[Row]
+) -> dict[str, Any]:
+    """Print the summary and write the files. Returns the result for `--output json`."""
     for line in ("", *report.summary_lines(rows, options.timing.hold_s)):
         console.line(line)
     # Not beside forge.yaml by default: that is often a build context, so the next run would build again.
@@ -167,8 +205,13 @@ def _finish(lab: Lab, console: Console, options: SweepOptions, rows: Sequence[Ro
     with _writing(folder):
         (folder / _JSON).write_text(json.dumps(data, indent=2) + "\n", encoding="utf-8")
         (folder / "junit.xml").write_text(report.junit_xml(rows), encoding="utf-8")
-        data["timeline"] = str(lab.save_report(folder, title="fault sweep"))
+        opening = opening_html(rows, options.timing.hold_s)
+        data["timeline"] = str(rounds.save_report(folder, "fault sweep", opening))
     console.line(f"Timeline and logs: {data['timeline']}")
+    return data
+
+
+def _print_result(console: Console, rows: Sequence[Row], data: dict[str, Any]) -> None:
     console.line(console.hint("The lab is still up. Remove it with `praxis-forge down`."))
     if sweep_passes(rows):
         console.result((), data)

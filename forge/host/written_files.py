@@ -5,21 +5,34 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from pathlib import PurePosixPath
 
-_SCRATCH = ("/tmp", "/var/tmp", "/run", "/var/run", "/var/lock", "/var/cache", "/var/log", "/dev")  # noqa: S108
+_TEMPORARY = ("/tmp", "/var/tmp")  # noqa: S108
+_OF_THE_SYSTEM = ("/run", "/var/run", "/var/lock", "/var/cache", "/var/log", "/dev")
+_SCRATCH = (*_TEMPORARY, *_OF_THE_SYSTEM)
 _SCRATCH_NAMES = frozenset({"__pycache__", ".cache"})
 _SCRATCH_SUFFIXES = (".pid", ".lock", ".sock", ".log", ".pyc")
 
 
-def with_data(changed: Iterable[str], mounts: Collection[str] = ()) -> list[str]:
-    """Return the paths that may hold data. *changed* also lists their directories, and mount points."""
+def is_scratch(path: str) -> bool:
+    """Whether a path lies in a folder whose contents nobody expects to last."""
+    return any(map(PurePosixPath(path).is_relative_to, _SCRATCH))
+
+
+def with_data(
+    changed: Iterable[str], mounts: Collection[str] = (), *, with_temporary: bool = False
+) -> list[str]:
+    """Return the paths that may hold data. *changed* also lists their directories, and mount points.
+
+    with_temporary: also those in /tmp, where some servers keep their state by default.
+    """
     paths = set(map(PurePosixPath, changed))
     directories: set[PurePosixPath] = set()
     for path in (*paths, *map(PurePosixPath, (*mounts, "/etc/hosts"))):  # an engine mounts the latter
         directories.update(path.parents)
-    ignored = {PurePosixPath(root) for root in (*_SCRATCH, *mounts)}
+    ignored = {PurePosixPath(root) for root in (*(_OF_THE_SYSTEM if with_temporary else _SCRATCH), *mounts)}
+    directories.update(map(PurePosixPath, _TEMPORARY))
     found = []
     for path in sorted(paths - directories):
-        is_scratch = path.name.endswith(_SCRATCH_SUFFIXES) or not _SCRATCH_NAMES.isdisjoint(path.parts)
-        if not is_scratch and ignored.isdisjoint((path, *path.parents)):
+        has_scratch_name = path.name.endswith(_SCRATCH_SUFFIXES) or not _SCRATCH_NAMES.isdisjoint(path.parts)
+        if not has_scratch_name and ignored.isdisjoint((path, *path.parents)):
             found.append(str(path))
     return found

@@ -18,7 +18,9 @@ SAVE: Final = "up --watch"
 DOWN: Final = "down"
 CLUSTER_DELETE: Final = "cluster delete"
 POWER_LOSS: Final = "fault power-loss"
-_EXIST_TO_DELETE: Final = frozenset({DOWN, CLUSTER_DELETE, POWER_LOSS})
+SWEEP: Final = "a sweep's renewal"
+"""It is given only what the sweep itself has created; see forge/plan/renewal.py."""
+_EXIST_TO_DELETE: Final = frozenset({DOWN, CLUSTER_DELETE, POWER_LOSS, SWEEP})
 
 
 @dataclass(frozen=True, slots=True)

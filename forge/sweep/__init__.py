@@ -1,8 +1,10 @@
 """`fault sweep`: inject each fault in turn under traffic, and say what the clients saw.
 
-targets, selection   the faults that a lab has, and those that the user asked for
-probes               the request: a URL or a command
+targets, workloads   the faults that a lab has, and the data that they would delete
+selection            the faults that the user asked for
+probes, curl_flags   the request: a URL or a command
+fresh                a newly started lab for each round
 run                  the baseline, and one round for each fault
 outcomes             a round's row, from the verdicts of forge.api
-report               the table, JSON and JUnit
+report, page         the table, JSON and JUnit, and the opening of the HTML report
 """

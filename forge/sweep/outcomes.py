@@ -28,6 +28,7 @@ class Row:
     """The result of one experiment. Its texts are masked.
 
     errors: the failures, counted by cause. The latencies are those of the requests that succeeded.
+    carried_data: what outlived the earlier rounds, and may have carried a failover into this one.
     """
 
     experiment: Experiment
@@ -39,6 +40,16 @@ class Row:
     recovered_after_s: float | None = None
     median_s: float | None = None
     slowest_s: float | None = None
+    carried_data: tuple[str, ...] = ()
+
+    @property
+    def all_notes(self) -> tuple[str, ...]:
+        if not self.carried_data:
+            return self.notes
+        return (
+            *self.notes,
+            f"older data may carry an earlier round's failover: {'; '.join(self.carried_data)}",
+        )
 
     @property
     def has_survived(self) -> bool:
@@ -56,7 +67,7 @@ class Row:
 
 def sweep_passes(rows: Sequence[Row]) -> bool:
     """A sweep that skipped every fault proves nothing."""
-    return all(row.passes for row in rows) and any(row.requests for row in rows)
+    return all(row.passes for row in rows) and any(row.outcome is not Outcome.SKIPPED for row in rows)
 
 
 def judge(
@@ -66,6 +77,8 @@ def judge(
     requests = verdicts.with_held_as_failed(recording.requests, recording.faults)
     failed = [request for request in requests if not request.ok]
     row = Row(experiment, Outcome.NOT_JUDGED, (), len(requests), len(failed), verdicts.causes(failed, mask))
+    if experiment.pod:
+        row = row.with_notes(f"it hit one of {experiment.pods} pods")
     if len(recording.faults) != 1:
         return row.with_notes("another command changed the lab's faults meanwhile")
     (span,) = recording.faults
@@ -74,6 +87,8 @@ def judge(
         row = replace(row, median_s=statistics.median(latencies), slowest_s=max(latencies))
     if damage:
         return replace(row, outcome=Outcome.BROKEN).with_notes(damage)
+    if span.idle and not failed:
+        return Row(experiment, Outcome.SKIPPED, (f"it had nothing to act on: {span.idle}",))
     missing = missing_evidence(recording) or missed_rate(recording)
     if missing:
         return row.with_notes(missing)
@@ -84,6 +99,24 @@ def judge(
     if not failed:
         return row.with_notes("no request was answered or failed during the fault; raise --hold")
     return replace(row, outcome=Outcome.DOWN)
+
+
+def of_both_tries(first: Row, second: Row, head_start_s: float) -> Row:
+    """Return the row of an outage that was tried again, on a lab that had run for *head_start_s* longer."""
+    counts = f"{first.failed}/{first.requests} requests failed in the first try, and "
+    counts += f"{second.failed}/{second.requests} in the second"
+    both = replace(
+        first,
+        notes=tuple(dict.fromkeys((*first.notes, *second.notes))),
+        carried_data=second.carried_data or first.carried_data,
+    )
+    if second.outcome is first.outcome:
+        return replace(both, carried_data=first.carried_data).with_notes(f"two tries agree: {counts}")
+    verdicts_text = f"two tries disagree ({first.outcome}, then {second.outcome}): {counts}"
+    advice = (
+        f"the lab had run {head_start_s:g} s longer before the second; if replicas join late, raise --rest"
+    )
+    return replace(both, outcome=Outcome.NOT_JUDGED).with_notes(verdicts_text, advice)
 
 
 def _recovered(row: Row, span: FaultSpan, requests: Sequence[Request], hold_s: float) -> Row:

@@ -13,6 +13,7 @@ from forge.api import Lab
 from forge.errors import UsageError
 from forge.host import command
 from forge.plan.no_proxy import exemptions
+from forge.sweep.curl_flags import PLAIN_GET, RequestShape
 
 Probe = Callable[[], None]
 _MAX_REDIRECTS = 10
@@ -35,8 +36,8 @@ def parse_url(text: str) -> httpx.URL:
 
 
 @contextmanager
-def url_probe(lab: Lab, url: httpx.URL, timeout_s: float) -> Iterator[Probe]:
-    """Yield a GET on a new connection. The name of a service or a forward stands for its published port."""
+def url_probe(lab: Lab, url: httpx.URL, timeout_s: float, shape: RequestShape = PLAIN_GET) -> Iterator[Probe]:
+    """Yield a request on a new connection. The name of a service or forward stands for its published port."""
     spec = lab.spec()
     names = {forward.name: forward.name for forward in spec.forwards}
     for service in spec.services:
@@ -48,15 +49,17 @@ def url_probe(lab: Lab, url: httpx.URL, timeout_s: float) -> Iterator[Probe]:
         address = lab.address(names[url.host], url.port)
         url = url.copy_with(host=address.host, port=address.port)
     # A transport of its own also keeps the client from using a proxy.
-    transport = httpx.HTTPTransport(limits=httpx.Limits(max_connections=None, max_keepalive_connections=0))
-    with transport:
-        yield partial(_get, transport, url, timeout_s)
+    limits = httpx.Limits(max_connections=None, max_keepalive_connections=0)
+    with httpx.HTTPTransport(limits=limits, verify=shape.is_verified) as transport:
+        yield partial(_send, transport, url, timeout_s, shape)
 
 
-def _get(transport: httpx.HTTPTransport, url: httpx.URL, timeout_s: float) -> None:
+def _send(transport: httpx.HTTPTransport, url: httpx.URL, timeout_s: float, shape: RequestShape) -> None:
     # A shared client would keep a cookie that ties every request to one server.
     client = httpx.Client(transport=transport, timeout=timeout_s)
-    response = client.get(url)
+    for name in shape.removed:
+        client.headers.pop(name, None)
+    response = client.request(shape.method, url, headers=shape.headers, content=shape.body)
     for _ in range(_MAX_REDIRECTS):
         if response.next_request is None:
             break

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any
-from xml.etree import ElementTree as ET
 
+from forge import api
 from forge.render.style import Style
 from forge.sweep.outcomes import Outcome, Row, sweep_passes
 from forge.sweep.selection import Experiment
@@ -19,6 +18,7 @@ _RESULTS = {
     Outcome.NOT_JUDGED: "not judged",
 }
 _EXPECTED = "down until restored, expected"
+_CARRIED = "older data"
 _RESULT_WIDTH = max(map(len, _RESULTS.values()))
 
 
@@ -28,15 +28,20 @@ class Table:
     def __init__(self, experiments: Sequence[Experiment], style: Style) -> None:
         self._width = max((len(str(experiment)) for experiment in experiments), default=0)
         self._style = style
+        self._last_notes: tuple[str, ...] = ()
 
     def heading(self) -> str:
         return self._line("FAULT", "RESULT".ljust(_RESULT_WIDTH), "FAILED", "MEDIAN", "SLOWEST")
 
     def lines(self, row: Row) -> Iterator[str]:
+        """A row that was not even tried does not repeat the reason of the row above it."""
         result = self._style.paint(result_text(row).ljust(_RESULT_WIDTH), _colour(row))
-        failed = f"{row.failed}/{row.requests}" if row.requests else "-"
-        yield self._line(str(row.experiment), result, failed, _latency(row.median_s), _latency(row.slowest_s))
-        for note in row.notes:
+        figures = (failed_text(row), latency_text(row.median_s), latency_text(row.slowest_s))
+        line = self._line(str(row.experiment), result, *figures)
+        yield f"{line}  ({_CARRIED})" if row.carried_data else line
+        is_repeat = row.outcome is Outcome.NOT_JUDGED and not row.requests and row.notes == self._last_notes
+        self._last_notes = row.notes
+        for note in () if is_repeat else row.notes:
             yield self._style.paint(f"  {_printable(note)}", "dim")
 
     def _line(self, fault: str, result: str, failed: str, median: str, slowest: str) -> str:
@@ -51,11 +56,15 @@ def result_text(row: Row) -> str:
     return _RESULTS[row.outcome]
 
 
+def failed_text(row: Row) -> str:
+    return f"{row.failed}/{row.requests}" if row.requests else "-"
+
+
 def single_points_of_failure(rows: Sequence[Row]) -> list[str]:
     return list(dict.fromkeys(row.experiment.label for row in rows if row.outcome is Outcome.DOWN))
 
 
-def summary_lines(rows: Sequence[Row], hold_s: float) -> Iterator[str]:
+def findings(rows: Sequence[Row], hold_s: float) -> Iterator[str]:
     judged = [row for row in rows if row.outcome not in (Outcome.SKIPPED, Outcome.NOT_JUDGED)]
     points = single_points_of_failure(rows)
     if points:
@@ -65,10 +74,22 @@ def summary_lines(rows: Sequence[Row], hold_s: float) -> Iterator[str]:
             yield f"The lab never recovered from {row.experiment}."
     if len(judged) < len(rows) or not rows:
         yield f"{len(judged)} of {len(rows)} faults were judged."
+    if any(row.outcome is Outcome.NOT_JUDGED for row in rows):
+        return  # nothing can be said of all faults
     if judged and all(row.outcome is Outcome.UNAFFECTED for row in judged):
         yield "No fault failed a request. Check that the request depends on these targets."
     elif judged and all(row.has_survived for row in judged):
         yield "No fault caused an outage."
+
+
+def summary_lines(rows: Sequence[Row], hold_s: float) -> Iterator[str]:
+    yield from findings(rows, hold_s)
+    carried: dict[str, None] = {}
+    for row in rows:
+        carried.update(dict.fromkeys(row.carried_data))
+    if carried:
+        places = "; ".join(carried)
+        yield f"A row marked ({_CARRIED}) may reflect an earlier round's failover, kept in: {places}"
     new = single_points_of_failure([row for row in rows if not row.passes])
     if new:
         yield "To accept these outages, add: " + " ".join(f"--expect {label}" for label in new)
@@ -95,29 +116,24 @@ def _row_json(row: Row) -> dict[str, Any]:
         "recoveredAfterSeconds": row.recovered_after_s,
         "medianSeconds": row.median_s,
         "slowestSeconds": row.slowest_s,
-        "notes": list(row.notes),
+        "notes": list(row.all_notes),
+        "pod": row.experiment.pod or None,
+        "olderData": list(row.carried_data),
     }
 
 
 def junit_xml(rows: Sequence[Row]) -> str:
-    root = ET.Element("testsuites")
-    suite = ET.SubElement(root, "testsuite", name="fault sweep", tests=str(len(rows)))
-    for row in rows:
-        case = ET.SubElement(suite, "testcase", classname="fault sweep", name=str(row.experiment))
-        message = _printable("; ".join(filter(None, (result_text(row), *row.notes, row.errors))))
-        if row.outcome is Outcome.SKIPPED:
-            ET.SubElement(case, "skipped", message=message)
-        elif row.outcome is Outcome.NOT_JUDGED:
-            ET.SubElement(case, "error", message=message)
-        elif not row.passes:
-            ET.SubElement(case, "failure", message=message)
-        else:
-            ET.SubElement(case, "system-out").text = message
-    tags = Counter(element.tag for element in suite.iter())
-    suite.attrib.update(
-        failures=str(tags["failure"]), errors=str(tags["error"]), skipped=str(tags["skipped"])
-    )
-    return ET.tostring(root, encoding="unicode", xml_declaration=True)
+    return api.junit_xml("fault sweep", [api.JUnitSuite("fault sweep", [_junit_case(row) for row in rows])])
+
+
+def _junit_case(row: Row) -> api.JUnitCase:
+    name = str(row.experiment)
+    message = "; ".join(filter(None, (result_text(row), *row.all_notes, row.errors)))
+    if row.outcome is Outcome.SKIPPED:
+        return api.JUnitCase(name, skipped=message)
+    if row.outcome is Outcome.NOT_JUDGED:
+        return api.JUnitCase(name, error=message)
+    return api.JUnitCase(name, output=message) if row.passes else api.JUnitCase(name, failure=message)
 
 
 def _colour(row: Row) -> str:
@@ -126,10 +142,10 @@ def _colour(row: Row) -> str:
     return "yellow" if row.passes else "red"
 
 
-def _latency(seconds: float | None) -> str:
+def latency_text(seconds: float | None) -> str:
     return "-" if seconds is None else f"{seconds * 1000:.0f} ms"
 
 
 def _printable(text: str) -> str:
-    """A command's output may have control characters, which XML forbids and a terminal obeys."""
+    """A command's output may have control characters, which a terminal obeys."""
     return "".join(character if character.isprintable() else " " for character in text)

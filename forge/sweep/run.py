@@ -1,31 +1,43 @@
-"""Check a baseline, and then inject, hold and restore one fault after another."""
+"""Run one round for each fault: start the lab anew, check a baseline, and inject, hold and restore."""
 
 from __future__ import annotations
 
 import math
 import time
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from forge.api import Lab, Traffic, verdicts
+from forge.api import Traffic, verdicts
 from forge.api.evidence import Recording
 from forge.api.observations import NOTE
-from forge.api.traffic import recording_since
-from forge.errors import OperationFailed, ToolMissing, Unhealthy, UsageError
+from forge.api.rounds import Rounds
+from forge.api.traffic import paused, recording_since
+from forge.errors import (
+    ForgeError,
+    Interrupted,
+    LockHeld,
+    OperationFailed,
+    ToolMissing,
+    Unhealthy,
+    UsageError,
+)
 from forge.plan.crashes import ServiceRun
 from forge.plan.reports.status import Health
-from forge.sweep.outcomes import Outcome, Row, judge
+from forge.sweep.fresh import FreshLab
+from forge.sweep.outcomes import Outcome, Row, judge, of_both_tries
 from forge.sweep.selection import Experiment
 
 _DOES_NOT_APPLY = "FG0783"
 _MIN_SUCCESSES = 5
 _BASELINE_S = 3.0
 _POLL_S = 0.3
+_SECOND_TRY_FACTOR = 2
+"""Before a second try, the lab first runs without requests for this many times the first try's baseline."""
 
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """hold_s: the length of a fault. rest_s: how long all requests must succeed before the next fault.
+    """hold_s: the length of a fault. rest_s: how long all requests must succeed before and after a fault.
 
     recovery_s: how long the lab may take until they begin to.
     """
@@ -34,76 +46,120 @@ class Timing:
     rest_s: float
     recovery_s: float
 
+    @property
+    def baseline_s(self) -> float:
+        """How much longer than rest_s they must succeed when a failover is possible, and at the start."""
+        return min(_BASELINE_S, self.hold_s)
+
+
+class _NoFreshLab(Exception):
+    """The lab did not work after it was started anew."""
+
 
 class Sweep:
     """The rounds of a sweep, on a lab that is up and under traffic."""
 
-    def __init__(self, lab: Lab, traffic: Traffic, timing: Timing, progress: Callable[[str], None]) -> None:
-        self._lab = lab
+    def __init__(
+        self,
+        rounds: Rounds,
+        fresh: FreshLab,
+        traffic: Traffic,
+        timing: Timing,
+        progress: Callable[[str], None],
+    ) -> None:
+        self._lab = rounds.lab
+        self._rounds = rounds
+        self._fresh = fresh
         self._traffic = traffic
         self._timing = timing
         self._progress = progress
-        self._mask = lab.masker()
-        self._servers = {service.name for service in lab.spec().services if service.is_server}
-        self._broken_by: Experiment | None = None
+        self._mask = self._lab.masker()
+        self._servers = {service.name for service in self._lab.spec().services if service.is_server}
 
     def check_baseline(self) -> None:
         """Raises Unhealthy FG0940 unless the lab is healthy, and answers every request."""
         self._progress("checking the baseline")
-        recording, problem = self._await_recovery(time.time())
-        if not problem:
-            time.sleep(min(_BASELINE_S, self._timing.hold_s))
-            baseline = recording_since(self._traffic, recording.ended)
-            problem = verdicts.failures(baseline, None, lambda: self._mask) if baseline.requests else ""
+        problem = self._baseline_problem(self._timing.baseline_s)
         if problem:
-            raise Unhealthy(
-                "FG0940",
-                "the lab does not work without faults, so the sweep did not begin",
-                why=problem,
-                hint="try the request by hand; a slow lab needs a longer --recovery or --request-timeout; "
-                "if an earlier sweep left the lab broken, run `praxis-forge stop` first",
-            )
+            hint = "try the request by hand; a slow lab needs a longer --recovery or --request-timeout"
+            if "CERTIFICATE_VERIFY_FAILED" in problem:
+                hint = "to accept a certificate that this machine does not trust, pass -k"
+            what = "the lab does not work without faults, so the sweep did not begin"
+            raise Unhealthy("FG0940", what, why=problem, hint=hint)
         # A service that exits because its dependency is gone is a result of that fault.
         self._lab.expect_crash(*(service.name for service in self._lab.spec().services))
 
     def rows(self, experiments: Sequence[Experiment]) -> Iterator[Row]:
-        survived: Experiment | None = None  # the last fault, if it caused no outage
-        known_outages: set[str] = set()
+        failure = ""
+        confirmed: set[str] = set()
         for number, experiment in enumerate(experiments, 1):
             if experiment.skip_reason:
                 yield Row(experiment, Outcome.SKIPPED, (experiment.skip_reason,))
                 continue
-            if self._broken_by is not None:
-                yield Row(
-                    experiment, Outcome.NOT_JUDGED, (f"the lab never recovered from {self._broken_by}",)
-                )
-                continue
-            self._progress(f"{number} of {len(experiments)}: {experiment}")
-            row = self._round(experiment)
-            is_known = experiment.is_outage_expected or experiment.target in known_outages
-            if row.outcome is Outcome.DOWN and survived is not None and not is_known:
-                row = self._confirm_outage(experiment, survived)
-            if row.outcome is Outcome.DOWN:
-                known_outages.add(experiment.target)
-            if row.requests:
-                survived = experiment if row.has_survived else None
-            yield row
+            row = None
+            if not failure:
+                self._progress(f"{number} of {len(experiments)}: {experiment}")
+                try:
+                    row = self._try(experiment)
+                    if _deserves_second_try(row) and experiment.label not in confirmed:
+                        row = self._with_second_try(row)
+                        if row.outcome is Outcome.DOWN:
+                            confirmed.add(experiment.label)
+                except _NoFreshLab as error:
+                    failure = f"the lab did not work after a new start: {error}"
+            yield row or Row(experiment, Outcome.NOT_JUDGED, (failure,))
 
-    def _confirm_outage(self, experiment: Experiment, earlier: Experiment) -> Row:
-        """Requests succeed without the earlier target, so they cannot show whether it was back in use."""
-        self._progress(f"confirming the outage under {experiment}")
+    def _with_second_try(self, first: Row) -> Row:
+        """Requests that succeed do not show that a replica has joined yet, so try an older lab too."""
+        self._progress(f"confirming the outage under {first.experiment}")
+        quiet_s = _SECOND_TRY_FACTOR * (self._timing.rest_s + self._timing.baseline_s)
+        return of_both_tries(first, self._try(first.experiment, quiet_s), quiet_s)
+
+    def _try(self, experiment: Experiment, quiet_s: float = 0.0) -> Row:
+        """Raises _NoFreshLab. quiet_s: how long the new lab runs before it gets a request."""
+        if self._fresh.is_used:
+            self._start_anew(self._timing.baseline_s if experiment.has_twin else 0.0, quiet_s)
+        carried = self._fresh.carried_data()
         row = self._round(experiment)
-        if row.has_survived:
-            return row.with_notes(f"it was down in a first try, just after {earlier}; raise --rest")
+        if row.requests:
+            row = replace(row, carried_data=carried)
+        if row.requests and row.outcome is not Outcome.UNAFFECTED:
+            self._rounds.keep_logs(f"{experiment}{' again' if quiet_s else ''}", experiment.target)
         return row
+
+    def _start_anew(self, baseline_s: float, quiet_s: float) -> None:
+        try:
+            with paused(self._traffic):
+                self._fresh.renew()
+                time.sleep(quiet_s)
+            problem = self._baseline_problem(baseline_s)
+            if problem and self._fresh.try_stacks():
+                problem = self._baseline_problem(baseline_s)
+        except (Interrupted, LockHeld):
+            raise
+        except ForgeError as error:
+            problem = self._mask(str(error))
+        if problem:
+            raise _NoFreshLab(problem)
+
+    def _baseline_problem(self, baseline_s: float) -> str:
+        recording, problem = self._await_recovery(time.time())
+        if problem or not baseline_s:
+            return problem
+        time.sleep(max(0.0, recording.ended + baseline_s - time.time()))
+        baseline = recording_since(self._traffic, recording.ended)
+        return verdicts.failures(baseline, None, lambda: self._mask) if baseline.requests else ""
 
     def _round(self, experiment: Experiment) -> Row:
         began = time.time()
+        self._rounds.name_next_fault(str(experiment))
+        settings = {"pod": experiment.pod} if experiment.pod else {}
         try:
-            injection = getattr(self._lab.fault, experiment.fault)(experiment.target)
+            injection = self._lab.fault.inject(experiment.fault, experiment.target, duration=None, **settings)
         except (UsageError, ToolMissing) as refusal:
             outcome = Outcome.SKIPPED if refusal.code == _DOES_NOT_APPLY else Outcome.NOT_JUDGED
             return Row(experiment, outcome, (self._mask(refusal.why or refusal.what),))
+        self._fresh.note_fault(began)
         lapse = ""
         failed_restore = ""
         try:
@@ -118,9 +174,7 @@ class Sweep:
             damage = failed_restore
         else:
             recording, damage = self._await_recovery(began)
-        if damage:
-            self._broken_by = experiment
-        elif lapse:
+        if lapse and not damage:
             return Row(experiment, Outcome.NOT_JUDGED, (lapse,))
         remarks = [event.text for event in recording.events if event.lane == NOTE and event.at >= began]
         row = judge(experiment, recording, self._timing.hold_s, damage, self._mask)
@@ -156,3 +210,8 @@ class Sweep:
             if ServiceRun(row.live, is_server=row.key.name in self._servers).is_dead:
                 return f"{row.key} is not running"
         return ""
+
+
+def _deserves_second_try(row: Row) -> bool:
+    """An outage is a surprise if something could have taken over, and `--expect` does not name it."""
+    return row.outcome is Outcome.DOWN and row.experiment.has_twin and not row.experiment.is_outage_expected

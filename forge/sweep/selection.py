@@ -6,10 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 
+from forge.api import fault_kinds
 from forge.errors import UsageError
-
-ORDER = ("pause", "partition", "kill", "stop")
-"""Faults that close connections come last, because a lab that does not recover ends the sweep."""
+from forge.plan.faults import TargetType
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +18,8 @@ class Experiment:
     target: as `fault list` writes it. label: the target's shortest unambiguous name.
     skip_reason: why the sweep leaves it out. is_outage_expected: `--expect` names it.
     aliases: further names of a service, such as its name in a Compose file.
+    pod: the one of the workload's `pods` that it hits, or `any`.
+    has_twin: another pod, or a service with the same image, might take over.
     """
 
     fault: str
@@ -27,6 +28,9 @@ class Experiment:
     skip_reason: str = ""
     is_outage_expected: bool = False
     aliases: tuple[str, ...] = ()
+    pod: str = ""
+    pods: int = 0
+    has_twin: bool = False
 
     def __str__(self) -> str:
         return f"{self.fault}:{self.label}"
@@ -40,6 +44,10 @@ class Experiment:
             cluster, _namespace, kind, name = parts
             names.add(f"{cluster}/{kind}/{name}")
         return names
+
+    def is_named_exactly(self, arguments: Sequence[str]) -> bool:
+        """Whether an argument is the name of its row, or for one pod, that of its workload's fault."""
+        return str(self) in arguments or (bool(self.pod) and f"{self.fault}:{self.target}" in arguments)
 
     def matches(self, pattern: str) -> bool:
         """Whether `[FAULT:]TARGET` selects it. Both parts may have wildcards."""
@@ -56,20 +64,27 @@ def select(
     for pattern in (*only, *skipped, *expected):
         if not any(experiment.matches(pattern) for experiment in possible):
             raise _no_match(pattern, possible)
+    order = _order()
     selected = []
-    for experiment in sorted(possible, key=lambda one: ORDER.index(one.fault)):
+    for experiment in sorted(possible, key=lambda one: order.index(one.fault)):
         if only and not any(map(experiment.matches, only)):
             continue
         reason = experiment.skip_reason
         if any(map(experiment.matches, skipped)):
             reason = "--skip names it"
-        elif str(experiment) in only:
+        elif experiment.is_named_exactly(only):
             reason = ""
         elif reason:
             reason += f"; to run it anyway, pass {experiment}"
         is_expected = any(map(experiment.matches, expected))
         selected.append(replace(experiment, skip_reason=reason, is_outage_expected=is_expected))
     return selected
+
+
+def _order() -> list[str]:
+    """The gentle faults come first, and those of whole clusters after the others."""
+    kinds = sorted(fault_kinds(), key=lambda kind: (kind.ends_processes, TargetType.CLUSTER in kind.swept))
+    return [kind.mode.value for kind in kinds]
 
 
 def _no_match(pattern: str, possible: Sequence[Experiment]) -> UsageError:

@@ -3,116 +3,136 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing
-from pathlib import PurePosixPath
+from dataclasses import dataclass, replace
 
-from forge.api import Item, ItemHealth, Lab
-from forge.errors import Unhealthy
-from forge.plan.faults import KINDS, parse
-from forge.plan.objects import Object
+from forge.api import Lab, fault_kinds
+from forge.app.faults.kind import FaultKind
+from forge.app.faults.renewal import data_in_memory
+from forge.app.faults.workloads import ANY_POD, replicas
+from forge.app.user_folders import user_folders
+from forge.plan.faults import KINDS, TargetType
 from forge.plan.values import Phase
+from forge.spec.model import Cluster
 from forge.spec.services import Service
 from forge.sweep.selection import Experiment
+from forge.sweep.workloads import Workload, loss_with_memory, loss_with_pod, loss_with_pods, running_workloads
 
 _READ_S = 60.0
-_SCRATCH = ("/tmp", "/var/tmp", "/run", "/var/run", "/var/cache", "/var/log", "/dev/shm")  # noqa: S108
 _SHARED_CLUSTER = "Forge did not create its cluster, which others may use"
 
 
-def possible_experiments(lab: Lab) -> list[Experiment]:
+@dataclass(frozen=True, slots=True)
+class Inventory:
+    experiments: list[Experiment]
+    workloads: list[Workload]
+
+
+def take_inventory(lab: Lab) -> Inventory:
     """Leave out what does not run, Forge's own services, and the parts of Kubernetes."""
     spec = lab.spec()
     services = {service.name: service for service in spec.services}
     ambiguous = services.keys() & {cluster.name for cluster in spec.clusters}
-    experiments: list[Experiment] = []
+    running = []
+    for row in lab.status().rows:
+        is_running = row.live is not None and row.live.phase is Phase.RUNNING
+        if row.key.kind == "service" and row.key.name in services and is_running:
+            running.append(services[row.key.name])
+    images = Counter(service.image for service in running)
     dependents: Counter[str] = Counter()
     for service in spec.services:
         dependents.update(dependency.name for dependency in service.depends_on)
-    # What others depend on comes last, because its faults are the likeliest to leave the lab broken.
-    for row in sorted(lab.status().rows, key=lambda row: dependents[row.key.name]):
-        is_running = row.live is not None and row.live.phase is Phase.RUNNING
-        if row.key.kind == "service" and row.key.name in services and is_running:
-            label = str(row.key) if row.key.name in ambiguous else row.key.name
-            experiments += _of_service(services[row.key.name], label)
+    experiments: list[Experiment] = []
+    for service in sorted(running, key=lambda service: dependents[service.name]):
+        label = f"service/{service.name}" if service.name in ambiguous else service.name
+        experiments += _of_service(service, label, has_twin=images[service.image] > 1)
     if not spec.clusters:
-        return experiments
+        return Inventory(experiments, [])
+
     with closing(lab.monitor()) as monitor:
         items = monitor.snapshot(_READ_S).items
+    workloads = running_workloads(lab, items)
     for cluster in items:
-        if cluster.kind == "cluster":
-            label = cluster.id if cluster.name in ambiguous else cluster.name
-            workloads = [item for item in items if item.parent == cluster.id and not item.system]
-            experiments += _of_cluster(lab, cluster, label, workloads)
-    return experiments
-
-
-def _of_service(service: Service, label: str) -> Iterator[Experiment]:
-    """A killed container keeps its files, apart from those in memory."""
-    target = f"service/{service.name}"
-    aliases = service.aliases or ()
-    loss = ""
-    for mount in service.tmpfs or ():
-        path = mount.partition(":")[0]
-        if not _is_scratch(path):
-            loss = f"it would delete the data in the tmpfs at {path}"
-    yield Experiment("pause", target, label, aliases=aliases)
-    yield Experiment("partition", target, label, aliases=aliases)
-    yield Experiment("kill", target, label, loss, aliases=aliases)
-
-
-def _of_cluster(lab: Lab, cluster: Item, label: str, workloads: list[Item]) -> Iterator[Experiment]:
-    if cluster.health is not ItemHealth.HEALTHY:
-        raise Unhealthy("FG0940", f"cannot list the workloads of {cluster.id}", why=cluster.reason)
-    is_ours = cluster.attached
-    stop_loss = ""
-    for item in workloads:
-        if item.caption not in KINDS or item.health is ItemHealth.STOPPED:
+        if cluster.kind != "cluster":
             continue
-        if not is_ours:
-            yield Experiment("kill", item.id, item.id, _SHARED_CLUSTER)
-            continue
-        resource = f"{item.caption.lower()}/{item.name}"
-        for workload in lab.objects(cluster.name, resource, namespace=parse(item.id).namespace):
-            yield Experiment("pause", item.id, item.id)
-            yield Experiment("kill", item.id, item.id, loss_with_pods(workload))
-            stop_loss = stop_loss or loss_with_memory(workload)
-    if is_ours:
-        yield Experiment("partition", cluster.id, label)
-        yield Experiment("stop", cluster.id, label, stop_loss)
-
-
-def loss_with_pods(workload: Object) -> str:
-    """Say which data goes when a workload is scaled to zero, if any."""
-    retention = workload["spec"].get("persistentVolumeClaimRetentionPolicy") or {}
-    if retention.get("whenScaled") == "Delete":
-        return "it would delete the volume claims, whose policy is `whenScaled: Delete`"
-    for volume in _data_volumes(workload):
-        if "emptyDir" in volume or "ephemeral" in volume:
-            return f"it would delete the data in the pods' volume {volume['name']}"
-    return ""
-
-
-def loss_with_memory(workload: Object) -> str:
-    """Say which data of a workload goes when its node stops, if any."""
-    for volume in _data_volumes(workload):
-        if (volume.get("emptyDir") or {}).get("medium") == "Memory":
-            return (
-                f"it would delete the data in the volume {volume['name']} of {workload['metadata']['name']}"
+        own = [workload for workload in workloads if workload.target.cluster == cluster.name]
+        for workload in own:
+            experiments += _of_workload(workload)
+        if cluster.attached:
+            experiments += _of_cluster(
+                cluster.id, cluster.id if cluster.name in ambiguous else cluster.name, own
             )
-    return ""
+    return Inventory(experiments, workloads)
 
 
-def _data_volumes(workload: Object) -> list[Object]:
-    """The volumes that a container can write, other than scratch folders."""
-    pod = workload["spec"]["template"]["spec"]
-    written = set()
-    for container in pod["containers"]:
-        for mount in container.get("volumeMounts") or ():
-            if not mount.get("readOnly") and not _is_scratch(mount["mountPath"]):
-                written.add(mount["name"])
-    return [volume for volume in pod.get("volumes") or () if volume["name"] in written]
+def _kinds(target: TargetType) -> list[FaultKind]:
+    return [kind for kind in fault_kinds() if target in kind.swept]
 
 
-def _is_scratch(path: str) -> bool:
-    return any(map(PurePosixPath(path).is_relative_to, _SCRATCH))
+def _of_service(service: Service, label: str, *, has_twin: bool) -> Iterator[Experiment]:
+    """A killed container keeps its files, apart from those in memory."""
+    path = data_in_memory(service)
+    for kind in _kinds(TargetType.SERVICE):
+        loss = f"it would delete the data in the tmpfs at {path}" if path and kind.ends_processes else ""
+        target = f"service/{service.name}"
+        yield Experiment(
+            kind.mode.value, target, label, loss, aliases=service.aliases or (), has_twin=has_twin
+        )
+
+
+def _of_workload(workload: Workload) -> Iterator[Experiment]:
+    if workload.target.kind not in KINDS:
+        return
+    target = str(workload.target)
+    count = replicas(workload.manifest)
+    for kind in _kinds(TargetType.WORKLOAD):
+        hits_one_pod = count > 1 and "pod" in kind.settings
+        skip_reason = ""
+        if not workload.is_in_own_cluster:
+            if not kind.ends_processes:  # it would need the cluster's nodes
+                continue
+            skip_reason = _SHARED_CLUSTER
+        elif kind.ends_processes:
+            skip_reason = (loss_with_pod if hits_one_pod else loss_with_pods)(workload.manifest)
+        whole = Experiment(kind.mode.value, target, target, skip_reason)
+        if not hits_one_pod:
+            yield whole
+        elif workload.target.kind != "StatefulSet":
+            yield replace(whole, pod=ANY_POD, pods=count, has_twin=True)
+        else:  # its pods have roles, so each gets a row
+            first = (workload.manifest["spec"].get("ordinals") or {}).get("start", 0)
+            for ordinal in range(first, first + count):
+                pod = f"{workload.target.name}-{ordinal}"
+                yield replace(whole, label=f"{target}/{pod}", pod=pod, pods=count, has_twin=True)
+
+
+def _of_cluster(target: str, label: str, workloads: Sequence[Workload]) -> Iterator[Experiment]:
+    loss = next(filter(None, (loss_with_memory(workload.manifest) for workload in workloads)), "")
+    for kind in _kinds(TargetType.CLUSTER):
+        yield Experiment(kind.mode.value, target, label, loss if kind.ends_processes else "")
+
+
+def writable_folders(lab: Lab, experiments: Sequence[Experiment]) -> dict[str, list[str]]:
+    """Return the user's folders that the targets of these experiments can write, each with those targets."""
+    targets = {experiment.target for experiment in experiments if not experiment.skip_reason}
+    root = lab.config.parent
+    spec = lab.spec()
+    folders: dict[str, list[str]] = {}
+    for service in spec.services:
+        if f"service/{service.name}" in targets:
+            for path in user_folders(service, root).values():
+                folders.setdefault(str(path), []).append(service.name)
+    clusters = {target.removeprefix("cluster/").partition("/")[0] for target in targets}
+    for cluster in spec.clusters:
+        if cluster.name in clusters:
+            for source in dict.fromkeys(_node_mounts(cluster)):
+                folders.setdefault(str((root / source).resolve()), []).append(cluster.name)
+    return folders
+
+
+def _node_mounts(cluster: Cluster) -> Iterator[str]:
+    for node in (cluster.kind_config or {}).get("nodes") or ():
+        for mount in node.get("extraMounts") or ():
+            if mount.get("hostPath") and not mount.get("readOnly"):
+                yield mount["hostPath"]

@@ -34,6 +34,7 @@ DOCKER_SUITES = ("sid", "testing", "trixie")
 COMPOSE = "5.5.1"
 HELM_3 = "3.19"
 VALKEY = "9.1"
+CADDY = "2.11"
 PATRONI = "4.1.0"
 PODMAN = "5.8.2"
 LLAMA_CPP = "9222"
@@ -167,6 +168,11 @@ def compose() -> Path:
     return (
         _from_conda(_caches() / "compose" / COMPOSE, f"docker-compose={COMPOSE}") / "bin" / "docker-compose"
     )
+
+
+def caddy() -> Path:
+    """Raises CannotFetch."""
+    return _from_conda(_caches() / "caddy" / CADDY, f"caddy={CADDY}") / "bin" / "caddy"
 
 
 def patroni() -> Path:
@@ -362,6 +368,7 @@ def main() -> int:
         sys.stdout.write(f"model: {unsupported() or model()}\n")
         if sys.argv[1:] == ["long"]:
             sys.stdout.write(f"patroni: {unsupported() or patroni()}\n")
+            sys.stdout.write(f"caddy: {unsupported() or caddy()}\n")
             sys.stdout.write(f"ollama: {unsupported() or ollama()}\n")
     except CannotFetch as reason:
         sys.stderr.write(f"{reason}\n")

@@ -212,7 +212,7 @@ class FakeHost:
     def resume_service(self, observed):
         self.start_service(observed, self._container(observed).resource)
 
-    def written_files(self, observed):
+    def written_files(self, observed, *, with_temporary=False):
         containers = list(self.machine.containers.values())
         return next((thing.written for thing in containers if thing.id == observed.id), ())
 

@@ -10,7 +10,7 @@ from dataclasses import replace
 from html import escape
 
 from forge.api import verdicts
-from forge.api.observations import FAULT, RESTORE, FaultSpan, Request
+from forge.api.observations import FAULT, RESTORE, FaultSpan, Request, TimelineEvent
 from forge.api.report.drawing import PAGE_STYLE
 from forge.api.report.latency_plot import PLOT_STYLE, Series, draw_plot
 from forge.api.timeline import Timeline
@@ -27,20 +27,24 @@ def render_page(
     timeline: Timeline, title: str, failure: str, files: Sequence[str], mask: verdicts.Mask
 ) -> str:
     """Escape all text, and mask errors and notes. files: paths to link, relative to the page."""
-    spans = timeline.faults()
-    series = [Series(traffic.name, traffic.requests, dict(traffic._marks)) for traffic in timeline.traffic]
+    spans = [replace(span, text=timeline.fault_name(span.at) or span.text) for span in timeline.faults()]
+    series = [
+        Series(traffic.name, _as_shown(traffic.requests), dict(traffic._marks))
+        for traffic in timeline.traffic
+    ]
     start = timeline.started
-    events = [e if e.lane in (FAULT, RESTORE) else replace(e, text=mask(e.text)) for e in timeline.events]
+    events = [replace(event, text=_event_text(event, timeline, mask)) for event in timeline.events]
     events.sort(key=lambda event: event.at)
     markers = [event for event in events if event.lane not in (FAULT, RESTORE)]
     parts = [
         f'<!doctype html><html lang="en"><meta charset="utf-8"><title>{escape(title)}</title>',
         f"<style>{PAGE_STYLE}{PLOT_STYLE}</style><h1>{escape(title)}</h1>",
+        timeline.opening,
     ]
     if failure:
         parts.append(f'<pre class="bad">{escape(_failure_text(failure, mask))}</pre>')
     warning = timeline.undisturbed()
-    if warning and not any(one.marks for one in series):
+    if warning and not timeline.opening and not any(one.marks for one in series):
         parts.append(f"<p>Warning: {escape(warning)}.</p>")
     parts.append(draw_plot(f"timeline of {title}", start, time.time(), series, spans, markers))
     for one in series:
@@ -55,6 +59,22 @@ def render_page(
         links = "".join(f'<li><a href="{escape(name)}">{escape(name)}</a>' for name in files)
         parts.append(f"<h2>Histories and logs</h2><ul>{links}</ul>")
     return "".join((*parts, "</html>"))
+
+
+def _as_shown(requests: Sequence[Request]) -> Sequence[Request]:
+    """`unknown` means that a write may have taken effect. Without inputs, a call has simply failed."""
+    if any(request.input is not None for request in requests):
+        return requests
+    return [replace(request, no_effect=True) for request in requests]
+
+
+def _event_text(event: TimelineEvent, timeline: Timeline, mask: verdicts.Mask) -> str:
+    if event.lane not in (FAULT, RESTORE):
+        return mask(event.text)
+    name = timeline.fault_name(event.at)
+    if not name:
+        return event.text
+    return name if event.lane == FAULT else f"restore {name}"
 
 
 def _failure_text(failure: str, mask: verdicts.Mask) -> str:

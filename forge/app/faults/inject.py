@@ -68,7 +68,7 @@ def inject(  # noqa: PLR0913 - the options of every fault command
     asked = FaultRequest(lab, tuple(dict.fromkeys(names)), traffic, pod, whole_disk)
     _check_settings(kind, asked, duration_s)
     limit = Deadline(cancel, timeout_s)
-    with _locked_context(lab, command, listener, limit, grace_s, request) as context:
+    with locked_context(lab, command, listener, limit, grace_s, request) as context:
         for name in asked.names:
             _check_target(kind, context, name)
         injections = kind.injections(context, asked)
@@ -119,7 +119,7 @@ def reinstate(
     lab: Lab, earlier: Sequence[Fault], listener: RunListener, cancel: Cancel, request: RunOptions = DEFAULTS
 ) -> None:
     """Give active faults the settings and deadline back that they had before they were injected again."""
-    with _locked_context(lab, "praxis-forge fault", listener, cancel, 0.0, request) as context:
+    with locked_context(lab, "praxis-forge fault", listener, cancel, 0.0, request) as context:
         active = {(fault.name, fault.at) for fault in context.state.faults}
         wanted = [fault for fault in earlier if (fault.name, fault.at) in active]
         timed = [fault.name for fault in wanted if fault.until is not None]
@@ -183,7 +183,7 @@ def _find_faults(held: tuple[Fault, ...], name: str) -> tuple[Fault, ...]:
 
 
 @contextmanager
-def _locked_context(
+def locked_context(
     lab: Lab, command: str, listener: RunListener, cancel: Cancel, grace_s: float, request: RunOptions
 ) -> Iterator[FaultContext]:
     environment = lab.state().owner.environment

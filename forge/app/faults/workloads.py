@@ -20,7 +20,7 @@ from typing import Final
 from forge import delete
 from forge.app.faults.targets import not_running
 from forge.errors import Interrupted, OperationFailed, Unhealthy, UsageError
-from forge.plan.faults import API_VERSION, Fault
+from forge.plan.faults import API_VERSION, Fault, FaultTarget
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import Object, ObjectRef
@@ -131,8 +131,7 @@ def resume(fault: Fault, context: ApplyContext, *, faults_remain: bool = False) 
         context.progress("the workload no longer exists")
         return
     _suspend(kube, fault, workload, context, suspended=False)
-    await_workload = _await_running if faults_remain else _await_available
-    await_workload(kube, fault, context)
+    _await_restored(kube, fault, context, faults_remain=faults_remain)
 
 
 def scale_up(fault: Fault, context: ApplyContext, *, faults_remain: bool = False) -> int | None:
@@ -141,7 +140,6 @@ def scale_up(fault: Fault, context: ApplyContext, *, faults_remain: bool = False
     Returns its new generation, or None if someone else changed it. A workload that was deleted or scaled up
     in the meantime is left alone. faults_remain: other faults may keep its pods from becoming ready.
     """
-    await_workload = _await_running if faults_remain else _await_available
     kube = context.kube(fault.target.cluster)
     workload = find(fault, kube)
     if workload is None:
@@ -149,13 +147,13 @@ def scale_up(fault: Fault, context: ApplyContext, *, faults_remain: bool = False
         return None
     if replicas(workload) or fault.pod:
         if _replace_marked(kube, fault, workload, context) or fault.pod:
-            await_workload(kube, fault, context)
+            _await_restored(kube, fault, context, faults_remain=faults_remain)
         else:
             context.progress("the workload is already scaled up")
         return None
     untouched = generation(workload) == fault.generation + 1
     scaled = generation(_scale(kube, workload, fault.replicas))
-    await_workload(kube, fault, context)
+    _await_restored(kube, fault, context, faults_remain=faults_remain)
     return scaled if untouched else None
 
 
@@ -306,7 +304,7 @@ def _await_termination(kube: Kube, fault: Fault, selector: str, context: ApplyCo
             context.progress(f"{left} pod{'s' if left > 1 else ''} still terminating")
         if context.cancel.wait(wait):
             raise (
-                _fault_error(fault, f"{left} of its pods did not terminate")
+                _fault_error(fault.target, f"{left} of its pods did not terminate")
                 if _is_late(context)
                 else Interrupted("FG0406", f"{fault} was interrupted", signal_number=2)
             )
@@ -318,24 +316,28 @@ def _is_late(context: ApplyContext) -> bool:
     return bool(getattr(context.cancel, "is_late", False))
 
 
-def _await_running(kube: Kube, fault: Fault, context: ApplyContext) -> None:
-    """Give a workload some time to become available, and then accept that all of its pods run."""
+def _await_restored(kube: Kube, fault: Fault, context: ApplyContext, *, faults_remain: bool) -> None:
+    """While faults remain, give a workload some time to become available, and then accept running pods."""
+    if not faults_remain:
+        await_available(fault.target, context)
+        return
     try:
-        _await_available(kube, fault, context, UNREADY_S)
+        await_available(fault.target, context, UNREADY_S)
     except Unhealthy:
         workload = find(fault, kube)
         if workload is None:
             return
         running = sum(map(_is_running, pods_of(workload, kube)))
         if running < replicas(workload):
-            _await_available(kube, fault, context)
+            await_available(fault.target, context)
         else:
             context.progress("its pods run, but are not ready while other faults last")
 
 
-def _await_available(kube: Kube, fault: Fault, context: ApplyContext, timeout_s: float | None = None) -> None:
-    target, reported, begun = fault.target, "", time.monotonic()
-    updates = kube.watch(
+def await_available(target: FaultTarget, context: ApplyContext, timeout_s: float | None = None) -> None:
+    """Raises Unhealthy FG0782, or Interrupted FG0406."""
+    reported, begun = "", time.monotonic()
+    updates = context.kube(target.cluster).watch(
         API_VERSION,
         target.kind,
         target.namespace or "",
@@ -350,21 +352,21 @@ def _await_available(kube: Kube, fault: Fault, context: ApplyContext, timeout_s:
         if verdict.state is WaitState.MET:
             return
         if verdict.state is WaitState.FAILED:
-            raise _fault_error(fault, verdict.reason)
+            raise _fault_error(target, verdict.reason)
         if verdict.reason != reported:
             reported = verdict.reason
             context.progress(reported)
     if context.cancel.is_set() and not _is_late(context):
-        raise Interrupted("FG0406", f"undoing {fault} was interrupted", signal_number=2)
-    raise _fault_error(fault, f"not available after {time.monotonic() - begun:.0f} s: {reported}")
+        raise Interrupted("FG0406", f"the wait for {target} was interrupted", signal_number=2)
+    raise _fault_error(target, f"not available after {time.monotonic() - begun:.0f} s: {reported}")
 
 
-def _fault_error(fault: Fault, why: str) -> Unhealthy:
+def _fault_error(target: FaultTarget, why: str) -> Unhealthy:
     return Unhealthy(
         "FG0782",
-        f"{fault.name} did not reach the expected state",
+        f"{target} did not reach the expected state",
         why=why,
         hint="see its pods with: praxis-forge cluster kubectl "
-        f"{fault.target.cluster} -- -n {fault.target.namespace} get pods",
+        f"{target.cluster} -- -n {target.namespace} get pods",
         changed=True,
     )

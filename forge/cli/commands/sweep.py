@@ -43,8 +43,27 @@ def sweep(
         ),
     ] = None,
     url: Annotated[
-        str | None, Option("--url", metavar="URL", help="GET this URL. The final status must be 2xx.")
+        str | None, Option("--url", metavar="URL", help="Request this URL. The final status must be 2xx.")
     ] = None,
+    header: Annotated[
+        list[str] | None,
+        Option(
+            "--header", "-H", metavar="LINE", help="Send 'Name: value', or the lines of @FILE. Repeatable."
+        ),
+    ] = None,
+    data: Annotated[
+        list[str] | None,
+        Option("--data", "-d", metavar="DATA", help="POST this body, or @FILE, as curl does."),
+    ] = None,
+    data_binary: Annotated[
+        list[str] | None, Option(metavar="DATA", help="Like --data, but keep the line ends of @FILE.")
+    ] = None,
+    method: Annotated[
+        str | None, Option("--request", "-X", metavar="METHOD", help="Use this method. Default: GET or POST.")
+    ] = None,
+    insecure: Annotated[
+        bool, Option("--insecure", "-k", help="Do not verify the server's certificate.")
+    ] = False,
     command: Annotated[
         str | None, Option(metavar="LINE", help="Run this shell command instead. It must exit with 0.")
     ] = None,
@@ -55,7 +74,7 @@ def sweep(
         list[str] | None, Option(metavar="[FAULT:]NAME", help="Leave these faults out. Repeatable.")
     ] = None,
     hold: Annotated[float, _time_option("Seconds for which each fault lasts.")] = 5.0,
-    rest: Annotated[float, _time_option("Seconds without a failed request before the next fault.")] = 2.0,
+    rest: Annotated[float, _time_option("Seconds without a failed request around each fault.")] = 2.0,
     recovery: Annotated[float, _time_option("Seconds until requests must succeed after a restore.")] = 30.0,
     request_timeout: Annotated[float, _time_option("Seconds after which a request has failed.")] = 2.0,
     rate: Annotated[
@@ -70,29 +89,33 @@ def sweep(
 ) -> None:
     """Find single points of failure, without writing a test.
 
-    Brings the lab up, and then pauses, partitions and kills each service, workload and cluster in turn while
-    it sends requests. Exits with 6 after an outage that is not expected, or if the lab does not recover.
+    Pauses, partitions and kills each service, workload and cluster in turn while it sends requests, and
+    restarts the lab's services and pods before each fault. Exits with 6 after an outage that is not
+    expected, or if the lab does not recover.
 
     \b
     Examples:
       praxis-forge fault sweep --url http://127.0.0.1:8080/
+      praxis-forge fault sweep --url https://web/cart -k -H @headers.txt -d item=1
       praxis-forge fault sweep --command ./check.sh --hold 30s --expect proxy
     """
     from forge.api import Lab
     from forge.app.up import RunOptions
     from forge.cli import sweep as use_case
+    from forge.sweep.curl_flags import request_shape
     from forge.sweep.run import Timing
 
-    options = use_case.SweepOptions(
-        url=url,
-        command=command,
-        only=names or (),
-        skipped=skip or (),
-        expected=expect or (),
-        timing=Timing(hold, rest, recovery),
-        rate=rate or (4 if command else 10),
-        request_timeout_s=request_timeout,
-        report=report,
-    )
     with session(flags) as (located, console), Lab(located, RunOptions(timeout_s=timeout)) as lab:
+        options = use_case.SweepOptions(
+            url=url,
+            command=command,
+            shape=request_shape(method, header or (), data or (), data_binary or (), insecure=insecure),
+            only=names or (),
+            skipped=skip or (),
+            expected=expect or (),
+            timing=Timing(hold, rest, recovery),
+            rate=rate or (4 if command else 10),
+            request_timeout_s=request_timeout,
+            report=report,
+        )
         use_case.sweep(lab, console, options)

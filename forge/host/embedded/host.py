@@ -191,14 +191,16 @@ class EmbeddedHost:
         self._resume(observed)
         self._client.start_again(observed.key.name, _scope(observed))
 
-    def written_files(self, observed: Observed) -> Collection[str]:
+    def written_files(self, observed: Observed, *, with_temporary: bool = False) -> Collection[str]:
         """List the regular files in the service's directory, where mounts are symbolic links."""
         root = self._runtime / observed.key.name / "root"
         paths = []
         for folder, _, names in os.walk(root):
             paths += [Path(folder, name) for name in names if not Path(folder, name).is_symlink()]
         return written_files.with_data(
-            (f"/{path.relative_to(root)}" for path in paths), nested_mounts.read(str(root))
+            (f"/{path.relative_to(root)}" for path in paths),
+            nested_mounts.read(str(root)),
+            with_temporary=with_temporary,
         )
 
     def stop_service(self, observed: Observed, grace_s: float = 10.0) -> None:

@@ -117,7 +117,7 @@ def _start_again(engine: Engine, observed: Observed, policy: str | None) -> None
     engine.run("container", "start", observed.id)
 
 
-def written_files(engine: Engine, observed: Observed) -> list[str]:
+def written_files(engine: Engine, observed: Observed, *, with_temporary: bool = False) -> list[str]:
     """List the files with data in a container's own layer."""
     container = engine.container(observed.id)
     if container is None:
@@ -128,7 +128,11 @@ def written_files(engine: Engine, observed: Observed) -> list[str]:
         return []
     changed = [line[2:] for line in lines if line.startswith(("A ", "C "))]
     copied = json.loads(container.labels.get(FILES, "[]"))
-    return with_data(changed, (*container.mounts, *container.tmpfs, *copied, *_INIT_PROGRAMS))
+    return with_data(
+        changed,
+        (*container.mounts, *container.tmpfs, *copied, *_INIT_PROGRAMS),
+        with_temporary=with_temporary,
+    )
 
 
 def stop(engine: Engine, observed: Observed, grace_s: float | None) -> None:

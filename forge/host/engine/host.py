@@ -151,9 +151,10 @@ class ContainerHost:
         self.disks.attach(observed.volumes.values())
         containers.resume(self._engine, observed)
 
-    def written_files(self, observed: Observed) -> Collection[str]:
+    def written_files(self, observed: Observed, *, with_temporary: bool = False) -> Collection[str]:
         copied = CopiedFiles(self._state_dir).paths(observed)
-        return [path for path in containers.written_files(self._engine, observed) if path not in copied]
+        written = containers.written_files(self._engine, observed, with_temporary=with_temporary)
+        return [path for path in written if path not in copied]
 
     def stop_service(self, observed: Observed, grace_s: float | None = None) -> None:
         containers.stop(self._engine, observed, grace_s)

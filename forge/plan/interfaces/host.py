@@ -154,8 +154,8 @@ class Host(Protocol):
         """Like `start_service`, with only what the runtime itself remembers of the service."""
         ...
 
-    def written_files(self, observed: Observed) -> Collection[str]:
-        """List the files that a service wrote outside its mounts, apart from temporary ones and logs."""
+    def written_files(self, observed: Observed, *, with_temporary: bool = False) -> Collection[str]:
+        """List the files that a service wrote outside its mounts, apart from logs and temporary ones."""
         ...
 
     def stop_service(self, observed: Observed, grace_s: float = 10.0) -> None:

@@ -8,6 +8,7 @@ from e2e.bounds import Bound, LabTimings, default_bound
 from e2e.runner.observations import ProviderKill, TrafficSample
 from e2e.runner.verdict import failed_requests, judge_times, judge_traffic, with_evidence
 from forge.api import FaultSpan, MeasuredTime, parse_bounds
+from forge.api.evidence import HOLD_LONGER
 
 KILL = ProviderKill("east-a", at=10.0, gone_by=11.0)
 
@@ -78,7 +79,7 @@ def test_the_last_value_of_a_bound_wins():
     ("span", "crashes", "problem"),
     [
         pytest.param(FaultSpan("a", "kill a", 0, 1, 3, 4), "", "", id="a request met it"),
-        pytest.param(FaultSpan("a", "kill a", 0, 1, 1.5, 4), "", "no background request met `kill a`", id="none did"),
+        pytest.param(FaultSpan("a", "kill a", 0, 1, 1.5, 4), "", f"no request was sent while `kill a` was in effect; {HOLD_LONGER}", id="none did"),
         pytest.param(FaultSpan("a", "kill a", 0, 1, lapse="it runs"), "", "`kill a` did not last: it runs", id="it lapsed"),
         pytest.param(FaultSpan("a", "kill a", 0, 1), "b exited", "b exited", id="another service crashed"),
     ],

@@ -43,8 +43,8 @@ def test_types_are_final_so_that_mypy_finds_missing_methods(shape) -> None:
 
 @pytest.mark.slow
 def test_the_documented_type_works_in_a_copy_of_forge(tmp_path: Path) -> None:
-    (module,) = blocks(ROOT / "CONTRIBUTING.md", "python")
-    (registration,) = blocks(ROOT / "CONTRIBUTING.md", "text")
+    module = blocks(ROOT / "CONTRIBUTING.md", "python")[0]
+    registration = blocks(ROOT / "CONTRIBUTING.md", "text")[0]
     copy = shutil.copytree(
         Path(forge.__file__).parent, tmp_path / "forge", ignore=shutil.ignore_patterns("explain")
     )

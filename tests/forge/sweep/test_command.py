@@ -55,15 +55,17 @@ def outcomes(forge):
 def test_an_expected_outage_passes(forge):
     output = forge(*SWEEP, URL, "kill:proxy", "--expect=proxy").stdout
     assert "down until restored, expected" in output
-    assert "kill service/proxy" in (forge.folder / "report/timeline.html").read_text()
+    page = (forge.folder / "report/timeline.html").read_text()
+    assert page.index("Single points of failure") < page.index("kill:proxy") < page.index("<svg")
+    assert "kill service/proxy" not in page
+    assert "<td>unknown" not in page
 
 
 @pytest.mark.slow
 def test_rows_after_a_lab_that_never_recovered_are_not_judged(forge):
     """The command stands for a client that stays broken once it has seen a fault."""
     forge("up")
-    statuses = " ".join(f"/proc/{pid}/status" for pid in processes_left(forge.folder))
-    notice_a_pause = f"grep -qs '^State:.T' {statuses} && touch broken"
+    notice_a_pause = """grep -qs '"pause"' .forge/state.json && touch broken"""
     command = f"--command={notice_a_pause}; test ! -e broken || {{ echo gone >&2; exit 3; }}"
     swept = forge(*SWEEP, command, "--recovery=1s", "standby", "--skip=kill:*", check=6)
     assert "exit code 3 gone" in swept.stdout
@@ -96,7 +98,15 @@ def test_a_failing_baseline_ends_the_sweep_and_shows_no_password(forge):
 
 
 @pytest.mark.parametrize(
-    "flags", [[], ["--url=localhost:80"], [URL, "--command=true"], [URL, "--hold=0"], [URL, "--report=."]]
+    "flags",
+    [
+        [],
+        ["--url=localhost:80"],
+        [URL, "--command=true"],
+        [URL, "--hold=0"],
+        [URL, "--report=."],
+        ["--command=true", "-k"],
+    ],
 )
 def test_bad_flags_start_nothing_and_delete_nothing(flags, tmp_path):
     with template("failover", tmp_path) as forge:

@@ -11,6 +11,7 @@ from tests.kit.compose import compose_environ
 from tests.kit.guides import blocks
 from tests.kit.praxis_forge import Forge
 from tests.kit.server_images import nginx_image, postgres_image, program_image
+from tests.kit.sweeps import outcome_by_hand
 
 pytestmark = pytest.mark.docker
 
@@ -70,3 +71,14 @@ def test_the_readmes_sweep(forge, run):
         "kill:db": "broken",
     }
     assert re.search("(?m)^Single points.*\n.*", output)[0] in blocks("README.md", "text")[0]
+
+
+@pytest.mark.long
+def test_each_row_is_that_fault_alone_on_a_new_lab(forge, docker):
+    _, outcomes = sweep(forge, "--url=http://balancer/")
+    by_hand = {}
+    for name in outcomes:
+        forge("down")
+        docker.run("volume", "rm", "--force", "compose-shop_data.forge")
+        by_hand[name] = outcome_by_hand(forge, name, "balancer", warm_up_s=3, hold_s=5)
+    assert outcomes == by_hand

@@ -7,10 +7,12 @@ import pytest
 from forge.api import FaultSpan, Request
 from forge.api.evidence import Recording
 from forge.errors import UsageError
-from forge.sweep.outcomes import Outcome, Row, judge, sweep_passes
-from forge.sweep.report import junit_xml, result_text
+from forge.render.style import Style
+from forge.sweep.outcomes import Outcome, Row, judge, of_both_tries, sweep_passes
+from forge.sweep.page import opening_html
+from forge.sweep.report import Table, junit_xml, result_text, summary_lines
 from forge.sweep.selection import Experiment, select
-from forge.sweep.targets import loss_with_memory, loss_with_pods
+from forge.sweep.workloads import loss_with_memory, loss_with_pods
 
 KILL = Experiment("kill", "service/db", "db", aliases=("my_db",))
 STEP_S = 0.25
@@ -64,6 +66,28 @@ def test_an_expected_outage_passes_only_if_the_lab_comes_back():
     assert not judge(expected, recording("xxxxxxxx", "xxxx"), 2, "requests fail", str).passes
 
 
+def test_two_tries_that_disagree_are_not_judged_and_keep_both_counts():
+    down = judge(KILL, recording("xxxxxxxx"), 2, "", str)
+    unaffected = judge(KILL, recording("........"), 2, "", str)
+    row = of_both_tries(down, unaffected, 10)
+    assert (row.outcome, row.passes) == (Outcome.NOT_JUDGED, False)
+    assert "8/16 requests failed in the first try, and 0/16 in the second" in row.notes[0]
+    assert list(summary_lines([unaffected, row], 2)) == ["1 of 2 faults were judged."]
+    assert of_both_tries(down, down, 10).outcome is Outcome.DOWN
+
+
+def test_the_reason_why_no_further_round_ran_is_printed_once():
+    table = Table([KILL], Style(False))
+    row = Row(KILL, Outcome.NOT_JUDGED, ("the lab did not work",))
+    assert [len(list(table.lines(row))) for _ in range(3)] == [2, 1, 1]
+
+
+def test_the_page_shows_what_a_command_printed_as_text():
+    page = opening_html([Row(KILL, Outcome.DOWN, ("<script>",), errors="<img>")], 5)
+    assert "Single points of failure (no failover within 5 s): db" in page
+    assert "&lt;script&gt;<br>&lt;img&gt;" in page
+
+
 def test_a_sweep_that_judged_nothing_does_not_pass():
     assert not sweep_passes([])
     assert not sweep_passes([Row(KILL, Outcome.SKIPPED)])
@@ -99,6 +123,13 @@ POSSIBLE = [
 )
 def test_patterns(only, skipped, runs):
     assert [str(one) for one in select(POSSIBLE, only, skipped, ()) if not one.skip_reason] == runs
+
+
+@pytest.mark.parametrize("name", ["db", "east/statefulset/db", "kill:east/shop/statefulset/db"])
+def test_the_name_of_a_workload_stands_for_each_of_its_pods(name):
+    target = "east/shop/statefulset/db"
+    rows = [Experiment("kill", target, f"{target}/{pod}", pod=pod) for pod in ("db-0", "db-1")]
+    assert [one.is_outage_expected for one in select(rows, [name], (), [name])] == [True, True]
 
 
 @pytest.mark.parametrize("patterns", [(["bd"], [], []), ([], ["kil:db"], []), ([], [], ["db:kill"])])

@@ -1,0 +1,90 @@
+"""Read the flags that shape the request of `--url`, which mean what they mean to curl."""
+
+from __future__ import annotations
+
+import codecs
+import os
+import re
+import sys
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from forge.errors import UsageError
+
+_WORD = r"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
+_HEADER = re.compile(rf"({_WORD})(?::[ \t]*([^\x00-\x08\x0a-\x1f\x7f]*?)[ \t]*|;)")
+_FORM = b"application/x-www-form-urlencoded"
+
+
+@dataclass(frozen=True, slots=True)
+class RequestShape:
+    """A request apart from its URL. removed: the default headers that are not sent."""
+
+    method: str = "GET"
+    headers: tuple[tuple[bytes, bytes], ...] = field(default=(), repr=False)
+    removed: tuple[str, ...] = ()
+    body: bytes | None = field(default=None, repr=False)
+    is_verified: bool = True
+
+
+PLAIN_GET = RequestShape()
+
+
+def request_shape(
+    method: str | None, headers: Sequence[str], data: Sequence[str], binary: Sequence[str], *, insecure: bool
+) -> RequestShape:
+    """Raises UsageError FG0941, which quotes no header and no body, because they may hold a secret."""
+    if method is not None and not re.fullmatch(_WORD, method):
+        raise _unusable("--request is not an HTTP method", "write one such as POST or PUT")
+    parts = [*map(_form_data, data), *map(_content, binary)]
+    sent = []
+    removed = []
+    for number, line in enumerate(_header_lines(headers), 1):
+        header = _HEADER.fullmatch(line)
+        if header is None:
+            raise _unusable(f"header {number} is not valid", "write it on one line, as -H 'Name: value'")
+        if header[2] == "":
+            removed.append(header[1].lower())
+        else:
+            sent.append((header[1].encode(), os.fsencode(header[2] or "")))
+    named = {name.decode().lower() for name, _ in sent}.union(removed)
+    if parts and "content-type" not in named:
+        sent.append((b"Content-Type", _FORM))
+    body = b"&".join(parts) if parts else None
+    return RequestShape(
+        method or ("POST" if parts else "GET"), tuple(sent), tuple(removed), body, not insecure
+    )
+
+
+def _form_data(value: str) -> bytes:
+    """curl's --data drops the line ends of a file."""
+    content = _content(value)
+    return re.sub(rb"[\r\n]", b"", content) if _is_file(value) else content
+
+
+def _header_lines(headers: Sequence[str]) -> Iterator[str]:
+    for header in headers:
+        if _is_file(header):
+            lines = _content(header).removeprefix(codecs.BOM_UTF8).splitlines()
+            yield from (os.fsdecode(line) for line in lines if line.strip())
+        else:
+            yield header
+
+
+def _is_file(value: str) -> bool:
+    return value.startswith("@")
+
+
+def _content(value: str) -> bytes:
+    """Return a flag's value, or the bytes of the file that `@FILE` names. `@-` is standard input."""
+    if not _is_file(value):
+        return os.fsencode(value)
+    try:
+        return sys.stdin.buffer.read() if value == "@-" else Path(value[1:]).read_bytes()
+    except OSError as error:
+        raise _unusable(f"cannot read {value[1:]}: {error.strerror}", "after @, name a file") from None
+
+
+def _unusable(what: str, hint: str) -> UsageError:
+    return UsageError("FG0941", what, hint=hint, changed=False)

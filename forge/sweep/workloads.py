@@ -1,0 +1,90 @@
+"""List a lab's workloads, and say which of their data a fault or a restart deletes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from forge.api import Item, ItemHealth, Lab
+from forge.errors import Unhealthy
+from forge.host.written_files import is_scratch
+from forge.plan.faults import KINDS, FaultTarget, TargetType
+from forge.plan.objects import Object
+
+_WITH_PODS = (*KINDS, "DaemonSet")
+
+
+@dataclass(frozen=True, slots=True)
+class Workload:
+    """is_in_own_cluster: Forge created its cluster."""
+
+    target: FaultTarget
+    manifest: Object
+    is_in_own_cluster: bool
+
+
+def running_workloads(lab: Lab, items: Sequence[Item]) -> list[Workload]:
+    """Leave out the parts of Kubernetes. Raises Unhealthy FG0940 if a cluster does not answer."""
+    found = []
+    for cluster in items:
+        if cluster.kind != "cluster":
+            continue
+        if cluster.health is not ItemHealth.HEALTHY:
+            raise Unhealthy("FG0940", f"cannot list the workloads of {cluster.id}", why=cluster.reason)
+        for item in items:
+            is_users = item.parent == cluster.id and not item.system
+            if not is_users or item.caption not in _WITH_PODS or item.health is ItemHealth.STOPPED:
+                continue
+            namespace = item.id.split("/")[1]
+            target = FaultTarget(TargetType.WORKLOAD, item.name, cluster.name, item.caption, namespace)
+            for manifest in lab.objects(
+                cluster.name, f"{item.caption.lower()}/{item.name}", namespace=namespace
+            ):
+                found.append(Workload(target, manifest, cluster.attached))
+    return found
+
+
+def loss_with_pods(workload: Object) -> str:
+    """Say which data goes when a workload is scaled to zero, if any."""
+    retention = workload["spec"].get("persistentVolumeClaimRetentionPolicy") or {}
+    if retention.get("whenScaled") == "Delete":
+        return "it would delete the volume claims, whose policy is `whenScaled: Delete`"
+    return loss_with_pod(workload)
+
+
+def loss_with_pod(workload: Object) -> str:
+    """Say which data goes when one of a workload's pods is deleted, if any."""
+    for volume in _data_volumes(workload):
+        if "emptyDir" in volume or "ephemeral" in volume:
+            return f"it would delete the data in the pods' volume {volume['name']}"
+    return ""
+
+
+def loss_with_memory(workload: Object) -> str:
+    """Say which data of a workload goes when its node stops, if any."""
+    for volume in _data_volumes(workload):
+        if (volume.get("emptyDir") or {}).get("medium") == "Memory":
+            return (
+                f"it would delete the data in the volume {volume['name']} of {workload['metadata']['name']}"
+            )
+    return ""
+
+
+def lasting_volumes(workload: Object) -> list[str]:
+    """Return the names of the writable volumes that outlive a workload's pods."""
+    names = [claim["metadata"]["name"] for claim in workload["spec"].get("volumeClaimTemplates") or ()]
+    for volume in _data_volumes(workload):
+        if volume.keys() & {"persistentVolumeClaim", "hostPath", "nfs"}:
+            names.append(volume["name"])
+    return names
+
+
+def _data_volumes(workload: Object) -> list[Object]:
+    """The volumes that a container can write, other than scratch folders."""
+    pod = workload["spec"]["template"]["spec"]
+    written = set()
+    for container in pod["containers"]:
+        for mount in container.get("volumeMounts") or ():
+            if not mount.get("readOnly") and not is_scratch(mount["mountPath"]):
+                written.add(mount["name"])
+    return [volume for volume in pod.get("volumes") or () if volume["name"] in written]

@@ -1,0 +1,82 @@
+"""A fault can hit one pod of a workload, and the sweep does so when there are several."""
+
+import json
+
+import pytest
+
+from forge.api import open_lab
+from forge.errors import UsageError
+from tests.kit.sweeps import embedded_lab, sweep_rows
+
+WEB = "dev/default/deployment/web"
+SERVE = ["sh", "-c", 'exec python3 -m http.server 8000 --bind "$POD_IP"']
+
+
+def manifests(image, args, kind="Deployment"):
+    probe = {"httpGet": {"port": 8000}, "periodSeconds": 1, "failureThreshold": 1}
+    container = {
+        "name": "web",
+        "image": image,
+        "args": args,
+        "readinessProbe": probe,
+        "imagePullPolicy": "Never",
+    }
+    template = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [container]}}
+    spec = {"replicas": 3, "selector": {"matchLabels": {"app": "web"}}, "template": template}
+    ports = {"selector": {"app": "web"}, "ports": [{"port": 8000}]}
+    workload = {"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": "web"}, "spec": spec}
+    service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": ports}
+    return f"{json.dumps(workload)}\n---\n{json.dumps(service)}\n"
+
+
+@pytest.fixture(scope="module")
+def forge(tmp_path_factory):
+    wait = {"type": "wait", "resource": "deployment/web", "condition": "available"}
+    spec = {
+        "images": [{"name": "app:1", "process": []}],
+        "clusters": [{"name": "dev", "stacks": ["web"]}],
+        "stacks": {"web": {"steps": [{"type": "manifest", "path": "web.yaml"}, wait]}},
+        "forwards": [{"name": "web", "cluster": "dev"}],
+    }
+    with embedded_lab(
+        tmp_path_factory.mktemp("pods"), spec, {"web.yaml": manifests("app:1", SERVE)}
+    ) as forge:
+        forge("up")
+        yield forge
+
+
+def pods(lab):
+    return {pod["metadata"]["name"] for pod in lab.objects("dev", "pods", namespace="default")}
+
+
+@pytest.mark.slow
+def test_the_command_and_the_fixture_hit_only_the_pod(forge):
+    with open_lab(forge.folder, runtime="embedded") as lab:
+        before = pods(lab)
+        victim = max(before)
+        with lab.fault.kill(WEB, pod=victim):
+            assert pods(lab) & before == before - {victim}
+        assert len(pods(lab)) == 3
+        with pytest.raises(UsageError, match="no running pod called"):
+            lab.fault.pause(WEB, pod=victim)
+        with pytest.raises(UsageError, match="not the name of a pod"):
+            lab.fault.kill(WEB, pod="")
+
+        (fault,) = forge.data("fault", "pause", WEB, "--pod=any")["faults"]
+        assert fault["pod"] in pods(lab)
+        assert f"its pod {fault['pod']} is paused" in forge("fault", "pause", WEB, check=2).stderr
+        forge("fault", "restore", WEB)
+        assert lab.status().ok
+
+
+@pytest.mark.long
+def test_replicas_are_no_single_point_of_failure_and_each_round_has_new_pods(forge):
+    with open_lab(forge.folder, runtime="embedded") as lab:
+        before = pods(lab)
+        rows, done = sweep_rows(forge, "--url=http://web/", "--expect=dev", f"--expect={WEB}")
+        assert not pods(lab) & before
+    assert rows.pop("partition:dev")["outcome"] == "skipped"
+    assert rows.pop("stop:dev")["outcome"] == "down"
+    assert list(rows) == [f"pause:{WEB}", f"kill:{WEB}"]
+    assert {row["outcome"] for row in rows.values()} <= {"unaffected", "recovered"}
+    assert done.returncode == 0
