@@ -17,7 +17,7 @@ from typing import Protocol
 import msgspec
 
 from edge.admin.readiness import Readiness
-from edge.admin.status import status
+from edge.admin.status import asks_for_outcomes, status, with_outcomes
 from edge.config.redact import redact
 from edge.config.values import split_address
 from edge.server.runtime_config import RuntimeConfig
@@ -93,10 +93,11 @@ class AdminEndpoints:
         return admin.readyz(lambda: map(str, self.readiness.reasons()))
 
     def status(self) -> AdminRoute:
-        def respond(_: bytes) -> AdminResponse:
-            return AdminResponse(200, write_status(status(self.readiness)) + b"\n", "application/json")
+        def respond(query: bytes) -> AdminResponse:
+            found = with_outcomes(self.readiness) if asks_for_outcomes(query) else status(self.readiness)
+            return AdminResponse(200, write_status(found) + b"\n", "application/json")
 
-        return AdminRoute("/status", respond)
+        return AdminRoute("/status", respond, takes_query=True)
 
     def drain(self, *, enabled: bool) -> AdminResponse:
         self.server.draining = enabled

@@ -6,6 +6,7 @@ A gateway with several overlays reports the first, but its readiness covers all 
 from __future__ import annotations
 
 from msgspec import UNSET
+from msgspec.structs import replace
 
 from edge.admin.readiness import Readiness, route_health
 from edge.filters.grid_route.filter import GridRoute
@@ -14,7 +15,15 @@ from edge.routing.coverage import coverage_by_model
 from edge.routing.snapshot import Snapshot
 from edge.server.runtime_config import RuntimeConfig
 from grid.contract.overlay import Scope
-from grid.contract.status import Coverage, GatewayStatus, Loaded, SpendReport
+from grid.contract.status import (
+    OUTCOMES_QUERY,
+    Coverage,
+    GatewayStatus,
+    Loaded,
+    Outcome,
+    SpendReport,
+    latest_outcomes,
+)
 
 _NO_COVERAGE = Coverage(routes=0, open=0, missing=0)
 
@@ -49,6 +58,18 @@ def status(readiness: Readiness) -> GatewayStatus:
         store=config.store[0].status() if config and config.store else UNSET,
         spend=_spend(config) or UNSET,
     )
+
+
+def with_outcomes(readiness: Readiness) -> GatewayStatus:
+    """Return the current status, with what the latest requests met."""
+    outcomes: list[Outcome] = []
+    for route in readiness.routes():
+        outcomes += route.routing.outliers.outcomes()
+    return replace(status(readiness), outcomes=latest_outcomes(outcomes))
+
+
+def asks_for_outcomes(query: bytes) -> bool:
+    return OUTCOMES_QUERY.encode() in query.split(b"&")
 
 
 def _spend(config: RuntimeConfig | None) -> tuple[SpendReport, ...]:

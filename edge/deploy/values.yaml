@@ -33,7 +33,8 @@ service:
   ipFamilyPolicy: ""        # with a dual-stack policy or any ipFamilies, pods listen on both families
   ipFamilies: []
 # Serves https://RELEASE-status.NAMESPACE:9902/status to the operator, for the gateway's statusEndpoint.
-status: {enabled: false}
+# Budgets and `grid-admin status` need it.
+status: {enabled: true}
 # Opens the admin port, which can also drain the pod, to Prometheus' namespace.
 serviceMonitor: {enabled: false, labels: {}, namespace: monitoring}
 prometheusRule: {enabled: false, labels: {}, alertLabels: {}}  # the alerts in rules/; needs serviceMonitor; not for a provider

@@ -12,6 +12,7 @@ from prometheus_client import generate_latest
 from prometheus_client.metrics_core import Metric
 
 from edge.admin.endpoints import config_details, usage_page
+from edge.admin.status import asks_for_outcomes
 from edge.config.redact import redact
 from edge.server.config_reload import ConfigReloader
 from edge.workers.merge import merge_details, merge_families, merge_status, to_metric
@@ -52,7 +53,7 @@ class SupervisorEndpoints:
         return AdminRoute("/readyz", admin.readyz(self._reasons).answer, refresh=self._refresh_states)
 
     def status(self) -> AdminRoute:
-        return AdminRoute("/status", lambda _: self._status(), refresh=self._refresh_states)
+        return AdminRoute("/status", self._status, refresh=self._refresh_states, takes_query=True)
 
     def collect(self) -> Iterator[Metric]:
         return map(to_metric, merge_families(self.families()))
@@ -65,10 +66,12 @@ class SupervisorEndpoints:
             return [str(NotReady.NO_LISTENER)]
         return list(map(str, merge_status([state.status for state in self._states]).not_ready))
 
-    def _status(self) -> AdminResponse:
+    def _status(self, query: bytes) -> AdminResponse:
         if not self._states:
             return admin.text("no worker responds", 503)
-        status = merge_status([state.status for state in self._states])
+        status = merge_status(
+            [state.status for state in self._states], with_outcomes=asks_for_outcomes(query)
+        )
         return AdminResponse(200, write_status(status) + b"\n", "application/json")
 
     def _details(self) -> dict[str, Any]:

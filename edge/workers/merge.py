@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from prometheus_client.metrics_core import Metric
 
 from edge.workers.messages import Family
-from grid.contract.status import GatewayStatus, NotReady
+from grid.contract.status import GatewayStatus, NotReady, latest_outcomes
 
 _SUMMED_GAUGES = frozenset(
     (
@@ -66,11 +66,12 @@ def _combiner(family: Family) -> Callable[[float, float], float]:
     return min if family.name.endswith(_LOWEST_GAUGES) else max
 
 
-def merge_status(statuses: Sequence[GatewayStatus]) -> GatewayStatus:
+def merge_status(statuses: Sequence[GatewayStatus], *, with_outcomes: bool = False) -> GatewayStatus:
     """Report the overlay of the worker that is furthest behind, and every reason for not being ready."""
     behind = min(statuses, key=lambda status: status.accepted.accepted_at if status.accepted else 0)
     reasons = tuple(reason for reason in NotReady if any(reason in status.not_ready for status in statuses))
     stores = [status.store for status in statuses if status.store is not UNSET]
+    outcomes = [outcome for status in statuses for outcome in status.outcomes or ()]
     return replace(
         behind,
         ready=not reasons,
@@ -78,6 +79,7 @@ def merge_status(statuses: Sequence[GatewayStatus]) -> GatewayStatus:
         bindings=sum(status.bindings for status in statuses),
         store=min(stores, key=lambda store: (store.up, -store.failures)) if stores else UNSET,
         spend=tuple(report for status in statuses for report in status.spend or ()) or UNSET,
+        outcomes=latest_outcomes(outcomes) if with_outcomes else UNSET,
     )
 
 

@@ -32,7 +32,7 @@ _OPERATOR_ADMIN_PORT: Final = 9900
 _EDGE_ADMIN_PORT: Final = 9901
 _EDGE_STATUS_PORT: Final = 9902
 _PROVIDER_ADMIN_PORT: Final = 9911
-_LOOPBACK_OF_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 (binds nothing)
+LOOPBACK_OF_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 (binds nothing)
 
 _NETWORK_NAME: Final = "production"
 _EDGE_TOPOLOGY: Final = "grid-topology-edge"
@@ -97,7 +97,7 @@ GRID_ADMIN_ADDR={_local_address(host, _OPERATOR_ADMIN_PORT)}
 """
     if host.has_provider and host.listen != host.address:
         # Many NAT routers do not let a machine reach its own public address.
-        local = _LOOPBACK_OF_WILDCARD.get(host.listen, host.listen)
+        local = LOOPBACK_OF_WILDCARD.get(host.listen, host.listen)
         settings += f"GRID_GATEWAY_LOCAL={join(local, PROVIDER_PORT)}\n"
     return settings.encode()
 

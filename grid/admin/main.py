@@ -41,7 +41,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     folder = GridFolder(args.dir, lines.append, warnings.append)
     try:
         if args.command == "status":
-            return 0 if status(folder, _status_options(args), datetime.now(UTC)) else 1
+            return 0 if status(folder, _status_options(args), lambda: datetime.now(UTC)) else 1
         _run(args, folder, datetime.now(UTC))
     except AdminError as error:
         sys.stderr.write(f"grid-admin: {error}\n")
@@ -123,6 +123,9 @@ def _add_status_flags(command: argparse.ArgumentParser) -> None:
     add("--context", default="", help="read the cluster of this kubeconfig context")
     add("--kubeconfig", default="", help="read a cluster of this file (default: as kubectl does)")
     add("--namespace", default=NAMESPACE, help="the operator's namespace in a cluster (%(default)s)")
+    add("--probe", action="store_true", help="first send a one-token request for each model through the edge")
+    add("--url", type=_url, help="with --probe, the edge's URL (default: its listener or load balancer)")
+    add("--key-file", type=Path, help="with --probe, a file with an API key (default: the site's first key)")
 
 
 def _status_options(args: argparse.Namespace) -> StatusOptions:
@@ -131,7 +134,18 @@ def _status_options(args: argparse.Namespace) -> StatusOptions:
         folders += [Path(), Path(os.environ.get("HOME", "/"), _DEFAULT_DIR)]
     elif not args.dir.is_dir():
         raise AdminError(f"{args.dir} is not a folder; --dir takes the grid's folder, such as sites")
-    return StatusOptions(tuple(folders), args.site, args.context, args.kubeconfig, args.namespace)
+    if (args.url or args.key_file) and not args.probe:
+        raise AdminError("--url and --key-file need --probe")
+    return StatusOptions(
+        tuple(folders),
+        args.site,
+        args.context,
+        args.kubeconfig,
+        args.namespace,
+        args.probe,
+        args.url or "",
+        args.key_file,
+    )
 
 
 def _add_host_flags(command: argparse.ArgumentParser) -> None:
@@ -233,6 +247,14 @@ def _hostname(text: str) -> str:
 def _seed(text: str) -> str:
     if split(text) is None or not re.fullmatch(r"[A-Za-z0-9.:\[\]-]+", text):
         raise argparse.ArgumentTypeError("must be HOST:PORT; does the Service grid-swim have an address yet?")
+    return text
+
+
+def _url(text: str) -> str:
+    if not re.fullmatch(
+        r"https?://(\[[0-9a-fA-F:]+\]|[A-Za-z0-9.-]+)(:[0-9]{1,5})?(/[\w./-]*)?", text, re.ASCII
+    ):
+        raise argparse.ArgumentTypeError("must be https://HOST:PORT, without a user or a query")
     return text
 
 

@@ -8,6 +8,7 @@ The body does not authenticate the gateway: the operator pins the connection's c
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from enum import StrEnum
 from typing import Annotated, Literal
 
@@ -19,6 +20,9 @@ from grid.contract.reasons import RejectReason
 MAX_STATUS_BYTES = 1024 * 1024
 # The largest integer that every JSON parser keeps exact: nine billion dollars.
 MAX_MICRO_USD = 2**53 - 1
+# Older operators reject unknown fields, so a gateway sends `outcomes` only to a reader with this query.
+OUTCOMES_QUERY = "outcomes"
+MAX_OUTCOMES = 1024
 
 
 class NotReady(StrEnum):
@@ -100,6 +104,32 @@ class SpendReport(msgspec.Struct, frozen=True, kw_only=True):
     micro_usd: dict[str, Annotated[int, msgspec.Meta(ge=0, le=MAX_MICRO_USD)]]
 
 
+class Outcome(msgspec.Struct, frozen=True, kw_only=True):
+    """What the latest requests met at one candidate.
+
+    candidate: its stable ID.
+    at: when the latest one ended, in Unix seconds on the gateway's clock.
+    answered: one got a whole answer, and none has failed since.
+    failures: how many have failed in a row; 0 again once they say nothing about the present.
+    cause: why the latest one got no answer, such as `status 401`. Without `failures`, the request was blamed.
+    """
+
+    candidate: Annotated[str, msgspec.Meta(max_length=256)]
+    at: float
+    answered: bool = False
+    failures: Annotated[int, msgspec.Meta(ge=0)] = 0
+    cause: Annotated[str, msgspec.Meta(max_length=64)] = ""
+
+
+def latest_outcomes(outcomes: Iterable[Outcome]) -> tuple[Outcome, ...]:
+    """Keep each candidate's newest outcome, or the last of equally new ones. Failures come first."""
+    latest: dict[str, Outcome] = {}
+    for outcome in sorted(outcomes, key=lambda each: each.at):
+        latest[outcome.candidate] = outcome
+    ordered = sorted(latest.values(), key=lambda each: (not each.failures, each.candidate))
+    return tuple(ordered[:MAX_OUTCOMES])
+
+
 class GatewayStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The body of a gateway's `/status` response.
 
@@ -108,6 +138,7 @@ class GatewayStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     and the rest are left out.
     bindings: the number of sessions bound to a candidate.
     store, spend: omitted unless configured, because older operators reject unknown fields.
+    outcomes: of the candidates that have had requests; only for `/status?outcomes`.
     """
 
     api_version: Literal["grid.praxis.fast/status/v1alpha1"] = "grid.praxis.fast/status/v1alpha1"
@@ -127,6 +158,7 @@ class GatewayStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     bindings: int = 0
     store: StoreStatus | msgspec.UnsetType = msgspec.UNSET
     spend: tuple[SpendReport, ...] | msgspec.UnsetType = msgspec.UNSET
+    outcomes: tuple[Outcome, ...] | msgspec.UnsetType = msgspec.UNSET
 
 
 class StatusRejected(Exception):

@@ -7,6 +7,7 @@ from typing import Literal
 from pydantic import Field
 
 from grid.crd.base import Condition, Count, ResourceModel
+from grid.crd.gateway_report import GatewayReport
 from grid.crd.spend import SpendLedger
 
 
@@ -40,6 +41,7 @@ class OverlayStatus(ResourceModel):
     reason: str = Field(default="", description="The overlay's problem in CamelCase, or empty.")
     message: str = Field(default="", description="Details of the problem.")
     observed_generation: int = Field(default=0, description="The metadata.generation that it reflects.")
+    report: GatewayReport | None = None
 
 
 class ConsumerConfigStatus(ResourceModel):

@@ -244,6 +244,9 @@ class ProviderStatus(ResourceModel):
     reason: str | None = Field(default=None, description="Why it is not Available, in CamelCase.")
     matching_sites: tuple[str, ...] = Field(default=(), description="The sites that host it.")
     admission: AdmissionStatus | None = None
+    unlisted_models: tuple[str, ...] | None = Field(
+        default=None, description="The names in spec.models that its server does not list."
+    )
     conditions: tuple[Condition, ...] = Field(
         default=(), description="Ready, SpecHonoured, MetricsRead and OpenToNewWork."
     )

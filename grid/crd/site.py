@@ -93,6 +93,17 @@ class Capabilities(ResourceModel):
     agent_to_agent: bool = Field(default=False, description="Whether it offers agents.")
 
 
+class GossipedProvider(ResourceModel):
+    """A provider, as its site gossips it."""
+
+    name: str = Field(description="The InferenceProvider's name at that site.")
+    phase: str = Field(description="Its phase there.")
+    drain: str = Field(description="Its trafficPolicy.drain.")
+    invalid: bool = Field(default=False, description="Whether a settings error makes it Unavailable.")
+    cluster: str = Field(description="The gateways' upstream cluster for it.")
+    serves: tuple[str, ...] = Field(default=(), description="Its models and tools.")
+
+
 class SiteStatus(ResourceModel):
     """Observed state of a GridSite."""
 
@@ -103,6 +114,9 @@ class SiteStatus(ResourceModel):
     reason: str = Field(default="", description="The cause of the phase, in CamelCase.")
     message: str = Field(default="", description="Details of any problem.")
     capabilities: Capabilities = Field(default_factory=Capabilities)
+    providers: tuple[GossipedProvider, ...] | None = Field(
+        default=None, description="What another site gossips, up to 256 KiB of names."
+    )
     last_probe_time: str | None = Field(
         default=None,
         description="When its gateway was probed; updated every ten minutes while nothing else changes.",

@@ -185,6 +185,13 @@ class KubeClient:
             )
         except client.ApiException as error:
             raise KubeError(int(error.status or 0), str(error.reason)) from None
+        except aiohttp.ClientConnectorError as error:
+            why = (
+                "its certificate is not trusted"
+                if isinstance(error, aiohttp.ClientSSLError)
+                else "no connection"
+            )
+            raise KubeError(0, f"cannot reach the API server at {error.host}:{error.port}: {why}") from None
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             raise KubeError(0, type(error).__name__) from None
         if response.status >= 400:

@@ -36,6 +36,7 @@ class ProviderCapacity:
     scopes_routes: its operator keeps the routes of networks apart, as those up to 0.2.0 do not.
     max_concurrency, learned_concurrency: the requests that it runs at once, declared or estimated; or 0.
     waiting, running: the latest sample's request counts; None and 0 if unknown.
+    has_invalid_settings: that is why it is Unavailable. Its site's gateway has no route to it.
     age_s: the report's age when received at `at`. It is stale once its total age exceeds `fresh_for_s`.
     """
 
@@ -65,6 +66,7 @@ class ProviderCapacity:
     learned_concurrency: int = 0
     waiting: int | None = None
     running: int = 0
+    has_invalid_settings: bool = False
 
     @property
     def external(self) -> bool:

@@ -69,6 +69,7 @@ class _Record(msgspec.Struct, array_like=True, frozen=True):
     learned_concurrency: _Requests = 0
     waiting: _Requests | None = None
     running: _Requests = 0
+    has_invalid_settings: bool = False
 
 
 _Records = Annotated[list[_Record], msgspec.Meta(max_length=MAX_RECORDS)]
@@ -186,6 +187,7 @@ def _record(capacity: ProviderCapacity, now: float) -> _Record:
         capacity.learned_concurrency,
         capacity.waiting,
         capacity.running,
+        capacity.has_invalid_settings,
     )
 
 
@@ -230,4 +232,5 @@ def _capacity(record: _Record, network: str, site: str, age_s: float, now: float
         learned_concurrency=record.learned_concurrency,
         waiting=record.waiting,
         running=record.running,
+        has_invalid_settings=record.has_invalid_settings,
     )

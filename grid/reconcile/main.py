@@ -36,6 +36,7 @@ from grid.mesh.interface import GossipMesh
 from grid.mesh.manager import MeshManager
 from grid.mesh.metrics import MeshMetrics
 from grid.reconcile.apply.applier import ActionApplier
+from grid.reconcile.check import check_resources
 from grid.reconcile.explain_client import (
     LEASE_NAME,
     ExplainError,
@@ -115,14 +116,22 @@ def main(argv: Sequence[str] | None = None) -> int:
     except (SettingsInvalid, FolderError) as invalid:
         return _fail(str(invalid), 2)
     if declared is not None and args.check:
-        if declared.problems:
-            return _fail("\n".join(declared.problems), 2)
-        return _print(f"{args.dir}: {len(declared.documents)} resources are valid\n")
+        return _check(args.dir, declared, settings)
     logs.configure(log_writer.stdout())
     _raise_file_limit()
     if declared is not None:
         return asyncio.run(_run_in_folder(settings, args.dir, declared))
     return asyncio.run(_run(settings, args.context, args.kubeconfig))
+
+
+def _check(root: Path, declared: DeclaredResources, settings: OperatorSettings) -> int:
+    if declared.problems:
+        return _fail("\n".join(declared.problems), 2)
+    found = check_resources(declared.documents.values(), settings.site, settings.namespace)
+    sys.stderr.writelines(f"grid-operator: warning: {line}\n" for line in found.warnings)
+    if found.errors:
+        return _fail("\n".join(found.errors), 2)
+    return _print(f"{root}: {len(declared.documents)} resources are valid\n")
 
 
 def _read_folder(root: Path, settings: OperatorSettings, env: Mapping[str, str]) -> DeclaredResources:

@@ -160,6 +160,7 @@ class ObservedState:
     served_models: the names in each provider's model list, where that is known.
     local_gateway: the `host:port` at which this site reaches its own gateway, or "" for its gatewayEndpoint.
     own_certificate: the PEM that this site gossips.
+    recent_statuses: like `gateways`, over the replicas that were read lately; None once one does not answer.
     """
 
     site: str
@@ -195,6 +196,7 @@ class ObservedState:
     served_models: Mapping[str, frozenset[str]] = field(default_factory=dict)
     local_gateway: str = ""
     own_certificate: bytes = b""
+    recent_statuses: Mapping[tuple[str, str], GatewayStatus | None] = field(default_factory=dict)
 
     def sites_of(self, network: str) -> tuple[GridSite, ...]:
         """Return a network's sites. The operator's own site belongs to every network."""

@@ -39,12 +39,14 @@ class AdminRoute:
     """An admin endpoint. `answer` receives the request body, which is empty for GET, and must do no I/O.
 
     refresh: awaited before each answer, to fetch state from another process.
+    takes_query: `answer` receives the query string instead of the body.
     """
 
     path: str
     answer: Callable[[bytes], AdminResponse]
     method: str = "GET"
     refresh: Callable[[], Awaitable[None]] | None = None
+    takes_query: bool = False
 
 
 def text(body: str, status: int = 200) -> AdminResponse:
@@ -126,7 +128,7 @@ def _handler(route: AdminRoute) -> Callable[[web.Request], Awaitable[web.StreamR
         body = await request.read() if request.can_read_body else b""
         if route.refresh is not None:
             await route.refresh()
-        response = route.answer(body)
+        response = route.answer(request.rel_url.raw_query_string.encode() if route.takes_query else body)
         headers = {"Content-Type": response.content_type, "Cache-Control": "no-store"}
         return web.Response(status=response.status, body=response.body, headers=headers)
 

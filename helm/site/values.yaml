@@ -31,6 +31,7 @@ provider:
   profile: provider
   network: production    # also the name of the GridNetwork
   trustGridSites: true
+  status: {enabled: false}
   caConfigMap: grid-ca
 edge:
   name: edge

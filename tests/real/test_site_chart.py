@@ -229,8 +229,8 @@ def test_a_sites_values_add_to_the_charts_own(tmp_path):
         ),
         ({"edge": {"site": "west"}}, "set edge.site"),
         ({"trust": {"revokedSites": ["West"]}}, "revokedSites"),
-        ({"gridNetwork": BUDGET}, "needs edge.status.enabled"),
-        ({"gridNetwork": BUDGET, "edge": {"status": {"enabled": True}}}, "quota filter with prices"),
+        ({"gridNetwork": BUDGET, "edge": {"status": {"enabled": False}}}, "needs edge.status.enabled"),
+        ({"gridNetwork": BUDGET}, "quota filter with prices"),
         ({"provider": {"prometheusRule": {"enabled": True}}}, "count each request twice"),
     ],
 )

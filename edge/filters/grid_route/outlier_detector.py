@@ -15,12 +15,14 @@ from edge.routing.health import AttemptReport, Result, State
 from edge.routing.health_registry import HealthRegistry
 from edge.routing.load import Load
 from edge.routing.overlay_store import OverlayStore, OverlayView
+from edge.routing.recent_outcomes import RecentOutcomes
 from edge.telemetry.model_calls import is_free, runs_model
 from edge.telemetry.token_usage import read_answer
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.own_request import Outbound
 from edge.wire.sse import first_event
 from grid.contract.names import INFERENCE_MODEL
+from grid.contract.status import Outcome
 
 _SUCCESS: Final = Result.SUCCESS  # on Python 3.11 an Enum member lookup costs as much as a call
 
@@ -30,9 +32,11 @@ class ProbeMemory:
 
     probers: by stable ID.
     streams: the stable ID of each open stream, for the spreads that do not track load.
+    outcomes: what the latest requests met.
     """
 
     def __init__(self) -> None:
+        self.outcomes = RecentOutcomes()
         self.probers: dict[str, Prober] = {}
         self.streams: dict[Exchange, str] = {}
 
@@ -63,6 +67,12 @@ class OutlierDetector:
         self._outbound = outbound
         self._now = now
         self._wall = wall
+
+    def outcomes(self) -> list[Outcome]:
+        """Return what the latest requests met at the current candidates."""
+        snapshot = self._view.snapshot
+        candidates = () if snapshot is None else snapshot.overlay.candidates
+        return self._memory.outcomes.report(candidates, self._overlays.listed_at, self.registry, self._wall())
 
     def on_unsent(self, exchange: Exchange, fault: RemoteFault) -> None:
         result = BY_CAUSE[fault.cause].result
@@ -150,6 +160,7 @@ class OutlierDetector:
             self.registry.publish(key, server)
         if is_complete:
             server.good_path = exchange.probe_path
+            self._memory.outcomes.note_answer(key, self._wall())
 
     def _record(
         self, exchange: Exchange, result: Result | None, cause: str, retry_after_s: float = 0.0
@@ -160,6 +171,7 @@ class OutlierDetector:
             return
         if result is Result.REFUSED and not runs_model(exchange.request, exchange.model):
             return
+        stable_id = key
         model, path = exchange.model or "", self._probe_path(exchange)
         if result is Result.UNREACHABLE:
             key, model, path = cluster, "", b""
@@ -178,6 +190,11 @@ class OutlierDetector:
         )
         server.observe(report, self._now())
         server.listed_at = self._overlays.listed_at.get(key, 0.0)
+        listed_at = self._overlays.listed_at.get(stable_id, 0.0)
+        is_doubted = server.is_troubled and server.state is not State.BUSY
+        self._memory.outcomes.note_no_answer(
+            stable_id, result, cause, self._wall(), listed_at, is_troubled=is_doubted
+        )
         exchange.was_shed = result is Result.UNAVAILABLE and server.state is State.BUSY
         self.registry.publish(key, server)
         chain = exchange.configuration

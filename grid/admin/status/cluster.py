@@ -3,15 +3,30 @@
 from __future__ import annotations
 
 import os
+from dataclasses import replace
 from datetime import datetime, timedelta
 from http import HTTPStatus
 from pathlib import Path
 
 from grid.admin.folder import AdminError
-from grid.admin.status.snapshot import Snapshot
+from grid.admin.status.snapshot import GatewayView, Snapshot
 from grid.contract.names import OPERATOR_LEASE
-from grid.kube.api import CONFIG_MAP, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, LEASE, KubeApi, KubeError
+from grid.crd.gateway_report import GatewayReport
+from grid.kube.api import (
+    CONFIG_MAP,
+    DEPLOYMENT,
+    GRID_NETWORK,
+    GRID_SITE,
+    INFERENCE_PROVIDER,
+    LEASE,
+    SERVICE,
+    Document,
+    KubeApi,
+    KubeError,
+    ResourceKind,
+)
 from grid.kube.client import connect
+from grid.mesh.local_site import service_address
 
 _CLOCK_SKEW_S = 15
 
@@ -55,14 +70,42 @@ async def _fill(snapshot: Snapshot, kube: KubeApi, namespace: str, now: datetime
             snapshot.add(kind.plural, document)
     if not snapshot.networks:
         snapshot.problems.append("the cluster has no valid GridNetwork")
-    for network in snapshot.networks:
-        for overlay in network.status.overlay_status if network.status else ():
-            try:
-                snapshot.add(
-                    CONFIG_MAP.plural, await kube.get(CONFIG_MAP, overlay.config_map_name, overlay.namespace)
-                )
-            except KubeError as error:
-                snapshot.problems.append(f"cannot read the overlay of {overlay.gateway_name}: {error}")
+    for status in snapshot.overlay_statuses():
+        try:
+            snapshot.add_gateway(status, await kube.get(CONFIG_MAP, status.config_map_name, status.namespace))
+        except KubeError as error:
+            snapshot.problems.append(f"cannot read the overlay of {status.gateway_name}: {error}")
+    snapshot.gateways = [await _with_pods(gateway, kube) for gateway in snapshot.gateways]
+    for gateway in snapshot.gateways:
+        snapshot.edge_url = snapshot.edge_url or await _public_url(gateway, kube)
+
+
+async def _with_pods(gateway: GatewayView, kube: KubeApi) -> GatewayView:
+    """Of a gateway without a status page, the Deployment can at least show that nothing runs."""
+    if gateway.report is not None:
+        return gateway
+    deployment = await _find(kube, DEPLOYMENT, gateway)
+    if deployment is None or deployment.get("status", {}).get("readyReplicas"):
+        return gateway
+    why = f"the Deployment {gateway.namespace}/{gateway.name} has no ready pod"
+    return replace(gateway, report=GatewayReport(answers=False), if_silent=why)
+
+
+async def _public_url(gateway: GatewayView, kube: KubeApi) -> str:
+    service = await _find(kube, SERVICE, gateway) or {}
+    ports = service.get("spec", {}).get("ports")
+    address = service_address(service, ports[0]["port"]) if ports else ""
+    return f"https://{address}" if address else ""
+
+
+async def _find(kube: KubeApi, kind: ResourceKind, gateway: GatewayView) -> Document | None:
+    """Return the object that has the gateway's name, as in the charts."""
+    try:
+        return await kube.get(kind, gateway.name, gateway.namespace)
+    except KubeError as error:
+        if error.is_missing or error.is_forbidden:
+            return None
+        raise
 
 
 async def _has_leader(kube: KubeApi, namespace: str, now: datetime) -> bool:

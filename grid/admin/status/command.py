@@ -3,16 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 
 from grid.admin.folder import AdminError, GridFolder
-from grid.admin.status.diagnosis import Diagnosis, Row, diagnose
+from grid.admin.status.diagnosis import Diagnosis, diagnose
 from grid.admin.status.machine import read_machine
+from grid.admin.status.models import lacks_answers, models_to_probe
+from grid.admin.status.probe import EdgeClient, edge_client
 from grid.admin.status.snapshot import Snapshot
 from grid.folder import layout
+
+_RECORD_S = 10.0
+"""How long a cluster's operator may need to record what the probes met."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,13 +31,25 @@ class StatusOptions:
     context: str
     kubeconfig: str
     namespace: str
+    probe: bool = False
+    url: str = ""
+    key_file: Path | None = None
 
 
-def status(folder: GridFolder, options: StatusOptions, now: datetime) -> bool:
+@dataclass(frozen=True, slots=True)
+class _Source:
+    """A site to report on. root: its folder, if it runs on this machine."""
+
+    read: Callable[[], Snapshot]
+    root: Path | None = None
+
+
+def status(folder: GridFolder, options: StatusOptions, now: Callable[[], datetime]) -> bool:
     """Report on each site of this machine, or else on a cluster. Return whether nothing is wrong."""
     is_sound = True
     reports = []
-    for snapshot in _snapshots(options, now):
+    for source in _sources(options, now):
+        snapshot = _probed(source, options) if options.probe else source.read()
         diagnosis = diagnose(snapshot)
         is_sound = is_sound and diagnosis.is_sound
         reports.append("\n".join(map(_printable, _lines(snapshot.title, diagnosis))))
@@ -38,12 +57,12 @@ def status(folder: GridFolder, options: StatusOptions, now: datetime) -> bool:
     return is_sound
 
 
-def _snapshots(options: StatusOptions, now: datetime) -> list[Snapshot]:
+def _sources(options: StatusOptions, now: Callable[[], datetime]) -> list[_Source]:
     if not options.context and not options.kubeconfig:
         for folder in options.folders:
             roots = [root for root in _site_folders(folder) if options.site in (None, root.absolute().name)]
             if roots:
-                return [read_machine(root) for root in roots]
+                return [_Source(partial(read_machine, root), root) for root in roots]
         if options.site is not None:
             raise AdminError(
                 f"{options.folders[0] / options.site} is no site of this machine; "
@@ -51,7 +70,42 @@ def _snapshots(options: StatusOptions, now: datetime) -> list[Snapshot]:
             )
     from grid.admin.status.cluster import read_cluster  # the Kubernetes client is slow to import
 
-    return [asyncio.run(read_cluster(options.context, options.kubeconfig, options.namespace, now))]
+    def read() -> Snapshot:
+        return asyncio.run(read_cluster(options.context, options.kubeconfig, options.namespace, now()))
+
+    return [_Source(read)]
+
+
+def _probed(source: _Source, options: StatusOptions) -> Snapshot:
+    """Send a request for each model in use, and return the site's state after that."""
+    snapshot = source.read()
+    models = models_to_probe(snapshot)
+    if not models:
+        return snapshot
+    try:
+        client = _edge_client(snapshot, source, options)
+        client.check_key()
+        failures = {model: client.failure(model) for model in models}
+    except AdminError as error:
+        snapshot.problems.append(f"not probed: {error}")
+        return snapshot
+    answered = {model for model, failure in failures.items() if not failure}
+    deadline = time.monotonic() + _RECORD_S
+    snapshot = source.read()
+    while lacks_answers(snapshot, answered) and time.monotonic() < deadline:
+        time.sleep(0.5)
+        snapshot = source.read()
+    snapshot.failed_probes = {model: failure for model, failure in failures.items() if failure}
+    return snapshot
+
+
+def _edge_client(snapshot: Snapshot, source: _Source, options: StatusOptions) -> EdgeClient:
+    url = options.url or snapshot.edge_url
+    if not url:
+        raise AdminError("found no public address of the edge; pass it with --url")
+    site = snapshot.gateways[0].overlay.site
+    of_cluster = [folder / site for folder in options.folders if (folder / site).is_dir()]
+    return edge_client(url, source.root or next(iter(of_cluster), None), options.key_file)
 
 
 def _site_folders(folder: Path) -> list[Path]:
@@ -62,17 +116,21 @@ def _site_folders(folder: Path) -> list[Path]:
 
 def _lines(title: str, diagnosis: Diagnosis) -> Iterator[str]:
     yield title
-    yield from _table(("SITE", "CA"), diagnosis.sites)
-    yield from _table(("MODEL", "SITE"), diagnosis.models)
+    sites = [(row.name, row.ca, *row.verdict) for row in diagnosis.sites]
+    yield from _table(("SITE", "CA", "STATE", "CAUSE"), sites)
+    models = [
+        (row.name, row.site, row.verdict.state, row.phase, row.drain, row.verdict.cause)
+        for row in diagnosis.models
+    ]
+    yield from _table(("MODEL", "SITE", "STATE", "PHASE", "DRAIN", "CAUSE"), models)
     if diagnosis.problems:
         yield from ("", "PROBLEMS", *diagnosis.problems)
 
 
-def _table(headings: tuple[str, str], rows: list[Row]) -> Iterator[str]:
+def _table(headings: tuple[str, ...], rows: Sequence[tuple[str, ...]]) -> Iterator[str]:
     if not rows:
         return
-    lines = [(*headings, "STATE", "CAUSE")]
-    lines += [(row.name, row.detail, *row.verdict) for row in rows]
+    lines = [headings, *rows]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     yield ""
     for cells in lines:

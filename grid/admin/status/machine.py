@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Iterator
+from collections.abc import Mapping
 from contextlib import closing
+from dataclasses import replace
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
@@ -12,10 +13,16 @@ from pathlib import Path
 import yaml
 
 from grid.admin.folder import AdminError
+from grid.admin.host_documents import LOOPBACK_OF_WILDCARD
 from grid.admin.status.snapshot import Snapshot
+from grid.contract.status import OUTCOMES_QUERY, GatewayStatus, StatusRejected, read_status
+from grid.crd.gateway_report import gateway_report
 from grid.folder import layout, state
 from grid.folder.layout import FolderError
+from grid.folder.objects import ObjectKey, StoredObject
 from grid.folder.settings_file import read_variables
+from grid.kube.api import CONFIG_MAP
+from grid.mesh.addresses import join, split
 
 _TIMEOUT_S = 5.0
 _MAX_BYTES = 1 << 24
@@ -46,32 +53,66 @@ def read_machine(root: Path) -> Snapshot:
         )
     else:
         snapshot.problems += [f"not applied: {reason}" for reason in reasons]
-        for key, stored in objects.items():
-            if stored.content():
-                snapshot.add(key.plural, stored.served(version=1))
+        _add_objects(snapshot, objects)
     for name in ("provider", "edge"):
-        snapshot.problems += _gateway_problems(name, root / f"{name}.yaml")
+        _ask_gateway(snapshot, name, root / f"{name}.yaml")
     return snapshot
 
 
-def _gateway_problems(name: str, config: Path) -> Iterator[str]:
+def _add_objects(snapshot: Snapshot, objects: Mapping[ObjectKey, StoredObject]) -> None:
+    documents = {key: stored.served(version=1) for key, stored in objects.items() if stored.content()}
+    for key, document in documents.items():
+        snapshot.add(key.plural, document)
+    for status in snapshot.overlay_statuses():
+        key = ObjectKey(CONFIG_MAP.plural, status.namespace, status.config_map_name)
+        snapshot.add_gateway(status, documents.get(key, {}))
+
+
+def _ask_gateway(snapshot: Snapshot, name: str, config: Path) -> None:
+    """Ask at the gateway's admin port, which is more recent than the operator's record."""
     try:
-        address = str(yaml.safe_load(config.read_bytes())["admin"]["address"])
+        settings = yaml.safe_load(config.read_bytes())
+        if name == "edge":
+            snapshot.edge_url = _url_of(settings["listeners"][0])
+        address = str(settings["admin"]["address"])
     except (FileNotFoundError, KeyError):  # the site has no such gateway, or it has no admin port
         return
-    except (OSError, TypeError, ValueError, RecursionError, yaml.YAMLError):
-        yield f"{config} cannot be read; `praxis-edge -t -c {config}` says why"
+    except (OSError, TypeError, ValueError, IndexError, RecursionError, yaml.YAMLError):
+        snapshot.problems.append(f"{config} cannot be read; `praxis-edge -t -c {config}` says why")
         return
     if "${" in address:  # only the gateway's own environment has the value
         return
-    reasons = _unready_reasons(address)
-    if reasons is None:
-        yield f"the {name} gateway is not running: nothing answers at {address}; start it, or read its log"
-    elif reasons:
-        yield f"the {name} gateway is not ready: {'; '.join(reasons)}"
-    metrics = _get(address, "/metrics") if reasons is not None else None
-    if metrics is not None and _CONFIG_REJECTED in metrics[1]:
-        yield f"not applied: the {name} gateway refused an edit; `praxis-edge -t -c {config}` says why"
+    status = _read_status(address)
+    if_silent = f"nothing answers at {address}; start it, or read its log"
+    views = [view for view in snapshot.gateways if view.name == name]
+    for view in views:
+        report = gateway_report(status, view.overlay.candidates)
+        snapshot.gateways[snapshot.gateways.index(view)] = replace(view, report=report, if_silent=if_silent)
+    if not views and status is None:
+        snapshot.problems.append(f"the {name} gateway is not running: {if_silent}")
+    elif not views and status is not None and status.not_ready:
+        snapshot.problems.append(f"the {name} gateway is not ready: {'; '.join(status.not_ready)}")
+    metrics = _get(address, "/metrics") if status is not None else None
+    if metrics is not None and _CONFIG_REJECTED in metrics[1].splitlines():
+        why = f"the {name} gateway refused an edit; `praxis-edge -t -c {config}` says why"
+        snapshot.problems.append(f"not applied: {why}")
+
+
+def _url_of(listener: Mapping[str, object]) -> str:
+    place = split(str(listener["address"]))
+    if place is None:
+        return ""
+    host, port = place
+    scheme = "https" if listener.get("tls") else "http"
+    return f"{scheme}://{join(LOOPBACK_OF_WILDCARD.get(host, host), port)}"
+
+
+def _read_status(address: str) -> GatewayStatus | None:
+    response = _get(address, f"/status?{OUTCOMES_QUERY}")
+    try:
+        return read_status(response[1].encode()) if response else None
+    except StatusRejected:
+        return None
 
 
 def _unready_reasons(address: str) -> list[str] | None:
@@ -79,15 +120,15 @@ def _unready_reasons(address: str) -> list[str] | None:
     response = _get(address, "/readyz")
     if response is None:
         return None
-    status, lines = response
-    return [] if status == HTTPStatus.OK else lines
+    status, body = response
+    return [] if status == HTTPStatus.OK else body.splitlines()
 
 
-def _get(address: str, path: str) -> tuple[int, list[str]] | None:
+def _get(address: str, path: str) -> tuple[int, str] | None:
     try:
         with closing(HTTPConnection(address, timeout=_TIMEOUT_S)) as connection:
             connection.request("GET", path)
             response = connection.getresponse()
-            return response.status, response.read(_MAX_BYTES).decode(errors="replace").splitlines()
+            return response.status, response.read(_MAX_BYTES).decode(errors="replace")
     except (OSError, ValueError, HTTPException):
         return None

@@ -1,30 +1,73 @@
-"""What one site's operator has recorded, from a machine's folder or from a cluster."""
+"""What one site's operator and gateways report, from a machine's folder or from a cluster."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from functools import cached_property
 
 from grid.contract.names import OVERLAY_KEY
-from grid.contract.overlay import Candidate
+from grid.contract.overlay import Admission, Candidate, Overlay
 from grid.contract.parse import parse
 from grid.contract.reasons import OverlayRejected
 from grid.crd.base import ResourceInvalid
+from grid.crd.gateway_report import CandidateOutcome, GatewayReport
 from grid.crd.network import GridNetwork, read_network
+from grid.crd.network_status import OverlayStatus
 from grid.crd.provider import InferenceProvider, read_provider
 from grid.crd.site import GridSite, read_site
-from grid.kube.api import CONFIG_MAP, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, Document
+from grid.kube.api import GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, Document
+
+
+@dataclass(frozen=True)
+class GatewayView:
+    """A gateway that takes clients' requests.
+
+    report: None if it has no status page. if_silent: what to say if that page does not answer.
+    """
+
+    name: str
+    namespace: str
+    overlay: Overlay
+    report: GatewayReport | None
+    if_silent: str = "its statusEndpoint does not answer the operator; check its pods and their logs"
+
+    @cached_property
+    def candidates(self) -> dict[tuple[str, str, str], Candidate]:
+        """By name, site and cluster."""
+        return {(each.name, each.site, each.cluster): each for each in self.overlay.candidates}
+
+    @cached_property
+    def names(self) -> set[str]:
+        return {each.name for each in self.overlay.candidates}
+
+    @cached_property
+    def open_names(self) -> set[str]:
+        return {each.name for each in self.overlay.candidates if each.admission is Admission.NEW_AND_EXISTING}
+
+    @cached_property
+    def outcomes(self) -> dict[str, CandidateOutcome]:
+        """By stable ID."""
+        reported = self.report.outcomes if self.report else None
+        return {each.candidate: each for each in reported or ()}
 
 
 @dataclass(slots=True)
 class Snapshot:
-    """candidates: those in its gateways' overlays. problems: those that no resource's status shows."""
+    """One site's view.
+
+    problems: those that no resource's status shows.
+    edge_url: where clients reach its edge, or "".
+    failed_probes: by model, what the request of `--probe` got instead of an answer.
+    """
 
     title: str
     networks: list[GridNetwork] = field(default_factory=list)
     sites: list[GridSite] = field(default_factory=list)
     providers: list[InferenceProvider] = field(default_factory=list)
-    candidates: list[Candidate] = field(default_factory=list)
+    gateways: list[GatewayView] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
+    edge_url: str = ""
+    failed_probes: dict[str, str] = field(default_factory=dict)
 
     def add(self, plural: str, document: Document) -> None:
         try:
@@ -34,9 +77,19 @@ class Snapshot:
                 self.sites.append(read_site(document))
             elif plural == INFERENCE_PROVIDER.plural:
                 self.providers.append(read_provider(document))
-            elif plural == CONFIG_MAP.plural and OVERLAY_KEY in (document.get("data") or {}):
-                self.candidates += parse(document["data"][OVERLAY_KEY].encode()).candidates
         except ResourceInvalid as invalid:
             self.problems.append(f"{invalid.kind} {invalid.name} is refused: {'; '.join(invalid.problems)}")
+
+    def overlay_statuses(self) -> list[OverlayStatus]:
+        found: list[OverlayStatus] = []
+        for network in self.networks:
+            found += network.status.overlay_status if network.status else ()
+        return found
+
+    def add_gateway(self, status: OverlayStatus, configmap: Document) -> None:
+        try:
+            overlay = parse((configmap.get("data") or {}).get(OVERLAY_KEY, "").encode())
         except OverlayRejected as rejected:
-            self.problems.append(f"the overlay {document['metadata']['name']} is not valid: {rejected}")
+            self.problems.append(f"the overlay {status.config_map_name} is not valid: {rejected}")
+        else:
+            self.gateways.append(GatewayView(status.gateway_name, status.namespace, overlay, status.report))

@@ -685,6 +685,61 @@ spec:
                       description: The metadata.generation that it reflects.
                       type: integer
                       default: 0
+                    report:
+                      description: What the gateway says at its statusEndpoint. It is absent without one.
+                      type: object
+                      required:
+                      - answers
+                      properties:
+                        answers:
+                          description: Whether its status can be read.
+                          type: boolean
+                        notReady:
+                          description: Why it fails its readiness check.
+                          type: array
+                          default: []
+                          items:
+                            type: string
+                        missingRoutes:
+                          description: How many of its required models are not open.
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                          default: 0
+                        closed:
+                          description: The models and tools in the overlay for which it takes no new sessions.
+                          type: array
+                          default: []
+                          items:
+                            type: string
+                        outcomes:
+                          description: Of the candidates that have had requests; absent up to gateway 0.5.0.
+                          type: array
+                          items:
+                            description: What the latest requests met at one candidate.
+                            type: object
+                            required:
+                            - candidate
+                            properties:
+                              candidate:
+                                description: The candidate's stable ID in the overlay.
+                                type: string
+                              answered:
+                                description: One was answered, and none has failed since.
+                                type: boolean
+                                default: false
+                              failures:
+                                description: How many have failed in a row, counted up to 10.
+                                type: integer
+                                minimum: 0
+                                maximum: 4294967295
+                                default: 0
+                              cause:
+                                description: Why the latest one got no answer, such as `status 401`.
+                                type: string
+                                default: ''
+                          nullable: true
+                      nullable: true
               consumerConfigStatus:
                 description: The state of each gateway's generated configuration.
                 type: array

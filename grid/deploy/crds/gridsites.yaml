@@ -207,6 +207,41 @@ spec:
                     description: Whether it offers agents.
                     type: boolean
                     default: false
+              providers:
+                description: What another site gossips, up to 256 KiB of names.
+                type: array
+                items:
+                  description: A provider, as its site gossips it.
+                  type: object
+                  required:
+                  - name
+                  - phase
+                  - drain
+                  - cluster
+                  properties:
+                    name:
+                      description: The InferenceProvider's name at that site.
+                      type: string
+                    phase:
+                      description: Its phase there.
+                      type: string
+                    drain:
+                      description: Its trafficPolicy.drain.
+                      type: string
+                    invalid:
+                      description: Whether a settings error makes it Unavailable.
+                      type: boolean
+                      default: false
+                    cluster:
+                      description: The gateways' upstream cluster for it.
+                      type: string
+                    serves:
+                      description: Its models and tools.
+                      type: array
+                      default: []
+                      items:
+                        type: string
+                nullable: true
               lastProbeTime:
                 description: When its gateway was probed; updated every ten minutes while nothing else changes.
                 type: string

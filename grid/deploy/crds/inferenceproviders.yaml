@@ -527,6 +527,12 @@ spec:
                     type: string
                     default: ''
                 nullable: true
+              unlistedModels:
+                description: The names in spec.models that its server does not list.
+                type: array
+                items:
+                  type: string
+                nullable: true
               conditions:
                 description: Ready, SpecHonoured, MetricsRead and OpenToNewWork.
                 type: array

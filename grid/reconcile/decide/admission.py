@@ -41,6 +41,7 @@ def admit_providers(
             last = previous.get(key)
             # The grace period covers only providers that were routable at start-up.
             grace = context.grace and (last.site_context.grace if last else route in from_overlays)
+            grace = grace and not capacity.has_invalid_settings
             site = sites.get((capacity.site, remote, grace))
             if site is None:
                 site = _site_context(context, capacity, remote=remote, grace=grace)

@@ -34,7 +34,8 @@ SCRAPE_ERRORS: Final[Mapping[str, str]] = {
     UNTRUSTED: NO_TLS,
     NO_ANSWER: "the metrics endpoint is unreachable or timed out",
     ScrapeReason.REFUSED: (
-        "the metrics endpoint returned a redirect or an error: check the path and bearerTokenSecretRef"
+        "the metrics endpoint returned a redirect or an error: check the path, or put the server's key "
+        "in the Secret grid-probe-credentials and name that in bearerTokenSecretRef"
     ),
     ScrapeReason.CREDENTIAL_UNUSABLE: "a Secret key that metricsConfig references is missing or invalid",
     ScrapeReason.OVERSIZED: "the metrics response exceeds 1 MiB",
@@ -66,7 +67,9 @@ PROBE_ERRORS: Final[Mapping[TlsResult, str]] = {
         "as common name and tls.serverName as a DNS name"
     ),
     TlsResult.CERTIFICATE_EXPIRED: "the gateway's certificate has expired",
-    TlsResult.CERTIFICATE_NOT_YET_VALID: "the gateway's certificate is not valid yet",
+    TlsResult.CERTIFICATE_NOT_YET_VALID: (
+        "the gateway's certificate is not valid yet: check the clocks of both sites"
+    ),
     TlsResult.TRUST_MATERIAL_INVALID: "the gateway presented no valid certificate",
     TlsResult.TLS_PROTOCOL_ERROR: "the gateway does not serve TLS or rejected the operator's certificate",
     TlsResult.CONNECTION_FAILED: "cannot connect to the site's gateway",

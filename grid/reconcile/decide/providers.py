@@ -1,34 +1,36 @@
 """Validate local InferenceProviders and derive their phase and capacity.
 
-The first spec error determines the phase; otherwise probe results do. Credential references are checked for
-shape only, since the operator cannot read those Secrets. Probes can use only the mounted Secrets, and
-a provider that names another is Unavailable.
+The first spec error determines the phase; otherwise probe results do. A provider with such an error is still
+offered, as Unavailable, so that every site knows why its models fail.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
-from urllib.parse import urlsplit
 
-from grid.contract.overlay import Credential, is_identifier
-from grid.crd.base import EndpointTls
-from grid.crd.durations import MIN_INTERVAL_S, is_duration, seconds
-from grid.crd.metric_selectors import parse_selector
+from grid.contract.overlay import is_identifier
+from grid.crd.durations import seconds
 from grid.crd.network import SCRAPE_EVERY_S, GridNetwork
-from grid.crd.provider import Auth, InferenceProvider, SignalNames
+from grid.crd.provider import InferenceProvider
 from grid.crd.site import GridSite
 from grid.mesh.model import FRESH_FOR_S, Drain, ProviderCapacity
 from grid.mesh.state_codec import is_publishable
 from grid.reconcile.decide.messages import NO_TLS
-from grid.reconcile.observed_state import CA_KEY, PROBE_SECRET, SITE_SECRET, ObservedState
+from grid.reconcile.observed_state import ObservedState
+from grid.reconcile.provider_settings import (
+    CATEGORIES,
+    SettingsError,
+    credential_of,
+    metrics_error,
+    settings_error,
+    without_unusable_metrics,
+)
 from grid.scoring.health import ProbeResult, ProviderPhase
 from grid.scoring.signals import BackendKind, Signals
 
-DEFAULT_CREDENTIAL_KEY = "token"
 _PER_1K = 1 / 1000  # the CRD prices per million tokens, scoring per thousand
-_CATEGORIES = {category.value: category for category in BackendKind}
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +44,7 @@ class ProviderState:
     warnings: spec problems that depend on its network.
     scrape_note: what its last sample lacks.
     served_models: the names that its server lists; None if they are unknown.
+    metrics_error: why its metricsConfig is ignored.
     """
 
     provider: InferenceProvider
@@ -55,6 +58,12 @@ class ProviderState:
     warnings: tuple[str, ...] = ()
     scrape_note: str = ""
     served_models: frozenset[str] | None = None
+    metrics_error: SettingsError | None = None
+
+    @property
+    def is_usable(self) -> bool:
+        """Whether it is offered, and with valid settings."""
+        return bool(self.capacities) and not self.capacities[0].has_invalid_settings
 
 
 def evaluate_providers(observed: ObservedState) -> list[ProviderState]:
@@ -85,31 +94,45 @@ def evaluate_provider(
         return ProviderState(
             provider, ProviderPhase.PENDING, "NoMatchingSite", "no GridSite matches siteSelector"
         )
-    models = tuple(dict.fromkeys(model.name for model in provider.spec.models if is_identifier(model.name)))
-    error = _spec_error(provider) or _probe_secret_error(provider, observed.namespace)
-    phase, reason, message = error or _health_phase(provider, observed)
-    if phase is ProviderPhase.AVAILABLE and provider.metadata.name in observed.reported_unhealthy:
+    interval_s = seconds(networks[reference].spec.metrics_refresh_interval, SCRAPE_EVERY_S)
+    error = settings_error(provider, observed.namespace)
+    if error is None:
+        return _probed_state(provider, matching, observed, interval_s)
+    phase = ProviderPhase.UNAVAILABLE
+    offered = tuple(
+        replace(
+            _capacity(provider, site, phase, observed, interval_s), credential=None, has_invalid_settings=True
+        )
+        for site in matching
+    )
+    return ProviderState(provider, phase, error.reason, error.message, matching, offered)
+
+
+def _probed_state(
+    provider: InferenceProvider, sites: tuple[str, ...], observed: ObservedState, interval_s: float
+) -> ProviderState:
+    name = provider.metadata.name
+    probed = without_unusable_metrics(provider, observed.namespace)
+    phase, reason, message = _health_phase(probed, observed)
+    if phase is ProviderPhase.AVAILABLE and name in observed.reported_unhealthy:
         phase, reason = ProviderPhase.DEGRADED, "HealthCheckError"
         message = "the provider's metrics report that it is unhealthy or has no ready endpoints"
-    interval_s = seconds(networks[reference].spec.metrics_refresh_interval, SCRAPE_EVERY_S)
-    offered = tuple(_capacity(provider, site, models, phase, observed, interval_s) for site in matching)
-    name = provider.metadata.name
-    scrape_error = "" if error else observed.scrape_errors.get(name, "")
+    offered = tuple(_capacity(probed, site, phase, observed, interval_s) for site in sites)
+    scrape_error = observed.scrape_errors.get(name, "")
     read = False if scrape_error else True if name in observed.readings else None
-    warnings = () if error else tuple(_network_warnings(offered[0], interval_s, observed))
-    note = observed.readings[name].note if read else ""
     return ProviderState(
         provider,
         phase,
         reason,
         message,
-        matching,
-        () if error else offered,
+        sites,
+        offered,
         read,
         scrape_error,
-        warnings,
-        note,
-        observed.served_models.get(name),
+        warnings=tuple(_network_warnings(offered[0], interval_s, observed)),
+        scrape_note=observed.readings[name].note if read else "",
+        served_models=observed.served_models.get(name),
+        metrics_error=metrics_error(provider, observed.namespace),
     )
 
 
@@ -139,33 +162,6 @@ def _place_warnings(capacity: ProviderCapacity, observed: ObservedState) -> Iter
                 yield f"{field} is ignored: GridSite {capacity.site} relays the requests, and is in {actual}"
 
 
-def spec_warnings(provider: InferenceProvider) -> Iterator[str]:
-    """Yield a warning for each provider setting that is invalid or ignored."""
-    check, metrics = provider.spec.health_check, provider.spec.metrics_config
-    durations = (
-        ("healthCheck.interval", check.interval if check else None),
-        ("healthCheck.timeout", check.timeout if check else None),
-        ("metricsConfig.timeout", metrics.timeout if metrics else None),
-    )
-    yield from (f"{field} is not a valid duration" for field, text in durations if not is_duration(text))
-    if check is not None and seconds(check.interval, MIN_INTERVAL_S) < MIN_INTERVAL_S:
-        yield "healthCheck.interval is below the minimum; using 100ms"
-    urls = (
-        ("healthCheck.endpoint", check.endpoint if check else None),
-        ("metricsConfig.metricsEndpoint", metrics.metrics_endpoint if metrics else None),
-    )
-    yield from (
-        f"{field} is not an http or https URL" for field, url in urls if url and not _is_http_url(url)
-    )
-    for signal, text in metrics.signal_names if metrics else ():
-        if text and parse_selector(text) is None:
-            field = f"metricsConfig.signalNames.{SignalNames.model_fields[signal].alias}"
-            yield f'{field} must have the form name or name{{label="value", other!="value"}}'
-    if provider.spec.backend_kind not in _CATEGORIES:
-        kinds = "local, remote, cloud_managed or api_provider"
-        yield f"backendKind is not {kinds}, so the provider counts as outside the grid"
-
-
 def matching_sites(provider: InferenceProvider, sites: tuple[GridSite, ...], own: str) -> tuple[str, ...]:
     """Return the names of the sites that host a provider. An empty selector means the local site."""
     selector = provider.spec.site_selector
@@ -177,88 +173,6 @@ def matching_sites(provider: InferenceProvider, sites: tuple[GridSite, ...], own
             for site in sites
             if site.spec.role != "edge" and selector.matches(site.metadata.labels)
         )
-    )
-
-
-def _spec_error(provider: InferenceProvider) -> tuple[ProviderPhase, str, str] | None:
-    """Return the phase, reason and message for the first spec error, or None."""
-    spec = provider.spec
-    if not _is_http_url(spec.endpoint):
-        return ProviderPhase.UNAVAILABLE, "EndpointInvalid", "endpoint is not an http or https URL"
-    names = [each.name for group in (spec.models, spec.tools, spec.agents) for each in group or ()]
-    if not names or not all(map(is_identifier, names)):
-        return (
-            ProviderPhase.UNAVAILABLE,
-            "ModelInvalid",
-            "a model, tool or agent is required, and names must be 1 to 256 bytes without control characters",
-        )
-    if spec.routing_cluster_ref and not is_identifier(spec.routing_cluster_ref):
-        return (
-            ProviderPhase.UNAVAILABLE,
-            "ClusterInvalid",
-            "routingClusterRef must be 1 to 256 bytes without control characters",
-        )
-    return _auth_error(spec.auth)
-
-
-def _is_http_url(text: str) -> bool:
-    try:
-        parts = urlsplit(text)
-        return parts.scheme in {"http", "https"} and bool(parts.hostname) and parts.port != 0
-    except ValueError:  # also raised for an invalid port
-        return False
-
-
-def _auth_error(auth: Auth | None) -> tuple[ProviderPhase, str, str] | None:
-    credential = _credential(auth)
-    if credential and not all(map(is_identifier, (credential.namespace, credential.name, credential.key))):
-        why = "auth.secretRef fields must be 1 to 256 bytes without newlines or other control characters"
-        return ProviderPhase.UNAVAILABLE, "CredentialSecretRefInvalid", why
-    if auth is None or auth.manual or auth.strategy == "mtls_only":
-        return None
-    if auth.strategy not in {"bearer_token", "api_key"}:
-        why = f"{auth.strategy} is not supported; configure it on the gateway and set auth.manual: true"
-        return ProviderPhase.UNAVAILABLE, "UnsupportedAuthStrategy", why
-    reference = auth.secret_ref
-    if reference is None or not reference.name.strip() or not reference.namespace.strip():
-        return ProviderPhase.UNAVAILABLE, "CredentialSecretRefInvalid", f"{auth.strategy} needs a secretRef"
-    return None
-
-
-def _probe_secret_error(provider: InferenceProvider, namespace: str) -> tuple[ProviderPhase, str, str] | None:
-    """Check that probes use TLS only with https, and only the Secrets mounted from *namespace*."""
-    check, metrics = provider.spec.health_check, provider.spec.metrics_config
-    asked: list[tuple[str, EndpointTls, str | None]] = []
-    if check is not None and check.tls is not None:
-        asked.append(("HealthCheck", check.tls, check.endpoint))
-    if metrics is not None and metrics.tls is not None:
-        asked.append(("Metrics", metrics.tls, metrics.metrics_endpoint))
-    for name, tls, url in asked:
-        if not (url or provider.spec.endpoint).startswith("https://"):
-            return ProviderPhase.UNAVAILABLE, f"{name}TlsWithoutHttps", "tls requires an https endpoint"
-        if not _is_mounted(tls, namespace):
-            message = (
-                f"tls must reference the mounted Secret {namespace}/{SITE_SECRET} with its default keys, "
-                f"or {namespace}/{PROBE_SECRET}"
-            )
-            return ProviderPhase.UNAVAILABLE, f"{name}TlsSecretMissing", message
-    token = metrics.bearer_token_secret_ref if metrics else None
-    if token is not None and (token.namespace, token.name) != (namespace, PROBE_SECRET):
-        message = f"bearerTokenSecretRef must reference the mounted Secret {namespace}/{PROBE_SECRET}"
-        return ProviderPhase.UNAVAILABLE, "MetricsTokenSecretMissing", message
-    return None
-
-
-def _is_mounted(tls: EndpointTls, namespace: str) -> bool:
-    """Check that *tls* references only the probe Secret, or the site Secret with its default keys."""
-    ca, client = tls.ca_secret_ref, tls.client_certificate_secret_ref
-    refs = [(ca.namespace, ca.name, ca.key in {None, CA_KEY})]
-    if client is not None:
-        keys = (client.certificate_key, client.private_key_key)
-        refs.append((client.namespace, client.name, keys == ("tls.crt", "tls.key")))
-    return all(
-        found == namespace and (name == PROBE_SECRET or (name == SITE_SECRET and has_default_keys))
-        for found, name, has_default_keys in refs
     )
 
 
@@ -315,20 +229,20 @@ def _health_phase(provider: InferenceProvider, observed: ObservedState) -> tuple
 def _capacity(
     provider: InferenceProvider,
     site: str,
-    models: tuple[str, ...],
     phase: ProviderPhase,
     observed: ObservedState,
     interval_s: float,
 ) -> ProviderCapacity:
     spec, reading = provider.spec, observed.readings.get(provider.metadata.name)
     cost = None if spec.cost is None else spec.cost.per_million_input_tokens * _PER_1K
+    cluster = (spec.routing_cluster_ref or "").strip()
     return ProviderCapacity(
         network=spec.grid_network_ref,
         site=site,
         provider=provider.metadata.name,
-        models=models,
-        cluster=(spec.routing_cluster_ref or "").strip() or f"gateway-{site}",
-        category=_CATEGORIES.get(spec.backend_kind, BackendKind.OTHER),
+        models=_valid_names(model.name for model in spec.models),
+        cluster=cluster if is_identifier(cluster) else f"gateway-{site}",
+        category=CATEGORIES.get(spec.backend_kind, BackendKind.OTHER),
         phase=phase,
         access=tuple(sorted(spec.access_policy.site_selector.match_labels.items())),
         drain=Drain(spec.traffic_policy.drain) if spec.traffic_policy else Drain.NONE,
@@ -337,10 +251,10 @@ def _capacity(
         signals=replace(reading.signals if reading else Signals(), cost_usd_per_1k=cost),
         at=reading.at if reading else 0.0,
         fresh_for_s=_fresh_for_s(provider, interval_s) if reading else math.inf,
-        credential=_credential(spec.auth),
+        credential=credential_of(spec.auth),
         weight=spec.capacity_weight or 1,
-        tools=tuple(dict.fromkeys(tool.name for tool in spec.tools or ())),
-        agents=tuple(dict.fromkeys(agent.name for agent in spec.agents or ())),
+        tools=_valid_names(tool.name for tool in spec.tools or ()),
+        agents=_valid_names(agent.name for agent in spec.agents or ()),
         region=spec.region or "",
         sovereignty_zone=spec.sovereignty_zone or "",
         max_concurrency=spec.max_concurrency or 0,
@@ -350,17 +264,12 @@ def _capacity(
     )
 
 
+def _valid_names(names: Iterable[str]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(filter(is_identifier, names)))
+
+
 def _fresh_for_s(provider: InferenceProvider, interval_s: float) -> float:
     config = provider.spec.metrics_config
     if config and config.stale_metrics_seconds:
         return float(config.stale_metrics_seconds)
     return max(FRESH_FOR_S, 2 * interval_s)
-
-
-def _credential(auth: Auth | None) -> Credential | None:
-    if auth is None or auth.secret_ref is None:
-        return None
-    reference = auth.secret_ref
-    return Credential(
-        auth.strategy, reference.namespace, reference.name, reference.key or DEFAULT_CREDENTIAL_KEY
-    )

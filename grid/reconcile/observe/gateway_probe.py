@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 
 from cryptography import x509
 
-from grid.contract.status import MAX_STATUS_BYTES, GatewayStatus, StatusRejected, read_status
+from grid.contract.status import MAX_STATUS_BYTES, OUTCOMES_QUERY, GatewayStatus, StatusRejected, read_status
 from grid.crd.network import GridNetwork
 from grid.crd.site import GridSite
 from grid.dial import dial
@@ -25,6 +25,7 @@ from grid.mesh.site_trust import ca_identity, revoked_by
 from grid.reconcile.observe.identity import SiteIdentity
 from grid.reconcile.observe.periodic import PeriodicTasks
 from grid.reconcile.observe.probe_schedule import TIMEOUT_S, ProbeSchedule, Verification
+from grid.reconcile.observe.status_history import StatusHistory
 from grid.reconcile.observed_state import CONNECTION_ERRORS, SiteProbe, TlsResult
 from grid.scoring.health import HealthThresholds, ProbeResult, initial_health, record_probe
 from grid.seal.chain import CaIdentity, has_name
@@ -110,7 +111,10 @@ def probe_targets(
 
 @dataclass(slots=True)
 class GatewayProber:
-    """Probes gateways periodically. Results are keyed by site, and statuses by (namespace, gateway)."""
+    """Probes gateways periodically. Results are keyed by site, and statuses by (namespace, gateway).
+
+    gateways: the last read. recent: what the last few reads say together.
+    """
 
     identity: SiteIdentity
     now: Callable[[], float]
@@ -119,6 +123,8 @@ class GatewayProber:
     every_s: float = EVERY_S
     site_probes: dict[str, SiteProbe] = field(default_factory=dict)
     gateways: dict[tuple[str, str], GatewayStatus] = field(default_factory=dict)
+    recent: dict[tuple[str, str], GatewayStatus | None] = field(default_factory=dict)
+    _histories: dict[TargetKey, StatusHistory] = field(default_factory=dict)
     _tasks: PeriodicTasks[TargetKey, ProbeTarget] = field(init=False)
     _schedule: ProbeSchedule = field(init=False)
     _verifications: dict[TargetKey, Verification] = field(default_factory=dict)
@@ -136,6 +142,8 @@ class GatewayProber:
                     self.site_probes.pop(old.site, None)
                 if old.gateway is not None:
                     self.gateways.pop(old.gateway, None)
+                    self.recent.pop(old.gateway, None)
+                    self._histories.pop(key, None)
         self._tasks.sync(group, wanted)
 
     def stop(self) -> None:
@@ -144,6 +152,8 @@ class GatewayProber:
         self._verifications.clear()
         self.site_probes.clear()
         self.gateways.clear()
+        self.recent.clear()
+        self._histories.clear()
 
     async def _check(self, key: TargetKey, target: ProbeTarget) -> tuple[TlsResult, GatewayStatus | None]:
         if target.gateway is not None:
@@ -168,6 +178,8 @@ class GatewayProber:
             connected = found not in CONNECTION_ERRORS or (before is not None and before.ever_connected)
             self.site_probes[target.site] = SiteProbe(found, health, now, connected)
         if target.gateway is not None:
+            history = self._histories.setdefault(key, StatusHistory())
+            self.recent[target.gateway] = history.add(status, self.now())
             if status is None:
                 self.gateways.pop(target.gateway, None)
             else:
@@ -234,7 +246,8 @@ async def _status(
     target: ProbeTarget, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> GatewayStatus | None:
     """GET the status over the connection whose certificate was just verified."""
-    writer.write(f"GET {target.path} HTTP/1.0\r\nHost: {join(target.host, target.port)}\r\n\r\n".encode())
+    path = f"{target.path}{'&' if '?' in target.path else '?'}{OUTCOMES_QUERY}"
+    writer.write(f"GET {path} HTTP/1.0\r\nHost: {join(target.host, target.port)}\r\n\r\n".encode())
     try:
         head = await reader.readuntil(b"\r\n\r\n")
         body = bytearray()

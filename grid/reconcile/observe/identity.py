@@ -89,7 +89,10 @@ class SiteIdentity:
         if not isinstance(self._read, LeafCertificate):
             return self._read or IdentityCheck(TlsResult.TRUST_MATERIAL_MISSING)
         if now < self._read.not_before:
-            return IdentityCheck(TlsResult.CERTIFICATE_NOT_YET_VALID, "tls.crt is not valid yet")
+            return IdentityCheck(
+                TlsResult.CERTIFICATE_NOT_YET_VALID,
+                "tls.crt is not valid yet: check this machine's clock, and that of the one that issued it",
+            )
         if now > self._read.not_after:
             return IdentityCheck(TlsResult.CERTIFICATE_EXPIRED, "tls.crt has expired")
         if identity is not None:

@@ -37,6 +37,7 @@ from grid.reconcile.observe.model_lists import ModelLister
 from grid.reconcile.observe.stored_overlays import StoredOverlayReader
 from grid.reconcile.observe.stored_topologies import read_topologies
 from grid.reconcile.observed_state import IdentityCheck, ObservedState, StoredTopology
+from grid.reconcile.provider_settings import without_unusable_metrics
 
 V = TypeVar("V", bound=ResourceModel)
 _IDENTITY = ("namespace", "name", "uid", "resourceVersion")
@@ -158,7 +159,8 @@ class Observer:
             self.configmaps[namespace] = reflector
             self._watch_tasks[namespace] = group.create_task(reflector.run())
         networks = {network.metadata.name: network for network in self.networks}
-        self.scraper.sync(group, provider_probes(self.providers, networks))
+        probed = [without_unusable_metrics(provider, self.namespace) for provider in self.providers]
+        self.scraper.sync(group, provider_probes(probed, networks))
         self._models.sync(group, self.providers, self.scraper.health)
         if self._probed != (self.sites, self.networks):
             self._probed = self.sites, self.networks
@@ -220,6 +222,7 @@ class Observer:
             identity=self._own_identity(self._own_site()),
             expiries=self.identity.expiries(),
             gateways=dict(self.gateway_prober.gateways),
+            recent_statuses=dict(self.gateway_prober.recent),
             stored=self._overlays.read(configmaps, tracked),
             topologies=self._topologies,
             server_name=self._certificate.server_name,

@@ -42,6 +42,8 @@
 
 {{- $spec := dict "trust" .Values.trust "gatewayRefs" $refs }}
 {{- $_ := set $spec "tls" (dict "swimKeyRef" (dict "name" "grid-swim-key" "namespace" $namespace)) }}
+{{- /* A healthy server whose metrics cannot be read then still serves while no other is open. */}}
+{{- $_ = set $spec "admissionPolicy" (dict "lastResort" "healthy") }}
 {{- $role := "edge" }}
 {{- if .Values.gateways.provider }}
 {{- $service := printf "%s/%s:8443" $namespace .Values.provider.name }}

@@ -217,3 +217,15 @@ async def test_unknown_clients_and_other_paths_are_refused(tmp_path: Path, grid:
         async with httpx.AsyncClient(verify=unknown, timeout=20) as client:
             with pytest.raises((httpx.TransportError, ssl.SSLError)):
                 await client.get(f"{address}/status")
+
+
+async def test_outcomes_are_sent_only_to_a_reader_that_asks(tmp_path: Path) -> None:
+    put(tmp_path / "grid-config.json", current(WORLD))
+    async with edge(tmp_path, PLAIN) as made, httpx.AsyncClient(timeout=20) as client:
+        await client.post(
+            f"http://127.0.0.1:{made.port()}/v1/chat/completions", json={"model": "shared-model"}
+        )
+        url = f"http://127.0.0.1:{made.admin_port}/status"
+        assert "outcomes" not in (await client.get(url)).json()  # an operator of 0.5.0 would reject it
+        (outcome,) = read_status((await client.get(f"{url}?outcomes")).content).outcomes
+    assert (outcome.answered, outcome.failures) == (False, 1)

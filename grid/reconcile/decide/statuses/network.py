@@ -8,7 +8,9 @@ from typing import Any
 
 from grid.contract.instants import write_instant
 from grid.contract.names import OVERLAY_V1ALPHA2
+from grid.contract.status import GatewayStatus
 from grid.crd.conditions import ConditionUpdate, conditions
+from grid.crd.gateway_report import gateway_report
 from grid.crd.network import GridNetwork
 from grid.crd.network_status import NetworkStatus
 from grid.mesh.model import MeshStatus
@@ -40,6 +42,7 @@ class NetworkSummary:
     problems: spec warnings and parse errors.
     mesh: None if the mesh is starting or not configured.
     topologies: the entries of `consumerConfigStatus`.
+    statuses: by (namespace, gateway), of those that have been read; None if one does not answer.
     """
 
     site_states: Mapping[str, SiteState] = field(default_factory=dict)
@@ -49,6 +52,7 @@ class NetworkSummary:
     mesh: MeshStatus | None = None
     topologies: Sequence[Mapping[str, Any]] = ()
     spend: NetworkSpend = field(default_factory=NetworkSpend)
+    statuses: Mapping[tuple[str, str], GatewayStatus | None] = field(default_factory=dict)
 
 
 def summarise(context: NetworkContext, topologies: Sequence[Mapping[str, Any]]) -> NetworkSummary:
@@ -62,7 +66,16 @@ def summarise(context: NetworkContext, topologies: Sequence[Mapping[str, Any]]) 
     states = {name: context.site_states[name] for name, s in context.sites.items() if s.spec.role != "edge"}
     mesh = observed.meshes.get(network.metadata.name)
     remote = {(each.site, whole_provider(each.provider)) for each in context.remote}
-    return NetworkSummary(states, len(remote), context.unserved, problems, mesh, topologies, context.spend)
+    return NetworkSummary(
+        states,
+        len(remote),
+        context.unserved,
+        problems,
+        mesh,
+        topologies,
+        context.spend,
+        observed.recent_statuses,
+    )
 
 
 def network_status(
@@ -80,7 +93,7 @@ def network_status(
         "phase": phase,
         "connectedSites": sum(site_state.verified for site_state in site_states.values()),
         "distributedProviderCount": summary.remote,
-        "overlayStatus": [_overlay_status(outcome) for outcome in outcomes],
+        "overlayStatus": [_overlay_status(outcome) | _report(outcome, summary) for outcome in outcomes],
         "consumerConfigStatus": list(summary.topologies),
         "budgetStatus": list(budget_statuses(network, summary.spend)),
         "conditions": conditions(
@@ -207,6 +220,15 @@ def mesh_conditions(
         )
         if mesh.knows_nobody:
             yield ConditionUpdate("PeersKnown", holds=False, reason="NoSeeds", message=_ALONE)
+
+
+def _report(outcome: OverlayResult, summary: NetworkSummary) -> dict[str, Any]:
+    """Return the `report` field of a gateway's overlay status, once its statusEndpoint has been tried."""
+    key = (outcome.gateway.ref.namespace, outcome.gateway.ref.name)
+    if key not in summary.statuses:
+        return {}
+    report = gateway_report(summary.statuses[key], outcome.rendered.overlay.candidates)
+    return {"report": report.model_dump(mode="json", by_alias=True, exclude_none=True)}
 
 
 def _overlay_status(outcome: OverlayResult) -> dict[str, Any]:

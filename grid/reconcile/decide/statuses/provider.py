@@ -11,8 +11,9 @@ from grid.crd.provider import ProviderStatus
 from grid.reconcile.actions import Emit, WriteStatus
 from grid.reconcile.decide import messages
 from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey, key_of
-from grid.reconcile.decide.providers import ProviderState, spec_warnings
+from grid.reconcile.decide.providers import ProviderState
 from grid.reconcile.decide.statuses.reporting import carry_over, event, is_pending, join_names
+from grid.reconcile.provider_settings import spec_warnings
 from grid.scoring.admission import AdmissionReason, AdmissionState
 from grid.scoring.health import ProviderPhase
 
@@ -25,7 +26,7 @@ def provider_statuses(
 ) -> Iterator[WriteStatus | Emit]:
     """Yield the status actions for local providers. One at several sites shows its first site's admission."""
     for provider in providers:
-        first = admissions.get(key_of(provider.capacities[0])) if provider.capacities else None
+        first = admissions.get(key_of(provider.capacities[0])) if provider.is_usable else None
         warning = warnings.get(provider.provider.metadata.name)
         state = replace(provider, warnings=(*provider.warnings, warning)) if warning else provider
         yield from provider_status(state, first.admitted if first else None, now)
@@ -48,8 +49,12 @@ def provider_status(
             "SpecHonoured", not problems, "SpecInvalid" if problems else "AllHonoured", join_names(problems)
         )
     )
-    updates += _unlisted_models(state)
-    if provider.spec.metrics_config is not None and state.capacities:
+    unlisted = _unlisted_models(state)
+    if unlisted:  # it closes nothing, as a server may have aliases
+        listed = join_names(sorted(state.served_models or ())) or "none"
+        why = f"the server has no model {join_names(unlisted)}; it lists {listed}"
+        updates.append(ConditionUpdate("ModelsListed", holds=False, reason="ModelNotListed", message=why))
+    if provider.spec.metrics_config is not None and state.is_usable:
         updates.append(_metrics_read(state, before))
     if admitted is not None:
         known = (
@@ -71,6 +76,8 @@ def provider_status(
     }
     if admitted is not None:
         status["admission"] = {"state": admitted.state.value, "reason": admitted.reason.value}
+    if unlisted:
+        status["unlistedModels"] = unlisted
     if provider.status is not None and ProviderStatus.model_validate(status) == provider.status:
         return
     yield WriteStatus("InferenceProvider", provider.metadata.name, status)
@@ -80,20 +87,17 @@ def provider_status(
         yield event(provider, "InferenceProvider", state.reason or "Available", note, warning=warning)
 
 
-def _unlisted_models(state: ProviderState) -> Iterator[ConditionUpdate]:
-    """Yield a condition while the server lacks a model. It closes nothing, as a server may have aliases."""
-    served = state.served_models
-    if served is None:
-        return
-    missing = [model.name for model in state.provider.spec.models if model.name not in served]
-    if missing:
-        listed = join_names(sorted(served)) or "none"
-        why = f"the server has no model {join_names(missing)}; it lists {listed}"
-        yield ConditionUpdate("ModelsListed", holds=False, reason="ModelNotListed", message=why)
+def _unlisted_models(state: ProviderState) -> list[str]:
+    if state.served_models is None:
+        return []
+    return [model.name for model in state.provider.spec.models if model.name not in state.served_models]
 
 
 def _metrics_read(state: ProviderState, before: ProviderStatus) -> ConditionUpdate:
     """Build the MetricsRead condition, keeping the stored one until the first scrape."""
+    if state.metrics_error is not None:
+        why = f"metricsConfig is ignored: {state.metrics_error.message}"
+        return ConditionUpdate("MetricsRead", holds=False, reason=state.metrics_error.reason, message=why)
     if state.read is not None:
         why = messages.SCRAPE_ERRORS.get(state.scrape_error, state.scrape_note)
         return ConditionUpdate("MetricsRead", state.read, _camel(state.scrape_error) or "Read", why)

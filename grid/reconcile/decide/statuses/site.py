@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -17,6 +17,7 @@ from grid.reconcile.decide import messages, site_fields
 from grid.reconcile.decide.sites import REGION_CONDITION, SiteState
 from grid.reconcile.decide.statuses.reporting import carry_over, event, is_pending
 from grid.reconcile.decide.statuses.site_faults import site_faults
+from grid.reconcile.decide.statuses.site_providers import ListedProvider, provider_entries, providers_by_site
 from grid.reconcile.observed_state import ObservedState
 from grid.seal.expiry import CA, SITE, Expiry
 
@@ -39,6 +40,7 @@ class SiteGossip:
     by_ca: its network's CA vouches for the site.
     expiring: for the local site, a warning that its certificate or CA soon expires; or "".
     faults: false conditions that explain missing traffic, and do not affect the phase.
+    providers: those that another site gossips.
     """
 
     member: SiteMember | None = None
@@ -50,6 +52,7 @@ class SiteGossip:
     by_ca: bool = False
     expiring: str = ""
     faults: tuple[ConditionUpdate, ...] = ()
+    providers: Sequence[ListedProvider] = ()
 
 
 # The inputs for which each site's stored status is known to be current.
@@ -68,6 +71,7 @@ def site_statuses(
     current = {}
     offering = _offered_kinds((*local, *observed.capacities))
     faults = site_faults(observed)
+    providers = providers_by_site(each for each in observed.capacities if each.site != observed.site)
     refresh_before = write_instant(int(now) - _PROBE_TIME_REFRESH_S)
     for site in observed.sites:
         name = site.metadata.name
@@ -86,6 +90,7 @@ def site_statuses(
             by_ca,
             expiring,
             faults.get(name, ()),
+            providers.get(name, ()),
         )
         inputs, cached = (site, states[name], gossip), cache.get(name)
         unchanged = cached is not None and cached[0] is site and cached[1:] == inputs[1:]
@@ -152,13 +157,15 @@ def site_status(
         before.capabilities.agent_to_agent,
     )
     offers = shown if gossip.offers is None else (gossip.offers, gossip.tools, gossip.agents)
-    stored = (before.phase, before.public_cert_pem, shown)
-    unchanged = not force and stored == (site_state.phase, pem, offers)
+    listed = [each.model_dump(mode="json") for each in before.providers or ()]
+    providers = listed if gossip.offers is None else provider_entries(gossip.providers)
+    stored = (before.phase, before.public_cert_pem, shown, listed)
+    unchanged = not force and stored == (site_state.phase, pem, offers, providers)
     if unchanged and are_current(updates, before.conditions, site.metadata.generation):
         return
     moved = before.phase != site_state.phase
     status: dict[str, Any] = {
-        **(before.model_dump(by_alias=True, exclude_none=True) if site.status else {}),
+        **(before.model_dump(by_alias=True, exclude_none=True, exclude={"providers"}) if site.status else {}),
         "phase": site_state.phase,
         "reason": site_state.reason,
         "message": site_state.message,
@@ -166,6 +173,8 @@ def site_status(
         "observedGeneration": site.metadata.generation,
     }
     status["capabilities"] = dict(zip(("inference", "agentTools", "agentToAgent"), offers, strict=True))
+    if providers:
+        status["providers"] = providers
     if pem:
         status["publicCertPem"] = pem
     if probed_at is not None:

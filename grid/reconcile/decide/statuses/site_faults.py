@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from grid.crd.conditions import ConditionUpdate
+from grid.mesh.model import Drain
 from grid.reconcile.decide.statuses.reporting import join_names
 from grid.reconcile.observed_state import CONNECTION_ERRORS, ObservedState, TlsResult
 from grid.scoring.health import ProviderPhase
@@ -12,13 +13,16 @@ def site_faults(observed: ObservedState) -> dict[str, tuple[ConditionUpdate, ...
     """Return the conditions by site."""
     unhealthy: dict[str, set[str]] = {}
     for capacity in observed.capacities:
-        if capacity.phase in (ProviderPhase.UNAVAILABLE, ProviderPhase.DEGRADED):
+        is_unhealthy = capacity.phase in (ProviderPhase.UNAVAILABLE, ProviderPhase.DEGRADED)
+        if is_unhealthy and capacity.drain is Drain.NONE:
             unhealthy.setdefault(capacity.site, set()).update(
                 capacity.models, capacity.tools, capacity.agents
             )
     faults: dict[str, tuple[ConditionUpdate, ...]] = {}
     for site, names in unhealthy.items():
-        why = f"a server of {join_names(sorted(names))} fails its health checks there"
+        why = (
+            f"a server of {join_names(sorted(names))} fails its health checks there, or has invalid settings"
+        )
         faults[site] = (
             ConditionUpdate("ProvidersHealthy", holds=False, reason="HealthCheckFailed", message=why),
         )

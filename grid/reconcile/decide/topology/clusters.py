@@ -16,7 +16,7 @@ from grid.mesh.site_trust import ca_identity
 from grid.reconcile.decide.cluster_names import cluster_claims, cluster_owner
 from grid.reconcile.decide.networks import NetworkContext
 from grid.reconcile.decide.overlays import OverlayResult
-from grid.reconcile.decide.providers import DEFAULT_CREDENTIAL_KEY
+from grid.reconcile.provider_settings import DEFAULT_CREDENTIAL_KEY
 
 RENDER_FAILED = "ConsumerConfigRenderFailed"
 
@@ -123,7 +123,9 @@ def _add_explicit(
         draft.add(name, address=address, transport="mutual_tls", sni=transport.sni, provider_hop=True)
     elif transport.sni:
         draft.reject(name, "PlaintextWithSni", "plaintext takes no transport.sni")
-    elif local := {capacity.provider for capacity in context.local if capacity.cluster == name}:
+    elif local := {
+        each.provider for each in context.local if each.cluster == name and not each.has_invalid_settings
+    }:
         provider = next(each for each in context.observed.providers if each.metadata.name in local)
         draft.add_backend(name, provider, namespace, address=address, transport="plaintext")
     else:

@@ -32,10 +32,11 @@ def provider_routes(
     offers: list[Offer] = []
     callers: set[str] = set()
     for capacity in context.local:
-        if capacity.site == observed.site and (admission := admissions.get(key_of(capacity))):
+        admission = admissions.get(key_of(capacity))
+        if capacity.site == observed.site and admission and not capacity.has_invalid_settings:
             provider = providers[capacity.provider]
             allowed = allowed_sites(context, provider)
-            _add_provider(draft, provider, namespace, allowed)
+            add_provider(draft, provider, namespace, allowed)
             callers.update(allowed or ())
             offers += admission.offers
     draft.callers = tuple(site_identities(context, callers))
@@ -61,9 +62,10 @@ def _cluster(provider: str) -> str:
     return f"backend-{provider}"
 
 
-def _add_provider(
+def add_provider(
     draft: TopologyDraft, provider: InferenceProvider, namespace: str, allowed: tuple[str, ...] | None
 ) -> None:
+    """Add the cluster of a provider with valid settings, or the problem that it has as a backend."""
     name, url, auth = _cluster(provider.metadata.name), urlsplit(provider.spec.endpoint), provider.spec.auth
     if url.username is not None or url.query:
         draft.reject(name, RENDER_FAILED, "endpoint must not contain a user or a query; use auth.secretRef")

@@ -13,8 +13,10 @@ from grid.crd.network import read_network
 from grid.crd.provider import read_provider
 from grid.crd.site import read_site
 from grid.mesh.model import Drain
-from grid.reconcile.decide.providers import ProviderState, evaluate_provider, spec_warnings
+from grid.mesh.state_codec import is_publishable
+from grid.reconcile.decide.providers import ProviderState, evaluate_provider
 from grid.reconcile.observed_state import MetricsSample, ObservedState
+from grid.reconcile.provider_settings import spec_warnings
 from grid.scoring.health import HealthState, ProbeResult, ProviderPhase
 from grid.scoring.signals import BackendKind, Signals
 from tests.kit.resources import network, provider, site
@@ -154,8 +156,15 @@ def test_a_terminating_provider_offers_nothing() -> None:
     assert found.message == "deletion is waiting for finalizers: a.example/hold"
 
 
-def test_an_invalid_provider_offers_nothing_even_if_healthy() -> None:
-    assert judged(probed(ProviderPhase.AVAILABLE), healthCheck={}, models=[]).capacities == ()
+def test_an_invalid_provider_is_published_as_unavailable_even_if_healthy() -> None:
+    models = [{"name": "good"}, {"name": "bad\n"}]
+    (found,) = judged(probed(ProviderPhase.AVAILABLE), healthCheck={}, models=models).capacities
+    assert (found.models, found.phase, found.has_invalid_settings) == (
+        ("good",),
+        ProviderPhase.UNAVAILABLE,
+        True,
+    )
+    assert is_publishable(found)
 
 
 def test_a_selector_finds_sites_that_provide() -> None:
@@ -241,10 +250,9 @@ def test_unsupported_provider_settings_are_reported() -> None:
             id="a kind by another name",
         ),
         pytest.param(
-            {"healthCheck": {"endpoint": "10.0.0.1:8000"}, "metricsConfig": {"metricsEndpoint": "sim:9090"}},
+            {"healthCheck": {"endpoint": "10.0.0.1:8000"}},
             [
                 "healthCheck.endpoint is not an http or https URL",
-                "metricsConfig.metricsEndpoint is not an http or https URL",
             ],
             id="addresses without a scheme",
         ),
@@ -293,11 +301,6 @@ HTTPS = {"endpoint": "https://sim:8000"}
             id="another Secret's CA",
         ),
         pytest.param(
-            {**HTTPS, "metricsConfig": {"tls": {"caSecretRef": {**MOUNTED, "key": "tls.key"}}}},
-            "MetricsTlsSecretMissing",
-            id="a private key where the CA belongs",
-        ),
-        pytest.param(
             {
                 **HTTPS,
                 "healthCheck": {"tls": {"caSecretRef": MOUNTED, "clientCertificateSecretRef": SECRET}},
@@ -310,17 +313,27 @@ HTTPS = {"endpoint": "https://sim:8000"}
             "HealthCheckTlsWithoutHttps",
             id="in the clear",
         ),
-        pytest.param(
-            {**HTTPS, "metricsConfig": {"metricsEndpoint": "http://m:9", "tls": {"caSecretRef": MOUNTED}}},
-            "MetricsTlsWithoutHttps",
-            id="metrics in the clear",
-        ),
     ],
 )
 def test_a_probe_gets_the_tls_it_asks_for_or_is_not_made(spec: dict[str, Any], reason: str) -> None:
     found = judged(**spec)
     assert (found.reason, found.phase is ProviderPhase.UNAVAILABLE) == (reason, reason != "AwaitingProbe")
-    assert (found.capacities == ()) is (found.phase is ProviderPhase.UNAVAILABLE)
+    assert found.is_usable is (found.phase is not ProviderPhase.UNAVAILABLE)
+
+
+@pytest.mark.parametrize(
+    ("metrics", "reason"),
+    [
+        ({"tls": {"caSecretRef": {**MOUNTED, "key": "tls.key"}}}, "MetricsTlsSecretMissing"),
+        ({"metricsEndpoint": "http://m:9", "tls": {"caSecretRef": MOUNTED}}, "MetricsTlsWithoutHttps"),
+        ({"metricsEndpoint": "sim:9090"}, "MetricsEndpointInvalid"),
+        ({"bearerTokenSecretRef": SECRET}, "MetricsTokenSecretMissing"),
+    ],
+)
+def test_a_provider_with_unusable_metrics_settings_serves_without_them(metrics, reason) -> None:
+    found = judged(**HTTPS, metricsConfig=metrics)
+    assert (found.phase, found.metrics_error.reason) == (ProviderPhase.AVAILABLE, reason)
+    assert not found.capacities[0].measured
 
 
 @pytest.mark.parametrize("auth", [{"strategy": "bearer_token"}, {"strategy": "api_key", "manual": True}])
@@ -328,7 +341,8 @@ def test_a_probe_gets_the_tls_it_asks_for_or_is_not_made(spec: dict[str, Any], r
 @pytest.mark.parametrize("value", ["token\n", "x" * 257], ids=["newline", "too long"])
 def test_a_secret_reference_that_gateways_would_reject_is_not_offered(auth, field, value) -> None:
     state = judged(auth={**auth, "secretRef": {**SECRET, field: value}})
-    assert (state.reason, state.capacities) == ("CredentialSecretRefInvalid", ())
+    assert (state.reason, state.is_usable) == ("CredentialSecretRefInvalid", False)
+    assert state.capacities[0].credential is None
 
 
 @pytest.mark.parametrize(

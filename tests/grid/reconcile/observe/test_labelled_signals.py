@@ -4,8 +4,8 @@ import pytest
 
 from grid.crd.metric_selectors import parse_selector
 from grid.crd.provider import MetricsConfig, read_provider
-from grid.reconcile.decide.providers import spec_warnings
 from grid.reconcile.observe.metrics_parser import read_exposition
+from grid.reconcile.provider_settings import spec_warnings
 from tests.kit.resources import provider
 
 TRITON = """\

@@ -78,7 +78,8 @@ def test_a_token_must_be_one_line_in_the_probe_secret(tmp_path, ref):
 
 def test_a_token_in_another_secret_is_reported():
     document = provider(metricsConfig={"bearerTokenSecretRef": SECRET | {"name": "other"}})
-    assert status(document).reason == "MetricsTokenSecretMissing"
+    reasons = {each.type: each.reason for each in status(document).conditions}
+    assert (reasons["Ready"], reasons["MetricsRead"]) == ("Available", "MetricsTokenSecretMissing")
 
 
 @pytest.mark.parametrize(("kind", "queue"), [("tgi", 0), ("vllm", None)])

@@ -1,0 +1,139 @@
+"""Judge each model by what a request for it meets at the site's gateways."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from grid.admin.status.offers import Offer, offers
+from grid.admin.status.rows import OUT_OF_USE, ModelRow, Verdict
+from grid.admin.status.snapshot import GatewayView, Snapshot
+from grid.contract.names import INFERENCE_MODEL
+from grid.contract.overlay import Admission
+from grid.crd.gateway_report import MAX_FAILURES, CandidateOutcome
+
+_UNTRIED = "untried"
+_EXCLUDED = Verdict("excluded", "an access policy, residency or externalEgress keeps this site from using it")
+_REFUSED_KEY = "; the server refuses the provider's key: set or correct its `auth`"
+
+
+def model_rows(snapshot: Snapshot, sites: Mapping[str, Verdict]) -> Iterator[ModelRow]:
+    for offer in offers(snapshot):
+        verdict = _verdict(offer, snapshot, sites.get(offer.site))
+        failure = snapshot.failed_probes.get(offer.name)
+        if failure and verdict.state not in OUT_OF_USE:
+            verdict = _with_failed_probe(verdict, failure)
+        yield ModelRow(offer.name, offer.site, verdict, offer.phase, offer.drain)
+
+
+def models_to_probe(snapshot: Snapshot) -> list[str]:
+    """List the models that clients may ask this site for, except those that are drained everywhere."""
+    offered: set[str] = set()
+    for gateway in snapshot.gateways:
+        offered.update(each.name for each in gateway.overlay.candidates if each.kind == INFERENCE_MODEL)
+        offered.update(gateway.overlay.unavailable_models)
+    in_use = {offer.name for offer in offers(snapshot) if offer.verdict.state != "drained"}
+    return sorted(offered & in_use)
+
+
+def lacks_answers(snapshot: Snapshot, models: set[str]) -> bool:
+    """Whether gateways that report on requests show no answer yet for one of the *models*."""
+    reporting = [each for each in snapshot.gateways if each.report and each.report.outcomes is not None]
+    answered = set()
+    for gateway in reporting:
+        for candidate in gateway.overlay.candidates:
+            outcome = gateway.outcomes.get(candidate.stable_id)
+            if outcome is not None and outcome.answered:
+                answered.add(candidate.name)
+    return bool(reporting) and not models <= answered
+
+
+def _is_untried(verdict: Verdict) -> bool:
+    return verdict.cause.startswith(_UNTRIED)
+
+
+def _with_failed_probe(verdict: Verdict, failure: str) -> Verdict:
+    if verdict.is_wrong:
+        return Verdict(verdict.state, f"{verdict.cause}; the probe got {failure}")
+    return Verdict("failing", f"the probe of this model got {failure}")
+
+
+def _verdict(offer: Offer, snapshot: Snapshot, site: Verdict | None) -> Verdict:
+    if site is not None and site.state == "revoked":
+        return Verdict("revoked")
+    if offer.verdict.state not in ("ok", "degraded"):
+        return offer.verdict
+    if site is not None and site.state == "down":
+        return Verdict("down", f"see the site {offer.site}")
+    if not offer.is_routed:
+        return offer.verdict if offer.verdict.is_wrong else Verdict("unknown", "no request is routed to it")
+    met = [_at_gateway(offer, gateway) for gateway in snapshot.gateways]
+    worst = min(met, key=_precedence) if met else _untried(offer, "this site has no edge")
+    if offer.verdict.is_wrong and not worst.is_wrong:
+        return offer.verdict
+    if worst.state == "ok":
+        return Verdict("ok", "; ".join(filter(None, (worst.cause, offer.verdict.cause))))
+    return worst
+
+
+def _precedence(verdict: Verdict) -> tuple[bool, bool, bool, bool]:
+    """Any gateway's failure counts first, and then any gateway's answer."""
+    return not verdict.is_wrong, verdict.state == "excluded", verdict.state != "ok", _is_untried(verdict)
+
+
+def _at_gateway(offer: Offer, gateway: GatewayView) -> Verdict:
+    report = gateway.report
+    candidate = gateway.candidates.get((offer.name, offer.site, offer.cluster))
+    is_offered = offer.name in gateway.names or offer.name in gateway.overlay.unavailable_models
+    if not is_offered:
+        return _EXCLUDED
+    if report is not None and (not report.answers or report.obstacles):
+        return Verdict("down", f"the gateway {gateway.name} is not serving; see the problems")
+    if offer.name not in gateway.open_names:
+        why = offer.why_closed or "waiting for its first metrics"
+        return Verdict("down", f"no server of it takes new sessions: {why}")
+    if report is not None and offer.name in report.closed:
+        why = "it has yet to load the latest overlay, or its own settings rule the servers out"
+        return Verdict("down", f"the gateway {gateway.name} has no open route for it: {why}")
+    if report is None or report.outcomes is None:
+        why = (
+            "has no statusEndpoint that the operator reads"
+            if report is None
+            else "is too old to report on requests"
+        )
+        return _unlisted(offer) or Verdict("unknown", f"the gateway {gateway.name} {why}")
+    outcome = gateway.outcomes.get(candidate.stable_id) if candidate else None
+    verdict = _by_requests(offer, outcome)
+    stands_by = candidate is None or candidate.admission is not Admission.NEW_AND_EXISTING
+    if stands_by and not verdict.is_wrong:
+        return Verdict("ok", "; ".join(filter(None, (verdict.cause, "other servers take the new sessions"))))
+    return verdict
+
+
+def _by_requests(offer: Offer, outcome: CandidateOutcome | None) -> Verdict:
+    if outcome is not None and outcome.failures:
+        return Verdict("failing", "; ".join(filter(None, (_describe_failures(outcome), offer.unlisted))))
+    blamed = (
+        f"its latest request was refused as invalid ({outcome.cause})" if outcome and outcome.cause else ""
+    )
+    if outcome is not None and outcome.answered:
+        return Verdict("ok", blamed or offer.unlisted)
+    return _untried(offer, blamed)
+
+
+def _untried(offer: Offer, why: str) -> Verdict:
+    return _unlisted(offer) or Verdict("ok", f"{_UNTRIED}: {why}" if why else _UNTRIED)
+
+
+def _unlisted(offer: Offer) -> Verdict | None:
+    return Verdict("degraded", offer.unlisted) if offer.unlisted else None
+
+
+def _describe_failures(outcome: CandidateOutcome) -> str:
+    if outcome.failures == 1:
+        requests = "request"
+    elif outcome.failures < MAX_FAILURES:
+        requests = f"{outcome.failures} requests"
+    else:
+        requests = f"{MAX_FAILURES} or more requests"
+    advice = _REFUSED_KEY if outcome.cause == "status 401" else ""
+    return f"its latest {requests} failed: {outcome.cause}{advice}"

@@ -1,0 +1,112 @@
+"""List each model of each provider that a site knows, with what the provider's own site says of it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from grid.admin.status.rows import OK, UNSEEN, Verdict, false_conditions
+from grid.admin.status.snapshot import Snapshot
+from grid.crd.provider import InferenceProvider
+from grid.crd.site import GossipedProvider
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    """A model, tool or agent of one provider.
+
+    verdict: by the provider's settings and health alone. If it is `ok`, its cause is a remark.
+    why_closed: why gateways may send it no new sessions.
+    unlisted: set if its server does not list this model, which the server may still know by an alias.
+    is_routed: False for an agent.
+    """
+
+    name: str
+    site: str
+    cluster: str
+    verdict: Verdict
+    phase: str = "-"
+    drain: str = "-"
+    why_closed: str = ""
+    unlisted: str = ""
+    is_routed: bool = True
+
+
+def offers(snapshot: Snapshot) -> list[Offer]:
+    found: list[Offer] = []
+    for provider in snapshot.providers:
+        found += _own_offers(provider)
+    for site in snapshot.sites:
+        gossiped = site.status.providers if site.status else None
+        for each in gossiped or ():
+            found += _gossiped_offers(each, site.metadata.name)
+    known = {(offer.name, offer.site, offer.cluster) for offer in found}
+    for gateway in snapshot.gateways:  # an operator up to 0.5.0 lists no gossiped providers
+        for candidate in gateway.overlay.candidates:
+            key = (candidate.name, candidate.site, candidate.cluster)
+            if key not in known:
+                known.add(key)
+                found.append(Offer(*key, OK, why_closed=_ask_at(candidate.site)))
+    return found
+
+
+def _own_offers(provider: InferenceProvider) -> Iterator[Offer]:
+    spec, status = provider.spec, provider.status
+    failing = false_conditions(status.conditions if status else ())
+    drain = spec.traffic_policy.drain if spec.traffic_policy else "none"
+    routed = [model.name for model in spec.models] + [tool.name for tool in spec.tools or ()]
+    names = [*routed, *(agent.name for agent in spec.agents or ())]
+    unlisted = status.unlisted_models if status else None  # an operator up to 0.5.0 names none
+    sites = status.matching_sites if status else ()
+    for site in sites or ("-",):
+        for name in names or [provider.metadata.name]:
+            yield Offer(
+                name,
+                site,
+                cluster=(spec.routing_cluster_ref or "").strip() or f"gateway-{site}",
+                verdict=_own_verdict(failing, drain) if status else UNSEEN,
+                phase=status.phase if status else "-",
+                drain=drain,
+                why_closed=failing.get("MetricsRead") or failing.get("OpenToNewWork", ""),
+                unlisted=failing.get("ModelsListed", "") if unlisted is None or name in unlisted else "",
+                is_routed=name in routed,
+            )
+
+
+def _own_verdict(failing: dict[str, str], drain: str) -> Verdict:
+    if drain != "none":
+        return Verdict("drained", failing.get("Ready", ""))
+    if "Ready" in failing:
+        return Verdict("down", failing["Ready"])
+    if "SpecHonoured" in failing:
+        return Verdict("degraded", failing["SpecHonoured"])
+    return Verdict("ok", failing.get("MetricsRead", ""))
+
+
+def _gossiped_offers(provider: GossipedProvider, site: str) -> Iterator[Offer]:
+    if provider.drain != "none":
+        verdict = Verdict("drained")
+    elif provider.invalid:
+        verdict = Verdict("down", f"the provider {provider.name} has invalid settings; {_ask_at(site)}")
+    elif provider.phase == "Pending":
+        verdict = Verdict("pending", "waiting for its health checks")
+    elif provider.phase != "Available":
+        verdict = Verdict("down", f"its server fails its health checks; {_ask_at(site)}")
+    else:
+        verdict = OK
+    for name in provider.serves or (provider.name,):
+        is_routed = bool(provider.serves)
+        yield Offer(
+            name,
+            site,
+            provider.cluster,
+            verdict,
+            provider.phase,
+            provider.drain,
+            _ask_at(site),
+            is_routed=is_routed,
+        )
+
+
+def _ask_at(site: str) -> str:
+    return f"`grid-admin status` at {site} says why"

@@ -1,0 +1,160 @@
+"""`grid-admin status --probe`: ask the edge for a model as a client does."""
+
+from __future__ import annotations
+
+import json
+import re
+import ssl
+from contextlib import closing, suppress
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from pathlib import Path
+from typing import cast
+from urllib.parse import urlsplit
+
+from grid.admin.folder import AdminError
+
+_TIMEOUT_S = 120.0  # a server may first have to load the model
+_CONNECT_S = 10.0
+_MAX_BYTES = 1 << 22
+_MAX_MESSAGE = 160
+_REQUESTS: dict[str, dict[str, object]] = {
+    "/v1/chat/completions": {"messages": [{"role": "user", "content": "hi"}], "max_tokens": 1},
+    "/v1/embeddings": {"input": "hi"},
+    "/v1/rerank": {"query": "hi", "documents": ["hi"]},
+}
+_OTHER_API = (400, 404, 405, 501)
+"""How servers refuse a request for an API that the model does not have."""
+_CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
+
+
+@dataclass(frozen=True, slots=True)
+class EdgeClient:
+    """A client of one edge. certificate: the edge's own, in DER, which is trusted under any name."""
+
+    url: str
+    key: str = field(repr=False)
+    certificate: bytes = b""
+
+    def failure(self, model: str) -> str:
+        """Return what a request got instead of an answer, or "". Raises AdminError if none can be sent."""
+        failures = []
+        for path, request in _REQUESTS.items():
+            status, failure = self._post(path, {"model": model, **request})
+            if not failure:
+                return ""
+            failures.append(failure)
+            if status not in _OTHER_API:
+                break
+        return failures[0]
+
+    def check_key(self) -> None:
+        """Raise AdminError if the edge refuses the key, which would look like a fault of every model."""
+        with closing(self._connect()) as connection:
+            try:
+                connection.request("GET", self._path("/v1/models"), headers=self._headers())
+                status = connection.getresponse().status
+            except (OSError, HTTPException) as error:
+                raise self._unreachable(error) from None
+        if status == HTTPStatus.UNAUTHORIZED:
+            raise AdminError(f"the edge at {self.url} needs a valid API key; pass one with --key-file")
+
+    def _post(self, path: str, request: dict[str, object]) -> tuple[int, str]:
+        with closing(self._connect()) as connection:
+            try:
+                connection.sock.settimeout(_TIMEOUT_S)
+                connection.request("POST", self._path(path), json.dumps(request), self._headers())
+                response = connection.getresponse()
+                message = _error_message(response.read(_MAX_BYTES))
+            except TimeoutError:
+                return 0, f"no answer within {_TIMEOUT_S:g} s"
+            except (OSError, HTTPException):
+                return 0, "a broken connection"
+        if response.status == HTTPStatus.OK and not message:
+            return response.status, ""
+        return response.status, f"status {response.status}" + (f" ({message})" if message else "")
+
+    def _path(self, path: str) -> str:
+        return urlsplit(self.url).path.rstrip("/").removesuffix("/v1") + path
+
+    def _headers(self) -> dict[str, str]:
+        headers = {"Content-Type": "application/json", "User-Agent": "grid-admin-probe"}
+        if self.key:
+            headers["Authorization"] = f"Bearer {self.key}"
+        return headers
+
+    def _connect(self) -> HTTPConnection:
+        """Return an open connection to a server that has proved to be the edge."""
+        parts = urlsplit(self.url)
+        try:
+            if parts.scheme == "http":
+                return _opened(HTTPConnection(parts.netloc, timeout=_CONNECT_S))
+            if self.certificate:
+                connection = _opened(HTTPSConnection(parts.netloc, timeout=_CONNECT_S, context=_unverified()))
+                if cast("ssl.SSLSocket", connection.sock).getpeercert(binary_form=True) == self.certificate:
+                    return connection
+                connection.close()
+            return _opened(HTTPSConnection(parts.netloc, timeout=_CONNECT_S))
+        except (OSError, HTTPException) as error:
+            raise self._unreachable(error) from None
+
+    def _unreachable(self, error: Exception) -> AdminError:
+        if isinstance(error, ssl.SSLCertVerificationError):
+            why = "its certificate is neither the site's public.crt nor valid for that name"
+        else:
+            why = getattr(error, "strerror", None) or "no answer"
+        return AdminError(f"cannot use the edge at {self.url}: {why}; pass its address with --url")
+
+
+def edge_client(url: str, site_folder: Path | None, key_file: Path | None) -> EdgeClient:
+    """Take the key and the certificate from the site's folder, as far as it has them. Raises AdminError."""
+    certificate = b""
+    if site_folder is not None:
+        with suppress(OSError, ValueError):
+            found = _CERTIFICATE.search((site_folder / "public.crt").read_text())
+            certificate = ssl.PEM_cert_to_DER_cert(found[0]) if found else b""
+        first_key = site_folder / "secrets/api-key.header"
+        if key_file is None and first_key.exists():
+            key_file = first_key
+    return EdgeClient(url, _read_key(key_file) if key_file else "", certificate)
+
+
+def _read_key(path: Path) -> str:
+    """Read a file with a key, or with the header that carries it."""
+    try:
+        words = path.read_text(encoding="utf-8-sig", errors="replace").split()
+    except OSError as error:
+        raise AdminError(f"cannot read the API key in {path}: {error.strerror}; pass --key-file") from None
+    if not words or not re.fullmatch(r"[!-~]+", words[-1]):
+        raise AdminError(f"{path} holds no API key; pass --key-file a UTF-8 file with one")
+    return words[-1]
+
+
+def _opened(connection: HTTPConnection) -> HTTPConnection:
+    try:
+        connection.connect()
+    except OSError:
+        connection.close()
+        raise
+    return connection
+
+
+def _unverified() -> ssl.SSLContext:
+    """The caller compares the whole certificate before it sends anything."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    return context
+
+
+def _error_message(body: bytes) -> str:
+    """Return the error in a JSON body, or "" if it has none."""
+    try:
+        document = json.loads(body)
+    except (ValueError, RecursionError):
+        return ""
+    error = document.get("error") if isinstance(document, dict) else None
+    if isinstance(error, dict):
+        error = error.get("message") or error
+    return str(error or "")[:_MAX_MESSAGE]

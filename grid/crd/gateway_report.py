@@ -1,0 +1,70 @@
+"""What a gateway says about itself and its latest requests, as a GridNetwork's status keeps it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec import UNSET
+from pydantic import Field
+
+from grid.contract.overlay import MAX_CANDIDATES, Candidate
+from grid.contract.status import GatewayStatus, NotReady
+from grid.crd.base import Count, ResourceModel
+
+MAX_FAILURES = 10
+"""Counting further would cause a status write for each read of a failing gateway."""
+
+
+class CandidateOutcome(ResourceModel):
+    """What the latest requests met at one candidate."""
+
+    candidate: str = Field(description="The candidate's stable ID in the overlay.")
+    answered: bool = Field(default=False, description="One was answered, and none has failed since.")
+    failures: Count = Field(default=0, description="How many have failed in a row, counted up to 10.")
+    cause: str = Field(default="", description="Why the latest one got no answer, such as `status 401`.")
+
+
+class GatewayReport(ResourceModel):
+    """What the gateway says at its statusEndpoint. It is absent without one."""
+
+    answers: bool = Field(description="Whether its status can be read.")
+    not_ready: tuple[str, ...] = Field(default=(), description="Why it fails its readiness check.")
+    missing_routes: Count = Field(default=0, description="How many of its required models are not open.")
+    closed: tuple[str, ...] = Field(
+        default=(), description="The models and tools in the overlay for which it takes no new sessions."
+    )
+    outcomes: tuple[CandidateOutcome, ...] | None = Field(
+        default=None, description="Of the candidates that have had requests; absent up to gateway 0.5.0."
+    )
+
+    @property
+    def obstacles(self) -> tuple[str, ...]:
+        """The reasons for not being ready that concern every model."""
+        return tuple(reason for reason in self.not_ready if reason != NotReady.NO_COVERAGE)
+
+
+def gateway_report(status: GatewayStatus | None, offered: Iterable[Candidate]) -> GatewayReport:
+    """Summarise the status of a gateway whose current overlay has the *offered* candidates."""
+    if status is None:
+        return GatewayReport(answers=False)
+    is_open = {(each.kind, each.name): each.open > 0 for each in status.covered}
+    is_partial = len(is_open) < status.coverage.routes
+    closed = {each.name for each in offered if not is_open.get((each.kind, each.name), is_partial)}
+    outcomes = None
+    if status.outcomes is not UNSET:
+        outcomes = tuple(
+            CandidateOutcome(
+                candidate=each.candidate,
+                answered=each.answered,
+                failures=min(each.failures, MAX_FAILURES),
+                cause=each.cause,
+            )
+            for each in status.outcomes
+        )
+    return GatewayReport(
+        answers=True,
+        not_ready=tuple(map(str, status.not_ready)),
+        missing_routes=min(max(status.coverage.missing, 0), MAX_CANDIDATES),
+        closed=tuple(sorted(closed)[:MAX_CANDIDATES]),
+        outcomes=outcomes,
+    )

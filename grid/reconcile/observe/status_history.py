@@ -1,0 +1,44 @@
+"""Combine the reads of one status address, behind which each read may reach another replica."""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import dataclass, field
+
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from grid.contract.status import GatewayStatus, Outcome, latest_outcomes
+
+_READS = 3
+"""A gateway serves while one of this many reads found a ready replica, as during a rollout."""
+_KEEP_OUTCOMES_S = 60.0
+
+
+@dataclass(slots=True)
+class StatusHistory:
+    """The latest reads of a gateway's status. A read without an answer is None."""
+
+    _reads: deque[GatewayStatus | None] = field(default_factory=lambda: deque(maxlen=_READS))
+    _outcomes: tuple[Outcome, ...] = ()
+    _read_at: dict[tuple[str, float], float] = field(default_factory=dict)
+
+    def add(self, status: GatewayStatus | None, now: float) -> GatewayStatus | None:
+        """Take a read, and return the status of the gateway as a whole."""
+        self._reads.append(status)
+        self._merge_outcomes((status.outcomes or ()) if status else (), now)
+        answers = [read for read in self._reads if read is not None]
+        if not answers:
+            return None
+        ready = [read for read in answers if read.ready]
+        latest = (ready or answers)[-1]
+        return latest if latest.outcomes is UNSET else replace(latest, outcomes=self._outcomes)
+
+    def _merge_outcomes(self, read: tuple[Outcome, ...], now: float) -> None:
+        """Keep each candidate's newest outcome while some replica still reports it."""
+        read_at = self._read_at | {(each.candidate, each.at): now for each in read}
+        kept = [each for each in self._outcomes if now - read_at[each.candidate, each.at] < _KEEP_OUTCOMES_S]
+        self._outcomes = latest_outcomes((*kept, *read))
+        self._read_at = {
+            (each.candidate, each.at): read_at[each.candidate, each.at] for each in self._outcomes
+        }

@@ -1,0 +1,84 @@
+"""On a machine, `grid-admin status` says what requests meet. The tests share one site."""
+
+import os
+from contextlib import contextmanager
+
+import pytest
+
+from tests.kit.broken_sites import BREAKAGES, check_breakage, model_server, quicken
+from tests.kit.host_sites import HostSite, await_status, edit_yaml, status, wait_for
+from tests.kit.sites import admin
+
+pytestmark = pytest.mark.slow
+BLOCK = f"127.245.{os.getpid() % 250}"
+
+
+@contextmanager
+def running(folder, address, *parts):
+    site = HostSite(folder, address)
+    quicken(site)
+    site.start(*parts)
+    try:
+        yield site
+    finally:
+        site.kill()
+
+
+@pytest.fixture(scope="module")
+def server():
+    with model_server() as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
+def east(tmp_path_factory, server):
+    folder = tmp_path_factory.mktemp("requests") / "sites"
+    admin(folder, f"init east --host {BLOCK}.1 --model m={server.url}")
+    with running(folder / "east", f"{BLOCK}.1") as site:
+        await_status(["--dir", site.folder], 0, "m east ok Available none untried\n")
+        yield site
+
+
+def test_a_probe_finds_a_fault_and_its_end_without_any_client(east, server, tmp_path):
+    flags = ["--dir", east.folder, "--probe"]
+    server.status = 500
+    code, output = status(*flags)
+    server.reset()
+    assert (code, "m east failing" in output, "status 500 (out of order)" in output) == (1, True, True)
+    assert status("--dir", east.folder)[0] == 1
+
+    server.path = "/v1/embeddings"
+    code, output = status(*flags)
+    server.reset()
+    assert (code, output.endswith("m east ok Available none\n")) == (0, True)
+
+    (tmp_path / "key").write_text("revoked\r\n")
+    code, output = status(*flags, "--key-file", tmp_path / "key")
+    assert (code, "m east ok" in output, "needs a valid API key" in output) == (1, True, True)
+
+
+@pytest.mark.parametrize("breakage", BREAKAGES)
+def test_it_fails_exactly_while_requests_do(east, server, breakage):
+    check_breakage(breakage, east, server, ["--dir", east.folder])
+
+
+@pytest.mark.long
+def test_every_model_of_another_site_has_a_row(east, server):
+    folder = east.folder.parent
+    flags = ["--dir", east.folder]
+    admin(folder, "request west")
+    admin(folder, f"invite west --seed {east.address}:7946")
+    admin(folder, f"join west --host {BLOCK}.2 --role provider --model far={server.url}")
+    with running(folder / "west", f"{BLOCK}.2", "operator", "provider") as west:
+
+        def change(**fields):
+            edit_yaml(west.folder / "resources/providers.yaml", lambda one: one["spec"].update(fields))
+
+        await_status(flags, 0, "far west ok Available none untried")
+        change(accessPolicy={"siteSelector": {"matchLabels": {"tier": "gold"}}})
+        await_status([*flags, "--probe"], 0, "far west excluded Available")
+        change(accessPolicy={}, endpoint="no-scheme:1")
+        await_status(flags, 1, "far west down Unavailable none the provider far has invalid settings")
+        wait_for(lambda: east.ask("far")[:3], "503")
+        change(trafficPolicy={"drain": "all"})
+        await_status([*flags, "--probe"], 0, "far west drained Unavailable all")
