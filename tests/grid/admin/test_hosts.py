@@ -92,9 +92,8 @@ def test_a_machine_has_the_resources_and_filters_of_the_chart():
     for document in read_declared(SITES / "east", "grid-system").documents.values():
         if document["kind"] != "Secret":
             document["spec"].pop("gatewayEndpoint", None)  # the Service's address
-            document["spec"].pop("admissionPolicy", None)  # most models of a machine have one server
             for gateway in document["spec"].get("gatewayRefs", ()):
-                del gateway["statusEndpoint"]  # optional in the chart
+                gateway["statusEndpoint"] = "https://edge-status.grid-system:9902/status"
             assert document == chart[document["kind"], document["metadata"]["name"]]
     for name in ("edge", "provider"):
         texts = (SITES / f"east/{name}.yaml").read_text(), chart["ConfigMap", name]["data"]["praxis.yaml"]
