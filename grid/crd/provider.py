@@ -35,7 +35,7 @@ class AccessPolicy(ResourceModel):
 
 
 class Auth(ResourceModel):
-    """The credential that the final hop sends to the provider. The operator never reads the Secret."""
+    """The credential that the final hop sends. The operator reads it only for modelDiscovery."""
 
     strategy: Literal[
         "api_key", "bearer_token", "custom", "mtls_only", "oauth2", "service_account", "sigv4"
@@ -158,6 +158,20 @@ class Model(ResourceModel):
     )
 
 
+class OpenAiModels(ResourceModel):
+    """An OpenAI-compatible model list, read with the provider's token unless `auth` is manual."""
+
+    endpoint: Name | None = Field(default=None, description="The base URL; the provider's endpoint if unset.")
+    path: Name = Field(default="/v1/models", description="The path of the list.")
+    tls: EndpointTls | None = None
+
+
+class ModelDiscovery(ResourceModel):
+    """Offers the models that the server lists, beside those in `models`."""
+
+    open_ai_models: OpenAiModels = Field(default_factory=OpenAiModels)
+
+
 class NamedCapability(ResourceModel):
     """An MCP tool or an agent, named as in requests."""
 
@@ -185,6 +199,7 @@ class ProviderSpec(ResourceModel):
     )
     endpoint: str = Field(description="The backend's http or https base URL.")
     models: tuple[Model, ...] = Field(default=(), description="The models that it serves.")
+    model_discovery: ModelDiscovery | None = None
     region: Place | None = Field(
         default=None,
         description="The region of a provider outside the grid; it counts only if its relaying site has the "
@@ -244,11 +259,14 @@ class ProviderStatus(ResourceModel):
     reason: str | None = Field(default=None, description="Why it is not Available, in CamelCase.")
     matching_sites: tuple[str, ...] = Field(default=(), description="The sites that host it.")
     admission: AdmissionStatus | None = None
+    discovered_models: tuple[str, ...] | None = Field(
+        default=None, description="The models that modelDiscovery last found."
+    )
     unlisted_models: tuple[str, ...] | None = Field(
         default=None, description="The names in spec.models that its server does not list."
     )
     conditions: tuple[Condition, ...] = Field(
-        default=(), description="Ready, SpecHonoured, MetricsRead and OpenToNewWork."
+        default=(), description="Ready, SpecHonoured, ModelsDiscovered, MetricsRead and OpenToNewWork."
     )
     observed_generation: int = Field(default=0, description="The metadata.generation that it reflects.")
 

@@ -7,5 +7,6 @@
     templates/  make this directory a Helm chart of the same manifests
 
 Run `kubectl apply -k grid/deploy`, or apply the folders in this order. The gossip key is the only Secret that
-the operator reads through the API. Its certificate is mounted, and it never sees provider credentials.
+these roles let the operator read. Its certificate is mounted. `helm/site` adds a role for the tokens that
+`modelDiscovery` needs.
 """

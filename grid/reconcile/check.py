@@ -50,6 +50,8 @@ def _provider_errors(
     if error := provider_settings.settings_error(provider, namespace):
         yield error.message
         return
+    if error := provider_settings.discovery_error(provider, namespace):
+        yield f"modelDiscovery: {error.message}"
     for network in networks:
         gateway = network.spec.provider_gateway
         if gateway is not None and network.metadata.name == provider.spec.grid_network_ref:

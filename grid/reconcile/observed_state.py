@@ -48,6 +48,14 @@ class MetricsSample:
     note: str = ""
 
 
+@dataclass(frozen=True, slots=True)
+class DiscoveredModels:
+    """names: those of the last good read; None before the first. error: why the latest read failed, or ""."""
+
+    names: tuple[str, ...] | None
+    error: str = ""
+
+
 class ScrapeReason(StrEnum):
     """Reasons why a metrics response is unusable, for metric labels and conditions."""
 
@@ -160,6 +168,7 @@ class ObservedState:
     served_models: the names in each provider's model list, where that is known.
     local_gateway: the `host:port` at which this site reaches its own gateway, or "" for its gatewayEndpoint.
     own_certificate: the PEM that this site gossips.
+    discovered: the result of each provider's modelDiscovery, once it has run.
     recent_statuses: like `gateways`, over the replicas that were read lately; None once one does not answer.
     """
 
@@ -197,6 +206,7 @@ class ObservedState:
     local_gateway: str = ""
     own_certificate: bytes = b""
     recent_statuses: Mapping[tuple[str, str], GatewayStatus | None] = field(default_factory=dict)
+    discovered: Mapping[str, DiscoveredModels] = field(default_factory=dict)
 
     def sites_of(self, network: str) -> tuple[GridSite, ...]:
         """Return a network's sites. The operator's own site belongs to every network."""

@@ -34,7 +34,7 @@ def settings_error(provider: InferenceProvider, namespace: str) -> SettingsError
     if not _is_http_url(spec.endpoint):
         return SettingsError("EndpointInvalid", "endpoint is not an http or https URL")
     names = [each.name for group in (spec.models, spec.tools, spec.agents) for each in group or ()]
-    if not names or not all(map(is_identifier, names)):
+    if not (names or spec.model_discovery) or not all(map(is_identifier, names)):
         return SettingsError(
             "ModelInvalid",
             "a model, tool or agent is required, and names must be 1 to 256 bytes without control characters",
@@ -67,6 +67,17 @@ def metrics_error(provider: InferenceProvider, namespace: str) -> SettingsError 
             "Metrics", metrics.tls, metrics.metrics_endpoint or provider.spec.endpoint, namespace
         )
     return None
+
+
+def discovery_error(provider: InferenceProvider, namespace: str) -> SettingsError | None:
+    """Return why its modelDiscovery cannot be used."""
+    if provider.spec.model_discovery is None:
+        return None
+    source = provider.spec.model_discovery.open_ai_models
+    url = source.endpoint or provider.spec.endpoint
+    if not _is_http_url(url):
+        return SettingsError("DiscoveryEndpointInvalid", "its endpoint is not an http or https URL")
+    return None if source.tls is None else _tls_error("Discovery", source.tls, url, namespace)
 
 
 def _tls_error(probe: str, tls: EndpointTls, url: str, namespace: str) -> SettingsError | None:

@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from tests.kind import fetch
-from tests.kit.host_sites import HostSite, await_status, wait_for
+from tests.kit.host_sites import HostSite, await_status, edit_yaml, wait_for
 from tests.kit.ports import free_port
 from tests.kit.sites import admin
 
@@ -43,5 +43,25 @@ def test_a_machine_serves_it_and_names_a_model_that_was_not_pulled(tmp_path, oll
     try:
         wait_for(lambda: (site.ask("smol"), site.ask("smol:latest")), ("ok", "ok"))
         await_status(["--dir", site.folder], 1, "smol east ok", "smol:latest east ok", "has no model absent")
+    finally:
+        site.kill()
+
+
+def test_a_new_model_is_served_without_an_edit(tmp_path, ollama):
+    address = f"127.247.{os.getpid() % 250}.2"
+    admin(tmp_path / "sites", f"init east --host {address} --model smol={ollama}")
+    site = HostSite(tmp_path / "sites/east", address)
+    discovery = {"models": [], "modelDiscovery": {"openAiModels": {}}}
+    edit_yaml(site.folder / "resources/providers.yaml", lambda provider: provider["spec"].update(discovery))
+    env = {"HOME": str(tmp_path), "OLLAMA_HOST": ollama}
+    site.start()
+    try:
+        wait_for(lambda: site.ask("smol"), "ok")
+        subprocess.run([fetch.ollama(), "cp", "smol", "second:8b"], env=env, check=True)
+        wait_for(lambda: site.ask("second:8b"), "ok")
+        await_status(["--dir", site.folder, "--probe"], 0, "second:8b east ok")
+        subprocess.run([fetch.ollama(), "rm", "second:8b"], env=env, check=True)
+        wait_for(lambda: "model_not_found" in site.ask("second:8b"), True)
+        assert "second" not in await_status(["--dir", site.folder], 0)
     finally:
         site.kill()

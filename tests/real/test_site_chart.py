@@ -238,3 +238,25 @@ def test_bad_values_are_refused(tmp_path, values, message):
     admin(tmp_path, "init east")
     with pytest.raises(ValueError, match=message):
         render(tmp_path, "east", values)
+
+
+def test_the_operator_may_read_only_the_tokens_that_discovery_needs(tmp_path):
+    admin(tmp_path, "init east")
+
+    def with_token(secret, **fields):
+        auth = {"strategy": "bearer_token", "secretRef": {"namespace": "grid-system", "name": secret}}
+        return {
+            "providerKind": "vllm",
+            "backendKind": "local",
+            "endpoint": "http://a",
+            "auth": auth,
+            **fields,
+        }
+
+    providers = {"typed": with_token("paid", models=[{"name": "m"}])}
+    assert ("Role", "grid-operator-discovery") not in render(
+        tmp_path, "east", {"inferenceProviders": providers}
+    )
+    providers["found"] = with_token("own", modelDiscovery={"openAiModels": {}})
+    role = render(tmp_path, "east", {"inferenceProviders": providers})["Role", "grid-operator-discovery"]
+    assert [(rule["resourceNames"], rule["verbs"]) for rule in role["rules"]] == [(["own"], ["get"])]

@@ -64,8 +64,8 @@ def _verdict(offer: Offer, snapshot: Snapshot, site: Verdict | None) -> Verdict:
         return offer.verdict
     if site is not None and site.state == "down":
         return Verdict("down", f"see the site {offer.site}")
-    if not offer.is_routed:
-        return offer.verdict if offer.verdict.is_wrong else Verdict("unknown", "no request is routed to it")
+    if offer.not_routed:
+        return offer.verdict if offer.verdict.is_wrong else Verdict("unknown", offer.not_routed)
     met = [_at_gateway(offer, gateway) for gateway in snapshot.gateways]
     worst = min(met, key=_precedence) if met else _untried(offer, "this site has no edge")
     if offer.verdict.is_wrong and not worst.is_wrong:

@@ -10,6 +10,8 @@ from grid.admin.status.snapshot import Snapshot
 from grid.crd.provider import InferenceProvider
 from grid.crd.site import GossipedProvider
 
+_NO_MODEL = "this provider has no model yet"
+
 
 @dataclass(frozen=True, slots=True)
 class Offer:
@@ -18,7 +20,7 @@ class Offer:
     verdict: by the provider's settings and health alone. If it is `ok`, its cause is a remark.
     why_closed: why gateways may send it no new sessions.
     unlisted: set if its server does not list this model, which the server may still know by an alias.
-    is_routed: False for an agent.
+    not_routed: why no request can name it, or "".
     """
 
     name: str
@@ -29,7 +31,7 @@ class Offer:
     drain: str = "-"
     why_closed: str = ""
     unlisted: str = ""
-    is_routed: bool = True
+    not_routed: str = ""
 
 
 def offers(snapshot: Snapshot) -> list[Offer]:
@@ -55,8 +57,10 @@ def _own_offers(provider: InferenceProvider) -> Iterator[Offer]:
     failing = false_conditions(status.conditions if status else ())
     drain = spec.traffic_policy.drain if spec.traffic_policy else "none"
     routed = [model.name for model in spec.models] + [tool.name for tool in spec.tools or ()]
+    routed += (status.discovered_models or ()) if status else ()
     names = [*routed, *(agent.name for agent in spec.agents or ())]
     unlisted = status.unlisted_models if status else None  # an operator up to 0.5.0 names none
+    not_routed = "agents are not routed" if names else _NO_MODEL
     sites = status.matching_sites if status else ()
     for site in sites or ("-",):
         for name in names or [provider.metadata.name]:
@@ -69,7 +73,7 @@ def _own_offers(provider: InferenceProvider) -> Iterator[Offer]:
                 drain=drain,
                 why_closed=failing.get("MetricsRead") or failing.get("OpenToNewWork", ""),
                 unlisted=failing.get("ModelsListed", "") if unlisted is None or name in unlisted else "",
-                is_routed=name in routed,
+                not_routed="" if name in routed else not_routed,
             )
 
 
@@ -78,8 +82,9 @@ def _own_verdict(failing: dict[str, str], drain: str) -> Verdict:
         return Verdict("drained", failing.get("Ready", ""))
     if "Ready" in failing:
         return Verdict("down", failing["Ready"])
-    if "SpecHonoured" in failing:
-        return Verdict("degraded", failing["SpecHonoured"])
+    for kind in ("ModelsDiscovered", "SpecHonoured"):
+        if kind in failing:
+            return Verdict("degraded", failing[kind])
     return Verdict("ok", failing.get("MetricsRead", ""))
 
 
@@ -95,7 +100,7 @@ def _gossiped_offers(provider: GossipedProvider, site: str) -> Iterator[Offer]:
     else:
         verdict = OK
     for name in provider.serves or (provider.name,):
-        is_routed = bool(provider.serves)
+        not_routed = "" if provider.serves else _NO_MODEL
         yield Offer(
             name,
             site,
@@ -104,7 +109,7 @@ def _gossiped_offers(provider: GossipedProvider, site: str) -> Iterator[Offer]:
             provider.phase,
             provider.drain,
             _ask_at(site),
-            is_routed=is_routed,
+            not_routed=not_routed,
         )
 
 

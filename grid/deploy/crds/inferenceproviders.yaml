@@ -96,6 +96,80 @@ spec:
                       minimum: 0
                       maximum: 4294967295
                       nullable: true
+              modelDiscovery:
+                description: Offers the models that the server lists, beside those in `models`.
+                type: object
+                properties:
+                  openAiModels:
+                    description: An OpenAI-compatible model list, read with the provider's token unless `auth` is
+                      manual.
+                    type: object
+                    properties:
+                      endpoint:
+                        description: The base URL; the provider's endpoint if unset.
+                        type: string
+                        minLength: 1
+                        nullable: true
+                      path:
+                        description: The path of the list.
+                        type: string
+                        minLength: 1
+                        default: /v1/models
+                      tls:
+                        description: 'TLS settings for an https endpoint: the CA to trust and an optional client
+                          certificate.'
+                        type: object
+                        required:
+                        - caSecretRef
+                        properties:
+                          caSecretRef:
+                            description: The CA that verifies the endpoint; key `ca.crt` by default.
+                            type: object
+                            required:
+                            - namespace
+                            - name
+                            properties:
+                              namespace:
+                                description: The Secret's namespace.
+                                type: string
+                                minLength: 1
+                              name:
+                                description: The Secret's name.
+                                type: string
+                                minLength: 1
+                              key:
+                                description: The data key; the parent field gives the default.
+                                type: string
+                                minLength: 1
+                                nullable: true
+                          clientCertificateSecretRef:
+                            description: A reference to a Secret with a client certificate and its private key.
+                            type: object
+                            required:
+                            - namespace
+                            - name
+                            properties:
+                              namespace:
+                                description: The Secret's namespace.
+                                type: string
+                                minLength: 1
+                              name:
+                                description: The Secret's name.
+                                type: string
+                                minLength: 1
+                              certificateKey:
+                                description: The data key of the PEM certificate.
+                                type: string
+                                minLength: 1
+                                default: tls.crt
+                              privateKeyKey:
+                                description: The data key of the PEM private key.
+                                type: string
+                                minLength: 1
+                                default: tls.key
+                            nullable: true
+                        nullable: true
+                nullable: true
               region:
                 description: The region of a provider outside the grid; it counts only if its relaying site has
                   the same.
@@ -135,8 +209,7 @@ spec:
                         additionalProperties:
                           type: string
               auth:
-                description: The credential that the final hop sends to the provider. The operator never reads the
-                  Secret.
+                description: The credential that the final hop sends. The operator reads it only for modelDiscovery.
                 type: object
                 required:
                 - strategy
@@ -527,6 +600,12 @@ spec:
                     type: string
                     default: ''
                 nullable: true
+              discoveredModels:
+                description: The models that modelDiscovery last found.
+                type: array
+                items:
+                  type: string
+                nullable: true
               unlistedModels:
                 description: The names in spec.models that its server does not list.
                 type: array
@@ -534,7 +613,7 @@ spec:
                   type: string
                 nullable: true
               conditions:
-                description: Ready, SpecHonoured, MetricsRead and OpenToNewWork.
+                description: Ready, SpecHonoured, ModelsDiscovered, MetricsRead and OpenToNewWork.
                 type: array
                 default: []
                 items:

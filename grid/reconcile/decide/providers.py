@@ -18,7 +18,7 @@ from grid.crd.site import GridSite
 from grid.mesh.model import FRESH_FOR_S, Drain, ProviderCapacity
 from grid.mesh.state_codec import is_publishable
 from grid.reconcile.decide.messages import NO_TLS
-from grid.reconcile.observed_state import ObservedState
+from grid.reconcile.observed_state import DiscoveredModels, ObservedState
 from grid.reconcile.provider_settings import (
     CATEGORIES,
     SettingsError,
@@ -44,6 +44,7 @@ class ProviderState:
     warnings: spec problems that depend on its network.
     scrape_note: what its last sample lacks.
     served_models: the names that its server lists; None if they are unknown.
+    discovered: None without modelDiscovery.
     metrics_error: why its metricsConfig is ignored.
     """
 
@@ -59,6 +60,7 @@ class ProviderState:
     scrape_note: str = ""
     served_models: frozenset[str] | None = None
     metrics_error: SettingsError | None = None
+    discovered: DiscoveredModels | None = None
 
     @property
     def is_usable(self) -> bool:
@@ -105,7 +107,15 @@ def evaluate_provider(
         )
         for site in matching
     )
-    return ProviderState(provider, phase, error.reason, error.message, matching, offered)
+    return ProviderState(
+        provider,
+        phase,
+        error.reason,
+        error.message,
+        matching,
+        offered,
+        discovered=_discovered(provider, observed),
+    )
 
 
 def _probed_state(
@@ -133,7 +143,25 @@ def _probed_state(
         scrape_note=observed.readings[name].note if read else "",
         served_models=observed.served_models.get(name),
         metrics_error=metrics_error(provider, observed.namespace),
+        discovered=_discovered(provider, observed),
     )
+
+
+def _discovered(provider: InferenceProvider, observed: ObservedState) -> DiscoveredModels | None:
+    """Until its list has been read, as after a restart, a provider keeps the models in its status."""
+    if provider.spec.model_discovery is None:
+        return None
+    found = observed.discovered.get(provider.metadata.name, DiscoveredModels(None))
+    if found.names is None and provider.status is not None:
+        return replace(found, names=provider.status.discovered_models)
+    return found
+
+
+def _model_names(provider: InferenceProvider, observed: ObservedState) -> tuple[str, ...]:
+    names = [model.name for model in provider.spec.models]
+    if discovered := _discovered(provider, observed):
+        names += discovered.names or ()
+    return _valid_names(names)
 
 
 def _network_warnings(
@@ -240,7 +268,7 @@ def _capacity(
         network=spec.grid_network_ref,
         site=site,
         provider=provider.metadata.name,
-        models=_valid_names(model.name for model in spec.models),
+        models=_model_names(provider, observed),
         cluster=cluster if is_identifier(cluster) else f"gateway-{site}",
         category=CATEGORIES.get(spec.backend_kind, BackendKind.OTHER),
         phase=phase,

@@ -1,9 +1,10 @@
-"""Ask the site's own servers which models they have, so that a misspelt name shows in a status."""
+"""Read servers' model lists. Those of the site's own servers show a misspelt name in a status."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping
+import ssl
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from http import HTTPStatus
 
@@ -22,20 +23,66 @@ _TIMEOUT_S = 5.0
 _Source = tuple[str, int]
 
 
-class _Model(msgspec.Struct):
+class ListedModel(msgspec.Struct):
     id: str
     owned_by: str | None = None
 
 
 class _ModelList(msgspec.Struct):
-    data: list[_Model] | None  # null in an Ollama without models
+    data: list[ListedModel] | None  # null in an Ollama without models
 
 
-def served_names(body: bytes) -> frozenset[str] | None:
-    """Return the names that a `/v1/models` response allows, or None for any. Raises msgspec.DecodeError."""
-    models = msgspec.json.decode(body, type=_ModelList).data or []
+class ListUnreadable(Exception):
+    """A server gave no model list. The message says what it did, and quotes nothing from it."""
+
+
+def list_url(endpoint: str, path: str = "/v1/models") -> str:
+    """Join the two. Like an OpenAI client's base URL, the endpoint may already end in /v1."""
+    base = without_endpoint(endpoint).rstrip("/")
+    path = "/" + path.lstrip("/")
+    return (base.removesuffix("/v1") if path.startswith("/v1/") else base) + path
+
+
+async def read_list(
+    http: aiohttp.ClientSession, url: str, headers: Mapping[str, str], tls: ssl.SSLContext | bool = True
+) -> list[ListedModel]:
+    """Raises ListUnreadable. A redirect is not followed, because it would take the token along."""
+    body = bytearray()
+    try:
+        async with (
+            asyncio.timeout(_TIMEOUT_S),
+            http.get(url, allow_redirects=False, headers=headers, ssl=tls) as response,
+        ):
+            if response.status != HTTPStatus.OK:
+                raise ListUnreadable(f"the server answers with status {response.status}")
+            async for chunk in response.content.iter_any():
+                body += chunk
+                if len(body) > MAX_BYTES:
+                    raise ListUnreadable("the list exceeds 1 MiB")
+    except aiohttp.ClientSSLError:
+        raise ListUnreadable("the TLS handshake fails") from None
+    except (aiohttp.ClientError, OSError, ValueError):
+        raise ListUnreadable("the server does not answer") from None
+    return parse_list(bytes(body))
+
+
+def parse_list(body: bytes) -> list[ListedModel]:
+    """Raises ListUnreadable."""
+    try:
+        return msgspec.json.decode(body, type=_ModelList).data or []
+    except (msgspec.DecodeError, ValueError, RecursionError):
+        raise ListUnreadable("the answer is not an OpenAI model list") from None
+
+
+def served_names(models: Sequence[ListedModel]) -> frozenset[str] | None:
+    """Return the names that a server with this list takes, or None for any."""
     if len(models) == 1 and models[0].owned_by in ("llamacpp", "sglang"):  # these ignore a request's model
         return None
+    return listed_names(models)
+
+
+def listed_names(models: Iterable[ListedModel]) -> frozenset[str]:
+    """Return the listed names. Ollama also takes one without its tag `latest`."""
     names = {model.id for model in models}
     without_ollama_tag = {name.removesuffix(":latest") for name in names}
     return frozenset(names | without_ollama_tag)
@@ -62,8 +109,7 @@ class ModelLister:
             spec = provider.spec
             is_healthy = name in health and health[name].phase is ProviderPhase.AVAILABLE
             if is_healthy and spec.models and spec.backend_kind == "local" and spec.auth is None:
-                root = without_endpoint(spec.endpoint).rstrip("/").removesuffix("/v1")
-                wanted[name] = (f"{root}/v1/models", provider.metadata.generation)
+                wanted[name] = (list_url(spec.endpoint), provider.metadata.generation)
         for name, source in self._tasks.plans().items():
             if wanted.get(name) != source:
                 self.served.pop(name, None)
@@ -75,20 +121,9 @@ class ModelLister:
 
     async def _refresh(self, provider: str, source: _Source) -> None:
         names = None
-        with suppress(aiohttp.ClientError, OSError, ValueError, RecursionError, msgspec.DecodeError):
-            names = await self._read(source[0])
+        with suppress(ListUnreadable):
+            names = served_names(await read_list(self._http, source[0], {}))
         if names is None:
             self.served.pop(provider, None)
         else:
             self.served[provider] = names
-
-    async def _read(self, url: str) -> frozenset[str] | None:
-        async with asyncio.timeout(_TIMEOUT_S), self._http.get(url, allow_redirects=False) as response:
-            if response.status != HTTPStatus.OK:
-                return None
-            body = bytearray()
-            async for chunk in response.content.iter_any():
-                body += chunk
-                if len(body) > MAX_BYTES:
-                    return None
-        return served_names(bytes(body))

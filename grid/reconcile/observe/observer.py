@@ -33,6 +33,7 @@ from grid.mesh.site_trust import ca_identity
 from grid.reconcile.observe.gateway_probe import GatewayProber, probe_targets
 from grid.reconcile.observe.identity import SiteIdentity
 from grid.reconcile.observe.metrics_scraper import ProviderScraper, provider_probes
+from grid.reconcile.observe.model_discovery import ModelDiscoverer
 from grid.reconcile.observe.model_lists import ModelLister
 from grid.reconcile.observe.stored_overlays import StoredOverlayReader
 from grid.reconcile.observe.stored_topologies import read_topologies
@@ -107,6 +108,7 @@ class Observer:
     _probed: tuple[tuple[GridSite, ...], tuple[GridNetwork, ...]] | None = None
     _certificate: CertificateFile = field(init=False)
     _models: ModelLister = field(init=False)
+    _discoverer: ModelDiscoverer = field(init=False)
 
     def __post_init__(self) -> None:
         def cache(kind: Any, read: Callable[[Mapping[str, Any]], Any]) -> ResourceCache:
@@ -114,6 +116,9 @@ class Observer:
 
         self._certificate = CertificateFile(self.identity.folder)
         self._models = ModelLister(self.scraper.http, self.random)
+        self._discoverer = ModelDiscoverer(
+            self.scraper.http, self.kube, self.scraper.credentials, self.namespace, self.wake, self.random
+        )
         if self.gateway is not None:
             self._services = Reflector(self.kube, SERVICE, self.wake, self.random, self.gateway.namespace)
         self._networks = cache(GRID_NETWORK, read_network)
@@ -162,6 +167,7 @@ class Observer:
         probed = [without_unusable_metrics(provider, self.namespace) for provider in self.providers]
         self.scraper.sync(group, provider_probes(probed, networks))
         self._models.sync(group, self.providers, self.scraper.health)
+        self._discoverer.sync(group, self.providers, self.networks)
         if self._probed != (self.sites, self.networks):
             self._probed = self.sites, self.networks
             self.gateway_prober.sync(
@@ -172,6 +178,7 @@ class Observer:
         """Stop probes and gossip while another replica is the leader."""
         self.scraper.stop()
         self._models.stop()
+        self._discoverer.stop()
         self.gateway_prober.stop()
         self._probed = None
         self.mesh.stop()
@@ -212,6 +219,7 @@ class Observer:
             scrape_errors=self.scraper.scrape_errors(),
             health_errors=dict(self.scraper.health_errors),
             served_models=dict(self._models.served),
+            discovered=dict(self._discoverer.found),
             local_gateway=self.local_gateway,
             own_certificate=own_certificate,
             capacities=self.mesh.capacities(),

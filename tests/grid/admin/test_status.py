@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 
-from grid.reconcile.observe.model_lists import served_names
+from grid.reconcile.observe.model_lists import parse_list, served_names
 from tests.kit.host_sites import HostSite, await_status, status, wait_for
 from tests.kit.ports import free_port
 from tests.kit.sites import admin
@@ -205,4 +205,4 @@ def test_nothing_to_report_on_is_an_error(tmp_path, monkeypatch, flags, message)
     ],
 )
 def test_a_model_list_gives_the_names_that_a_server_takes(body, names):
-    assert served_names(body) == names
+    assert served_names(parse_list(body)) == names

@@ -13,6 +13,7 @@ from grid.reconcile.decide import messages
 from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey, key_of
 from grid.reconcile.decide.providers import ProviderState
 from grid.reconcile.decide.statuses.reporting import carry_over, event, is_pending, join_names
+from grid.reconcile.observed_state import DiscoveredModels
 from grid.reconcile.provider_settings import spec_warnings
 from grid.scoring.admission import AdmissionReason, AdmissionState
 from grid.scoring.health import ProviderPhase
@@ -54,6 +55,8 @@ def provider_status(
         listed = join_names(sorted(state.served_models or ())) or "none"
         why = f"the server has no model {join_names(unlisted)}; it lists {listed}"
         updates.append(ConditionUpdate("ModelsListed", holds=False, reason="ModelNotListed", message=why))
+    if state.discovered is not None and state.is_usable:
+        updates.append(_models_discovered(state.discovered))
     if provider.spec.metrics_config is not None and state.is_usable:
         updates.append(_metrics_read(state, before))
     if admitted is not None:
@@ -76,6 +79,8 @@ def provider_status(
     }
     if admitted is not None:
         status["admission"] = {"state": admitted.state.value, "reason": admitted.reason.value}
+    if state.discovered is not None and state.discovered.names is not None:
+        status["discoveredModels"] = list(state.discovered.names)
     if unlisted:
         status["unlistedModels"] = unlisted
     if provider.status is not None and ProviderStatus.model_validate(status) == provider.status:
@@ -91,6 +96,15 @@ def _unlisted_models(state: ProviderState) -> list[str]:
     if state.served_models is None:
         return []
     return [model.name for model in state.provider.spec.models if model.name not in state.served_models]
+
+
+def _models_discovered(found: DiscoveredModels) -> ConditionUpdate:
+    if found.error:
+        why = f"modelDiscovery cannot read the model list: {found.error}"
+        return ConditionUpdate("ModelsDiscovered", holds=False, reason="ListUnreadable", message=why)
+    if found.names is None:
+        return ConditionUpdate("ModelsDiscovered", None, "AwaitingList")
+    return ConditionUpdate("ModelsDiscovered", holds=True, reason="Listed")
 
 
 def _metrics_read(state: ProviderState, before: ProviderStatus) -> ConditionUpdate:
