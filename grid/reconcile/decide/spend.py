@@ -24,6 +24,7 @@ from grid.crd.network_policies import BudgetPeriod, BudgetPolicy
 from grid.crd.spend import SpendLedger, SpendRecovery
 from grid.crdt.gcounter import LIMIT, GCounter
 from grid.crdt.snapshot import MAX_TENANTS
+from grid.mesh.model import Membership
 from grid.mesh.spend_codec import ALL_TIME, NO_SPEND, Amounts, SpendGossip, SpendKey, Stamp
 from grid.reconcile.decide.budgets.history import SpendHistory
 from grid.reconcile.decide.budgets.periods import LAG_S, Period, period_at
@@ -136,7 +137,7 @@ def network_spend(
     cents = {} if is_recovering else _whole_cents(table.slots[table.site], budgets.tenants)
     gossip = SpendGossip(
         cents=cents,
-        held=table.held(peers),
+        held=table.held(_live(peers, network, observed), turn=int(now // LAG_S)),
         is_recovering=is_recovering,
         extended=True,
         stamp=_stamp(previous.gossip, cents, ledger.history, unix_now),
@@ -214,6 +215,18 @@ def _merge_peers(
         ledger.receipts.merge(site, gossip)
         peers[site] = gossip
     return peers
+
+
+def _live(
+    peers: Mapping[str, SpendGossip], network: GridNetwork, observed: ObservedState
+) -> dict[str, SpendGossip]:
+    """Leave out the sites that are dead or have left. Their last gossip may not reach every peer."""
+    live = {}
+    for site, gossip in peers.items():
+        member = observed.members.get((network.metadata.name, site))
+        if member is None or member.state not in (Membership.DEAD, Membership.LEFT):
+            live[site] = gossip
+    return live
 
 
 def _next_recovering_until(recovering_until: float, now: float, *, is_answered: bool) -> float | None:

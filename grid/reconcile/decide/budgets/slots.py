@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final
@@ -62,17 +62,19 @@ class SlotTable:
         """Yield the gossiped amounts of the counters in use, in millionths of a dollar."""
         return ((key, amount * MICRO_PER_CENT) for key, amount in cents.items() if key in self.keys)
 
-    def held(self, peers: Mapping[str, SpendGossip]) -> dict[str, Amounts]:
-        """Return the cents that peers may lack.
+    def held(self, peers: Mapping[str, SpendGossip], turn: int) -> dict[str, Amounts]:
+        """Return the cents that the live *peers* may lack.
 
-        Those are a site's own if it gossips less, the periods of a site that gossips none, and, for a site
-        that asks, the spend of sites that are gone.
+        Those are a site's own if it gossips less, the periods of a site that gossips none, and the spend of
+        sites that are gone. If not all fit, each *turn* begins with another of the sites that are gone.
         """
         held: dict[str, Amounts] = {site: {} for site, gossip in peers.items() if gossip.is_recovering}
         is_asked, room = bool(held), MAX_HELD
-        for site in sorted(self.slots.keys() - {self.site}, key=lambda site: (site not in held, site)):
-            if (gossip := peers.get(site)) is None and not is_asked:
-                continue
+        live = sorted(self.slots.keys() & peers.keys(), key=lambda site: (site not in held, site))
+        gone = deque(sorted(self.slots.keys() - peers.keys() - {self.site}))
+        gone.rotate(turn)
+        for site in (*live, *gone):
+            gossip = peers.get(site)
             lacking = {
                 key: micro_usd // MICRO_PER_CENT
                 for key, micro_usd in self.slots[site].items()

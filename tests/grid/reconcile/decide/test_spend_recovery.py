@@ -86,7 +86,7 @@ def test_the_spend_of_a_site_that_is_gone_comes_back_too():
     del mesh.sites["c"], mesh.sites["b"].heard.spend["c"]
     mesh.restart_operator("a", None)
     assert mesh.run() == [4, 4]
-    assert [each.memory.gossip.held for each in mesh.sites.values()] == [{}, {}]
+    assert [list(each.memory.gossip.held) for each in mesh.sites.values()] == [["c"], ["c"]]
 
 
 def test_a_running_leader_remembers_a_deleted_network():
@@ -366,3 +366,18 @@ def test_release_0_3_0_reads_a_state_with_receipts(tmp_path):
     env = {**os.environ, "PYTHONPATH": str(release.unpack(tmp_path, "0.3.0")), "PYTHONSAFEPATH": "1"}
     printed = subprocess.check_output([sys.executable, "-c", script], input=state, env=env)
     assert ast.literal_eval(printed.decode()) == (gossip.cents, gossip.held)
+
+
+def test_a_site_learns_what_it_missed_of_a_removed_sites_spend():
+    mesh = Mesh("monthly", names="abc")
+    mesh.spend("b", 1)
+    assert mesh.run() == [1, 1, 1]
+    mesh.cut = {"c"}
+    mesh.spend("b", 6)
+    assert mesh.run() == [7, 7, 1]
+    del mesh.sites["b"]
+    for site in mesh.sites.values():
+        del site.heard.spend["b"]  # as a revocation does
+    mesh.cut = set()
+    assert mesh.run() == [7, 7]
+    assert mesh.run(until=mesh.now + 60) == [7, 7]
