@@ -80,7 +80,12 @@ def _add_key_actions(key: argparse.ArgumentParser) -> None:
 def _add_usage_options(usage: argparse.ArgumentParser) -> None:
     _add_config(usage)
     usage.add_argument(
-        "--usage-file", type=Path, metavar="FILE", help="the usage file, in place of the configuration's"
+        "--usage-file",
+        type=Path,
+        nargs="+",
+        action="extend",
+        metavar="FILE",
+        help="usage files to sum, in place of the configuration's; repeatable",
     )
     usage.add_argument("--since", type=_day, default="", metavar="DAY", help="the first day to count, in UTC")
     usage.add_argument("--until", type=_day, default="", metavar="DAY", help="the last day to count, in UTC")

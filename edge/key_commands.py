@@ -18,7 +18,7 @@ from edge.key_store import (
 )
 from edge.money.usage_file import UsageFileError, read_totals
 from edge.output import print_text
-from edge.reports import configured_usage_file, key_report, usage_report
+from edge.reports import configured_usage_file, key_report, sum_totals, usage_report
 
 
 def edit_keys(args: argparse.Namespace, config: Path) -> int:
@@ -52,10 +52,23 @@ def _warn_of_unknown_models(models: list[str], config: Path) -> None:
 def show_usage(args: argparse.Namespace, config: Path) -> int:
     if args.until and args.until < args.since:
         raise UsageFileError(f"--until {args.until} is before --since {args.since}")
-    file = args.usage_file or configured_usage_file(config, os.environ)
-    if not file.exists():
-        if args.usage_file:
-            raise UsageFileError(f"{file} does not exist")
-        sys.stderr.write(f"No usage has been saved in {file} yet.\n")
-    totals = read_totals(file, args.since, args.until, daily=args.daily)
+    if args.usage_file:
+        files = _distinct(args.usage_file)
+    else:
+        files = [configured_usage_file(config, os.environ)]
+        if not files[0].exists():
+            sys.stderr.write(f"No usage has been saved in {files[0]} yet.\n")
+    by_file = [read_totals(file, args.since, args.until, daily=args.daily) for file in files]
+    totals = sum_totals(by_file, daily=args.daily)
     return print_text(usage_report(totals, as_json=args.json, daily=args.daily))
+
+
+def _distinct(files: list[Path]) -> list[Path]:
+    """Drop further names of one file, which would count twice. Raises UsageFileError if one is missing."""
+    distinct: list[Path] = []
+    for file in files:
+        if not file.exists():
+            raise UsageFileError(f"{file} does not exist")
+        if not any(map(file.samefile, distinct)):
+            distinct.append(file)
+    return distinct

@@ -50,6 +50,16 @@ def configured_usage_file(config: Path, environ: Mapping[str, str]) -> Path:
     return Path(files.pop())
 
 
+def sum_totals(by_file: Iterable[Mapping[UsageKey, Amounts]], *, daily: bool) -> dict[UsageKey, Amounts]:
+    """Add up the rows of several files, in the order of one file's rows."""
+    sums: dict[UsageKey, Amounts] = {}
+    for totals in by_file:
+        for account, amounts in totals.items():
+            row = account if daily else account._replace(day="")  # each file has its own first day of use
+            sums.setdefault(row, Amounts()).add(amounts)
+    return {row: sums[row] for row in sorted(sums)}
+
+
 def usage_report(totals: Mapping[UsageKey, Amounts], *, as_json: bool, daily: bool = False) -> str:
     """Render one row for each key and model. The paid and estimated amounts are parts of the totals."""
     whole: dict[tuple[str, str, str, str], Amounts] = {}
