@@ -17,6 +17,7 @@ from edge.config.networks import Cidr
 from edge.config.store import StoreOptions
 from edge.config.strict import StrictModel, rule
 from edge.config.values import Millis, Name, require_ip
+from grid.contract.inference import MAX_REQUEST_BYTES
 
 ClientCertMode = Literal["none", "request", "require"]
 
@@ -195,7 +196,7 @@ class BodyLimits(StrictModel):
     max_response_bytes: an upstream body of more bytes gets 502 or is cut off; unlimited if unset.
     """
 
-    max_request_bytes: Annotated[int, Field(ge=0, le=1 << 30)] = 10 * 1024 * 1024
+    max_request_bytes: Annotated[int, Field(ge=0, le=1 << 30)] = MAX_REQUEST_BYTES
     max_response_bytes: Annotated[int, Field(ge=1, le=1 << 40)] | None = None
 
 

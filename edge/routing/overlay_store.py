@@ -16,13 +16,14 @@ from weakref import WeakSet
 
 from edge.routing.snapshot import Snapshot, index
 from grid.contract.names import INFERENCE_MODEL
-from grid.contract.overlay import MAX_ALL_CANDIDATES, Admission, Overlay, Scope
+from grid.contract.overlay import MAX_ALL_CANDIDATES, Admission, Format, Overlay, Scope
 from grid.contract.parse import parse
 from grid.contract.reasons import OverlayRejected, RejectReason
 from grid.contract.status import Rejection
 
 _MISSING: Final = b"no file"
 _REMEMBER_MODELS_S: Final = 3600.0  # after this long without a provider, a model counts as removed
+_REMEMBER_LISTED_S: Final = 30.0  # the same, for a format that lists the models that are down
 _MAX_MODELS: Final = 2 * MAX_ALL_CANDIDATES
 
 
@@ -80,11 +81,14 @@ class OverlayStore:
         return min((view.snapshot.unconfigured for view in self._views if view.snapshot), default=0)
 
     def was_offered(self, model: str, now: float) -> bool:
-        """Return whether *model* is declared but down, or was in an overlay within the last hour."""
-        if self.overlay is not None and model in self.overlay.unavailable_models:
+        """Return whether *model* is declared but down, or has left the overlay only lately."""
+        overlay = self.overlay
+        if overlay is not None and model in overlay.unavailable_models:
             return True
+        lists_unavailable = overlay is not None and overlay.format is Format.V1ALPHA2
+        remember_s = _REMEMBER_LISTED_S if lists_unavailable else _REMEMBER_MODELS_S
         offered_at = self._offered_at.get(model)
-        return offered_at is not None and now - offered_at < _REMEMBER_MODELS_S
+        return offered_at is not None and now - offered_at < remember_s
 
     def offer(self, content: bytes | None, now: float, modified_at: float | None = None) -> ReloadOutcome:
         """Accept *content* if it is valid. None means a missing file; times are Unix seconds.

@@ -125,7 +125,7 @@ def test_the_dump_is_yaml_with_defaults_and_resolved_chains(tmp_path: Path) -> N
     done = run("-c", str(write(tmp_path, TEXT.format(body="one"))), "-T")
     shown = yaml.safe_load(done.stdout)
     assert shown["configuration"]["body_limits"] == {
-        "max_request_bytes": 10485760,
+        "max_request_bytes": 52428800,
         "max_response_bytes": None,
     }
     assert [f["filter"] for f in shown["resolved_listeners"][0]["filters"]] == [

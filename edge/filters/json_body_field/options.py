@@ -8,6 +8,7 @@ from pydantic import Field, model_validator
 
 from edge.config.headers import HeaderName
 from edge.config.strict import StrictModel
+from grid.contract.inference import MAX_REQUEST_BYTES
 
 
 class FieldMapping(StrictModel):
@@ -37,7 +38,7 @@ class Options(StrictModel):
     header: HeaderName | None = None
     fields: list[FieldMapping] = Field(default_factory=list)
     required: bool = True
-    max_body_bytes: Annotated[int, Field(ge=1, le=1 << 30)] = 10 * 1024 * 1024
+    max_body_bytes: Annotated[int, Field(ge=1, le=1 << 30)] = MAX_REQUEST_BYTES
     allow_other_models: bool = False
 
     @model_validator(mode="after")

@@ -10,6 +10,7 @@ from edge.config.headers import HeaderName
 from edge.config.paths import check_match_path
 from edge.config.strict import StrictModel
 from grid.contract.digest import stable_id
+from grid.contract.inference import INFERENCE_PATHS
 from grid.contract.names import INFERENCE_MODEL
 
 Text = Annotated[str, Field(min_length=1, max_length=256)]
@@ -24,13 +25,6 @@ Paths = Annotated[
     Field(min_length=1, max_length=64),
     AfterValidator(_check_paths),
 ]
-_INFERENCE_PATHS = (
-    "/v1/chat/completions",
-    "/v1/completions",
-    "/v1/embeddings",
-    "/v1/messages",
-    "/v1/responses",
-)
 
 
 class CandidateRef(StrictModel):
@@ -110,7 +104,7 @@ class Options(StrictModel):
     provider_id: Annotated[str, Field(pattern=r"^[A-Za-z0-9._-]{1,128}$")]
     model_header: HeaderName = "X-Model"
     routes: Annotated[list[RouteOptions], Field(min_length=1, max_length=1024)] = Field(default_factory=list)
-    topology_paths: Paths = Field(default_factory=lambda: list(_INFERENCE_PATHS))
+    topology_paths: Paths = Field(default_factory=lambda: list(INFERENCE_PATHS))
     emit_demo_attribution: bool = False
 
     @model_validator(mode="after")

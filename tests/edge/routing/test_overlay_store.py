@@ -166,3 +166,12 @@ def test_an_unreferenced_view_is_dropped() -> None:
     del view
     gc.collect()
     assert len(accepted._views) == 0
+
+
+def test_a_removed_model_is_soon_forgotten() -> None:
+    store = OverlayStore()
+    for revision, name in enumerate(("removed", "kept"), 1):
+        content = encoded(document([candidate("east", name=name)], revision=revision))
+        assert store.offer(content, NOW) is ReloadOutcome.ACCEPTED
+    assert store.was_offered("removed", store.accepted_at + 29)
+    assert not store.was_offered("removed", store.accepted_at + 31)
