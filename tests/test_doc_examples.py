@@ -14,6 +14,7 @@ from edge.filters.registry import _COMMON, FILTERS
 from forge.spec.load import load_text
 from forge.spec.model import EnvironmentSpec
 from forge.spec.steps import Stack
+from grid.folder.manifests import parse_manifests
 from tests import reference
 from tests.forge.spec.reading import HEAD, KnownFiles
 from tests.kit.guides import ROOT, blocks
@@ -57,6 +58,13 @@ def check_resource(value, schema):
             check_resource(value[key], schema["properties"][key])
 
 
+def check_manifest(example):
+    if example["kind"] == "Secret":
+        assert parse_manifests("example", yaml.safe_dump(example).encode(), "grid-system")
+    else:
+        check_resource(example, CRDS[example["kind"]])
+
+
 def check(example):
     context = LoadContext(dict.fromkeys(re.findall(r"\$\{(\w+)\}", str(example)), "a"))
     match example:
@@ -67,8 +75,8 @@ def check(example):
             pass  # tests/forge/compose/test_include.py loads these with Compose
         case {"kind": "Environment"}:
             load_text(yaml.safe_dump(example))
-        case {"kind": kind}:
-            check_resource(example, CRDS[kind])
+        case {"kind": _}:
+            check_manifest(example)
         case {"spec": spec}:  # uses `include`, `repeat` or `extends`
             head = yaml.safe_load(HEAD)
             load_text(yaml.safe_dump(head | example | {"spec": head["spec"] | spec}), files=INCLUDED)

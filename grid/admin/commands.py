@@ -49,4 +49,8 @@ def init(folder: GridFolder, site: str, image: str, options: SiteOptions, now: d
     request(folder, site)
     region = None if has_joined(folder, site) else options.region or None
     invite(folder, site, InviteOptions(region=region), now, is_first=True)
+    folder.report(
+        f"back up {folder.root / '_ca'}, with its secrets, off this machine: "
+        "without it no site can be added or replaced"
+    )
     join(folder, site, options, now)

@@ -36,7 +36,12 @@ def write_files(
     """Write the resources, configurations and units that a site does not have yet."""
     site = invitation.site
     root = folder.root / site
-    files = host_documents.site_files(site, invitation.seeds, trust, invitation.grant(), options, host)
+    usage_file = layout.USAGE_FILE_OF_0_5 if (root / layout.USAGE_FILE_OF_0_5).exists() else layout.USAGE_FILE
+    files = host_documents.site_files(
+        site, invitation.seeds, trust, invitation.grant(), options, host, usage_file=usage_file
+    )
+    if host.has_edge and usage_file == layout.USAGE_FILE:
+        _prepare_usage(root)
     for name, unit in systemd.units(site, root.absolute(), sys.executable, host).items():
         files[f"systemd/{name}"] = unit
     for name, content in files.items():
@@ -46,6 +51,15 @@ def write_files(
         _prepare_state(root)
     folder.report(f"seed for other sites: {join(host.address, host_documents.GOSSIP_PORT)}")
     folder.report(f"next: `systemctl --user enable --now {root.absolute()}/systemd/*.service`")
+
+
+def _prepare_usage(root: Path) -> None:
+    """Create the usage folder, closed to other users. Git keeps the folder, but not the usage."""
+    try:
+        (root / layout.USAGE).mkdir(0o700, exist_ok=True)
+        (root / layout.USAGE / ".gitignore").write_text("*\n!.gitignore\n")
+    except OSError as error:
+        raise AdminError(f"cannot write {root / layout.USAGE}: {error.strerror}") from None
 
 
 def _prepare_state(root: Path) -> None:

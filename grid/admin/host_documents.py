@@ -12,7 +12,7 @@ from typing import Any, Final
 import yaml
 
 from grid.admin.documents import NAMESPACE, HostOptions, SiteOptions, dump, provider_spec
-from grid.contract.inference import INFERENCE_PATHS, MAX_REQUEST_BYTES, STREAM_KEEPALIVE_S, TIMEOUT_S
+from grid.contract.inference import STREAM_KEEPALIVE_S, TIMEOUT_S
 from grid.contract.names import LABEL_AUTO_DISCOVER, OVERLAY_KEY, overlay_configmap
 from grid.contract.topology import TOPOLOGY_KEY
 from grid.crd.network import NetworkTrust
@@ -50,6 +50,8 @@ def site_files(
     grant: Grant,
     options: SiteOptions,
     host: HostOptions,
+    *,
+    usage_file: str = layout.USAGE_FILE,
 ) -> dict[str, bytes]:
     """Return the files by their name in the site's folder."""
     files = {
@@ -60,7 +62,7 @@ def site_files(
         files[PROVIDERS] = _providers(options)
         files["provider.yaml"] = _provider_config(host)
     if host.has_edge:
-        files["edge.yaml"] = _edge_config(site, host)
+        files["edge.yaml"] = _edge_config(site, host, usage_file)
     files[NETWORK] = dump(_network(site, seeds, trust, host))
     return files
 
@@ -147,7 +149,7 @@ def _providers(options: SiteOptions) -> bytes:
     return b"# One InferenceProvider for each model server, separated by ---\n" + b"---\n".join(documents)
 
 
-def _edge_config(site: str, host: HostOptions) -> bytes:
+def _edge_config(site: str, host: HostOptions, usage_file: str) -> bytes:
     return f"""\
 # The gateway for customers. It reloads this file when it changes.
 listeners:
@@ -163,7 +165,7 @@ filter_chains:
       - filter: request_id
       - filter: access_log
       - {{filter: api_key_auth, file: secrets/api-keys.json}}
-      - {{filter: json_body_field, field: model, header: X-Model, max_body_bytes: {MAX_REQUEST_BYTES}}}
+      - {{filter: json_body_field, field: model, header: X-Model}}
       # Add filters such as quota or rate_limit here.
       - filter: grid_route
         overlay_file: {_OVERLAY_FOLDER}/{OVERLAY_KEY}
@@ -175,7 +177,7 @@ filter_chains:
       - filter: circuit_breaker
         clusters: [{{name: "*", consecutive_failures: 10, recovery_window_secs: 2}}]
       - filter: usage  # for `praxis-edge usage`
-        file: {layout.STATE}/edge.usage.db
+        file: {usage_file}
         request_usage: ["*"]
         request_external_usage: false
       - filter: credential_inject
@@ -187,7 +189,6 @@ admin:
     address: "{_local_address(host, _EDGE_STATUS_PORT)}"
     tls:
 {_SITE_TLS}
-{_BODY_LIMITS}
 shutdown_timeout_secs: 120
 """.encode()
 
@@ -207,23 +208,18 @@ filter_chains:
       - {{filter: peer_identity_trust, topology_peers: true}}
       - filter: request_id
       - filter: access_log
-      - {{filter: json_body_field, field: model, header: X-Model, max_body_bytes: {MAX_REQUEST_BYTES}}}
+      - {{filter: json_body_field, field: model, header: X-Model}}
       - filter: provider_route
         provider_id: provider
-        topology_paths:
-{_PATHS}
       - filter: credential_inject
       - filter: load_balancer
 {_topology(_ROUTES_FOLDER)}
 admin:
   address: "{_local_address(host, _PROVIDER_ADMIN_PORT)}"
-{_BODY_LIMITS}
 shutdown_timeout_secs: 120
 """.encode()
 
 
-_BODY_LIMITS: Final = f"body_limits: {{max_request_bytes: {MAX_REQUEST_BYTES}}}"
-_PATHS: Final = "\n".join(f"          - {path}" for path in INFERENCE_PATHS)
 _SITE_TLS: Final = f"""\
       certificates: [{{cert_path: {layout.TLS}/tls.crt, key_path: {layout.TLS}/tls.key}}]
       client_ca: {{ca_path: {layout.TLS}/ca.crt}}

@@ -7,7 +7,7 @@ state/                               what the operator writes; it holds keys, an
   configmaps/NAMESPACE/NAME/KEY      overlays and topologies, for the gateways
   tls/                               the Secret site-tls, with the networks' CAs
   credentials/NAME/KEY               the Secrets that providers and probes name
-  edge.usage.db                      the edge's usage, which the edge writes
+usage/edge.usage.db                  what the edge writes; a restore of state/ must not roll it back
 """
 
 from __future__ import annotations
@@ -23,6 +23,9 @@ OBJECTS: Final = f"{STATE}/objects"
 CONFIGMAPS: Final = f"{STATE}/configmaps"
 TLS: Final = f"{STATE}/tls"
 CREDENTIALS: Final = f"{STATE}/credentials"
+USAGE: Final = "usage"
+USAGE_FILE: Final = f"{USAGE}/edge.usage.db"
+USAGE_FILE_OF_0_5: Final = f"{STATE}/edge.usage.db"
 
 # What Kubernetes allows. These also keep a name or a key from leaving its folder.
 NAME_PATTERN: Final = r"^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$"

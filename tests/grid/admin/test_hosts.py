@@ -10,6 +10,7 @@ import pytest
 import yaml
 
 from edge.config.load import load_partial
+from edge.reports import configured_usage_file
 from grid.admin import certificates
 from grid.admin.main import main
 from grid.folder.declared import read_declared
@@ -71,6 +72,19 @@ def test_the_gateways_are_valid_before_the_operator_has_run():
     for name in ("edge", "provider"):
         argv = [sys.executable, "-m", "edge", "-t", "-c", f"sites/east/{name}.yaml"]
         subprocess.run(argv, check=True, capture_output=True)
+
+
+def test_usage_is_kept_outside_the_state_unless_a_folder_has_it_there(capsys):
+    config = SITES / "east/edge.yaml"
+    admin("init east --host 10.0.0.1")
+    assert "back up sites/_ca" in capsys.readouterr().out
+    file = configured_usage_file(config, {})
+    assert (file.parent.name, file.parent.is_dir()) == ("usage", True)
+    older = SITES / "east/state/edge.usage.db"
+    older.touch()
+    config.unlink()
+    admin("init east --host 10.0.0.1")
+    assert configured_usage_file(config, {}).samefile(older)
 
 
 def test_git_would_commit_no_key():
