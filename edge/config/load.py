@@ -23,7 +23,7 @@ from edge.config.short_expansion import expand_short_form
 from edge.config.short_form import ShortForm, conflicts, is_short_form
 from edge.config.validate import ValidationResult
 from edge.config.values import split_address
-from edge.config.warnings import find_warnings
+from edge.config.warnings import find_warnings, idle_limits
 from grid.telemetry.binding import may_bind
 
 
@@ -128,6 +128,7 @@ def parse_partial(file: str, text: str, load_context: LoadContext) -> LoadedConf
     problems += [loaded.document.problem(path, why) for rule in RULES for path, why in rule(loaded.gateway)]
     problems += [loaded.document.problem(path, why) for path, why in _chains_exist(loaded)]
     problems += [loaded.document.problem(path, why) for path, why in _admin_is_private(loaded)]
+    warnings += tuple(loaded.document.problem(path, why) for path, why in idle_limits(loaded.gateway))
     return replace(loaded, problems=tuple(dict.fromkeys(problems)), warnings=warnings)
 
 

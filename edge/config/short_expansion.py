@@ -183,7 +183,8 @@ def _usage(short: ShortForm, upstreams: list[Upstream], default_file: str) -> Pl
         paid += priced_models(upstream, has_budgets=short.has_budgets)
     if paid:
         usage |= {"upstreams": paid, "wait_secs": short.timeout_secs}
-    return usage | short.model_dump(include={"accounts", *BUDGETS}, exclude_defaults=True)
+    limits = short.model_dump(include={"accounts", *BUDGETS}, exclude_defaults=True)
+    return usage | {name: Sourced((name,), value) for name, value in limits.items()}
 
 
 def _has_usage_file(short: ShortForm) -> bool:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from edge.config.document import YamlDocument
+from edge.config.model import Gateway
 from edge.config.problems import ConfigProblem, Path
 from edge.config.short_form import BUDGETS
 from edge.config.spending import Price
@@ -28,6 +29,28 @@ def find_warnings(document: YamlDocument) -> tuple[ConfigProblem, ...]:
     return tuple(found)
 
 
+def idle_limits(gateway: Gateway) -> Iterator[tuple[Path, str]]:
+    """Yield the budgets and accounts of `usage` filters that no upstream counts towards."""
+    for index, chain in enumerate(gateway.filter_chains):
+        for at, entry in enumerate(chain.filters):
+            if entry.filter == "usage":
+                for path, why in _idle_options(entry.options):
+                    yield ("filter_chains", index, "filters", at, *path), why
+
+
+def _idle_options(options: Mapping[str, object]) -> Iterator[tuple[Path, str]]:
+    """The options are not validated yet."""
+    if not options.get("upstreams") and not options.get("paid"):
+        for name in BUDGETS:
+            if options.get(name) is not None:
+                yield (name,), "limits nothing, because no upstream has spending"
+    used = [value for path, value in _scalars(dict(options), ()) if path[-1] == "account"]
+    accounts = options.get("accounts")
+    for name in accounts if isinstance(accounts, dict) else ():
+        if name not in used:
+            yield ("accounts", name), "limits nothing, because no upstream's spending names this account"
+
+
 def _scalars(value: object, path: Path) -> Iterator[tuple[Path, object]]:
     if isinstance(value, dict):
         for key, inner in value.items():
@@ -44,7 +67,7 @@ def _is_cap(path: Path, document: YamlDocument) -> bool:
     is_tenants_budget = len(path) > 1 and path[-2] in BUDGETS
     if is_tenants_budget:
         return path in document.blank
-    return bool(path) and path[-1] in BUDGETS
+    return bool(path) and path[-1] in (*BUDGETS, "account")
 
 
 def _is_price(path: Path) -> bool:

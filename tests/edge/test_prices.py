@@ -113,6 +113,8 @@ def test_a_cap_without_any_price_is_refused(tmp_path, capfd, server, top, said):
         ("input_price: 3, output_price: 1.5e-5", "", "so try 15\n"),
         ("input_price: 3, output_price: 15, usd_per_day: ", "", "spending.usd_per_day: is empty"),
         ("input_price: 3, output_price: 15", "usd_per_day:\n  default: 5\n  alice:", "usd_per_day.alice: is empty"),
+        ("input_price: 3, output_price: 15, account: ", "", "spending.account: is empty"),
+        ("input_price: 3, output_price: 15", "accounts: {ours: {usd_per_day: 5}}", "accounts.ours: limits nothing"),
         ("input_price: 0, output_price: 0.02, cache_read_price: 0.0028", "usd_per_day: {default: null}", ""),
     ],
 )  # fmt: skip
@@ -120,6 +122,12 @@ def test_validation_warns_of_a_limit_that_would_not_hold(tmp_path, capfd, spendi
     code, out, err = check(tmp_path, capfd, f"url: 'http://127.0.0.1:1', spending: {{{spending}}}", top)
     assert (code, out, err.count("warning")) == (0, "", 1 if warning else 0)
     assert warning in err
+
+
+def test_validation_warns_of_a_budget_without_prices(tmp_path, capfd):
+    code, _, err = check(tmp_path, capfd, "url: 'http://127.0.0.1:1'", "usd_per_month: 5")
+    assert code == 0
+    assert "praxis.yaml:2:1: usd_per_month: limits nothing" in err
 
 
 def reprice(folder, *arguments, model="llama"):
