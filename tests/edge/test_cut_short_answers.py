@@ -10,7 +10,8 @@ import pytest
 from edge.key_store import create_key
 from edge.money.usage_file import Amounts, read_totals
 from tests.kit.backends import backend
-from tests.kit.model_servers import STREAM_END, STREAM_HEAD, USAGE, chunk
+from tests.kit.edges import edge
+from tests.kit.model_servers import STREAM_END, STREAM_HEAD, USAGE, chunk, now
 from tests.kit.offices import Office, in_virtual_time
 from tests.kit.two_hops import response
 from tests.kit.vendor import PRICES, Vendor
@@ -200,3 +201,27 @@ async def test_an_own_server_stays_free_and_counted_as_another_models_fallback(t
         (7, 0, 0)
     ] * 2
     assert not any(key.is_paid for key in read_totals(tmp_path / "praxis.usage.db"))
+
+
+@pytest.mark.parametrize(("is_external", "tokens"), [(True, 500), (False, 3)])
+@in_virtual_time
+async def test_a_quotas_prices_book_a_third_partys_stream_by_its_time(tmp_path, is_external, tokens):
+    candidate = {"name": "llama", "site": "here", "cluster": "api", "external": is_external}
+    filters = [
+        {"filter": "api_key_auth", "file": "keys.json"},
+        {"filter": "json_body_field", "field": "model", "header": "X-Model"},
+        {"filter": "quota", "prices": {"*": {"input": 0, "output": 1}}},
+        {"filter": "grid_route", "local_site": "here", "candidates": [candidate]},
+        {"filter": "load_balancer"},
+    ]
+    async with backend(STREAM_HEAD + text(3)) as api, Office(tmp_path) as office:
+        config = {
+            "listeners": [{"name": "main", "address": "127.0.0.1:0", "filter_chains": ["main"]}],
+            "filter_chains": [{"name": "main", "filters": filters}],
+            "clusters": [{"name": "api", "endpoints": [f"127.0.0.1:{api.port}"]}],
+        }
+        gateway = await office.enter_async_context(edge(tmp_path, json.dumps(config), now=now))
+        office.port = gateway.port()
+        await hang_up_after(2, office, stream=True)
+        (row,) = gateway.process.metrics.usage.report()
+    assert row["output_tokens"] == pytest.approx(tokens, rel=0.03)

@@ -29,6 +29,7 @@ class TokenMeter(UsageReader):
     reserved: the estimated prompt plus the most output that the request asks for.
     can_ask: the request is for a stream that reports usage only if asked to.
     is_counted, is_priced: a quota has added the result to the metrics, or to spend.
+    has_quota_prices: a quota books its cost, for Grid's budgets.
     sent_at: when a paid attempt left, in monotonic seconds.
     is_cost_partial: set by `settle`; a cost that the API reported does not cover the estimate.
     """
@@ -36,9 +37,9 @@ class TokenMeter(UsageReader):
     def __init__(self, request: Request, bytes_per_token: int, default_output: int) -> None:
         super().__init__(bytes_per_token)
         self.is_counted = self.is_priced = False
+        self.has_quota_prices = False
         self.sent_at = 0.0
         self.is_cost_partial = False
-        self._paid_limit = 0
         self._is_limit_binding = False
         self._is_background = False
         self._is_billed_whole = False
@@ -51,6 +52,7 @@ class TokenMeter(UsageReader):
         self.is_batch = prompts * choices > 1
         self._answers = 0 if path.endswith(NO_TEXT_OUTPUT) else prompts * choices
         self._output = self._output_for(limit or default_output)
+        self._paid_limit = limit
         self._streams = streams
         self._is_known_api = path.endswith(MODEL_APIS + NO_TEXT_OUTPUT)
         self.reserved = prompt + self._output
@@ -83,9 +85,9 @@ class TokenMeter(UsageReader):
         self.catch_up()
         if self._is_billed_whole and not self.has_final_report:
             return self._with_output(self._whole_answer())
-        return self._unreported_answer(now + _UNSAVED_S)
+        return self._unreported_answer(now - self.sent_at + _UNSAVED_S)
 
-    def _unreported_answer(self, ended_at: float) -> Tokens:
+    def _unreported_answer(self, ran_s: float) -> Tokens:
         """Estimate a paid answer that has no final report, including any reasoning that it hides.
 
         A stream is charged for the time that it ran: at least its visible text, and at most its limit.
@@ -94,7 +96,7 @@ class TokenMeter(UsageReader):
         if not self._streams or self._is_background:
             return self._with_output(self._whole_answer())
         visible = (0 if self.tokens is None else self.tokens[1]) + (self.unreported or 0)
-        timed = int((ended_at - self.sent_at) * _TOKENS_PER_S) * self._answers
+        timed = int(ran_s * _TOKENS_PER_S) * self._answers
         limit = self._output_for(self._paid_limit or _LONGEST_ANSWER)
         if not self._is_limit_binding and _excess(visible, limit):
             limit = max(visible, self._most_output())
@@ -124,9 +126,10 @@ class TokenMeter(UsageReader):
     def settle(self, exchange: Exchange) -> Tokens:
         """Return the tokens to charge for an ended request, and set `estimated`."""
         tokens, output = self.tokens, self.unreported
-        if self.is_priced_upstream and not self.is_free_upstream and self._lacks_final_report(exchange):
+        if self._is_priced(exchange) and self._lacks_final_report(exchange):
             reported = tokens or (0, 0)
-            used = self._unreported_answer(exchange.ended_at or exchange.clock())
+            sent_at = self.sent_at if self.is_priced_upstream else exchange.sent_at
+            used = self._unreported_answer((exchange.ended_at or exchange.clock()) - sent_at)
             self.estimated = used[0] - reported[0], used[1] - reported[1]
             self.is_cost_partial = exchange.end is not End.COMPLETE
             return used
@@ -141,6 +144,12 @@ class TokenMeter(UsageReader):
         elif exchange.observer is not None and (output or not self.has_failed):
             self.estimated = self._prompt, self._unseen_output(exchange) if output is None else output
         return self.estimated
+
+    def _is_priced(self, exchange: Exchange) -> bool:
+        """A quota's prices also apply to own servers, which bill nothing that they hide."""
+        if self.is_free_upstream:
+            return False
+        return self.is_priced_upstream or (self.has_quota_prices and self._streams and exchange.is_external)
 
     def _lacks_final_report(self, exchange: Exchange) -> bool:
         """Whether the API may bill more than it reported. An error before any output costs nothing."""

@@ -132,6 +132,7 @@ class Quota(_FilterMetadata):
             return refusal
         if charge.runs_model and (allowance.tokens != UNLIMITED or self.spend is not None):
             charge.meter = self._meter(exchange)
+            charge.meter.has_quota_prices |= self.spend is not None
         if usage is None:
             return None
         charge.requests, charge.reserved = 1, 0 if charge.meter is None else charge.meter.reserved
