@@ -102,6 +102,9 @@ class ResponseWriter:
         self._forwarder = None
         self._streams_events = False
         self.handler.on_reply(reply)
+        observer = self.handler.observer
+        if observer is not None:
+            observer.observe(body, is_framed=False)
         event = as_error_event(reply.status, body)
         self._downstream.write(chunk(event) + LAST_CHUNK if self._chunked else event)
         self._finish(_COMPLETE)

@@ -225,3 +225,16 @@ async def test_a_quotas_prices_book_a_third_partys_stream_by_its_time(tmp_path, 
         await hang_up_after(2, office, stream=True)
         (row,) = gateway.process.metrics.usage.report()
     assert row["output_tokens"] == pytest.approx(tokens, rel=0.03)
+
+
+@in_virtual_time
+async def test_an_error_that_comes_after_the_gateways_own_headers_costs_nothing(tmp_path):
+    async def answer(_, wire):
+        await asyncio.sleep(20)
+        await wire.send(response(200, body=b'{"error": {"code": 502}}'))
+
+    async with backend(answer) as api, Office(tmp_path) as office:
+        office.model["servers"] = [{"url": f"http://127.0.0.1:{api.port}", "spending": PRICES}]
+        await office.start(keepalive_before_headers=True)
+        assert b"event: error" in (await office.ask(stream=True)).body
+    assert books(tmp_path).usd == pytest.approx(0)

@@ -211,7 +211,7 @@ class Grid:
         assert is_accepted or hop.refusal == "backend_full"
         if is_accepted:
             exchange.on_reply(Reply(200, []))
-            await self.servers[self.clusters.index(cluster)].serve(ask, exchange.on_first_event)
+            await self.servers[self.clusters.index(cluster)].serve(ask, lambda: first_event(exchange))
         hop.on_end(End.COMPLETE, 0)
         await asyncio.sleep(HOP_S)
         return is_accepted
@@ -264,3 +264,9 @@ def play(scene, balancer, seed, folder):
 def p95(asks):
     waits = sorted(ask.waited_s for ask in asks if ask.site is not None)
     return waits[int(0.95 * (len(waits) - 1))]
+
+
+def first_event(exchange):
+    """Do what the engine does with a stream's first event."""
+    exchange.observer.observe(b"data: {}\n\n", is_framed=False)
+    exchange.on_first_event()

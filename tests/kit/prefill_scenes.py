@@ -241,6 +241,7 @@ class Gateway:
         def on_first():
             if self.scene.streams:
                 exchange.on_reply(Reply(200, []))
+                exchange.observer.observe(b"data: {}\n\n", is_framed=False)
                 exchange.on_first_event()
 
         def on_last():
@@ -248,7 +249,8 @@ class Gateway:
                 exchange.on_reply(Reply(200, []))
             details = {"cached_tokens": ask.cached} if self.scene.reports else None
             usage = {"prompt_tokens": ask.tokens, "prompt_tokens_details": details}
-            exchange.on_end(End.COMPLETE, 0, msgspec.json.encode({"usage": usage}))
+            body = msgspec.json.encode({"usage": usage})
+            exchange.on_end(End.COMPLETE, 0, b"data: %b\n\n" % body if self.scene.streams else body)
 
         ask.on_first, ask.on_last = on_first, on_last
         return int(exchange.on_body().name)
