@@ -115,6 +115,8 @@ class Faults:
         )
         if found.acts_on_traffic:
             self._timeline.watch_connections(injection.faults)
+        if duration_s is not None:
+            self._timeline.inspect_before(time.time() + duration_s)
         if any(fault.volumes for fault in injection.faults):
             self._timeline.find_crashes()  # notes that their services may exit from now on
         return injection

@@ -70,10 +70,9 @@ class Rounds:
         """Start the services and the pods of these workloads anew, and wait until they are ready."""
         lab = self.lab
         self.is_halted = True
-        lab._timeline.find_crashes()
+        lab._timeline.forget_runs()
         halted = lab._runner.change(partial(renewal.halt, lab._lab, self.older, workloads))
         self.remaining = halted.remaining
-        lab._timeline.find_crashes(report=False)
         self.start(on_event)
         if workloads:
             lab._runner.change(partial(renewal.await_workloads, lab._lab, workloads))

@@ -6,7 +6,7 @@ import math
 import threading
 import time
 from collections.abc import Collection, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -26,6 +26,7 @@ from forge.app.faults.entrances import (
 )
 from forge.app.faults.inject import active_faults
 from forge.app.up import RunOptions
+from forge.errors import ForgeError
 from forge.plan.crashes import ServiceRun, crashes
 from forge.plan.faults import Fault
 from forge.state.activity import INJECTED, Activity, ActivityLog, describe
@@ -33,6 +34,7 @@ from forge.state.lock import current_holder
 from forge.threads import in_background
 
 _KEPT_FILES = 100
+_LAST_LOOK_S = 0.2
 
 
 @dataclass
@@ -132,6 +134,18 @@ class Timeline:
                         self._lapses[span.name, span.at] = lapses[span.name]
             return self.faults()
 
+    def inspect_before(self, until: float) -> None:
+        """Take a last look at faults that end by themselves, because their evidence goes with them."""
+
+        def look() -> None:
+            if any(traffic.is_running for traffic in self.traffic):
+                with suppress(ForgeError):  # the next assertion meets the same error
+                    self.inspect()
+
+        timer = threading.Timer(max(0.0, until - _LAST_LOOK_S - time.time()), look)
+        timer.daemon = True
+        timer.start()
+
     def _why_idle(self, span: FaultSpan, options: RunOptions) -> str:
         """Ask the fault's kind, unless a request that has failed since it took effect is the evidence."""
         met: list[Request] = []
@@ -142,6 +156,11 @@ class Timeline:
         endpoints = endpoints_since(self._sockets_before.get(span.name), read_socket_table())
         connections = OwnConnections(endpoints, dict(self.forwards))
         return checks.missing_evidence(self.runner.lab, span.name, connections, options)
+
+    def forget_runs(self) -> None:
+        """Take the services as the next look finds them, because they are about to be replaced."""
+        with self._lock:
+            self._runs = None
 
     def find_crashes(self, *, report: bool = True) -> None:
         """Record each crash since the last call as an event, which lasts back to that call."""

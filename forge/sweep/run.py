@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future
 from dataclasses import dataclass, replace
 
 from forge.api import Traffic, verdicts
@@ -26,11 +27,14 @@ from forge.plan.reports.status import Health
 from forge.sweep.fresh import FreshLab
 from forge.sweep.outcomes import Outcome, Row, judge, of_both_tries
 from forge.sweep.selection import Experiment
+from forge.threads import in_background
 
 _DOES_NOT_APPLY = "FG0783"
 _MIN_SUCCESSES = 5
 _BASELINE_S = 3.0
 _POLL_S = 0.3
+_LAST_REQUEST_S = 0.1
+"""A rest is a little longer, so that it has its full number of requests at the first look."""
 _SECOND_TRY_FACTOR = 2
 """Before a second try, the lab first runs without requests for this many times the first try's baseline."""
 
@@ -184,7 +188,10 @@ class Sweep:
         """Wait for a healthy lab. Return the requests since *began*, and what is still wrong."""
         restored_at = time.time()
         deadline = restored_at + self._timing.recovery_s
-        time.sleep(self._timing.rest_s)
+        time.sleep(self._timing.rest_s / 2)
+        # A look at the lab takes a while, so the first one shares the second half of the rest.
+        health: Future[str] | None = in_background(self._unhealthy)
+        time.sleep(self._timing.rest_s / 2 + _LAST_REQUEST_S)
         while True:
             recording = recording_since(self._traffic, began)
             needed = max(_MIN_SUCCESSES, math.ceil(self._timing.rest_s * recording.rate))
@@ -195,9 +202,11 @@ class Sweep:
                 waited = f"after {self._timing.recovery_s:g} s"
                 return recording, f"{len(failed)} of the last {len(latest)} requests fail {waited}: {cause}"
             if not failed and len(latest) == needed:
-                unhealthy = self._unhealthy()
+                unhealthy = health.result() if health else self._unhealthy()
                 if not unhealthy or time.time() > deadline:
                     return recording, unhealthy
+            if failed or len(latest) == needed:
+                health = None  # that look is out of date by the next one
             time.sleep(_POLL_S)
 
     def _unhealthy(self) -> str:

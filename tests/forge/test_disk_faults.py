@@ -106,7 +106,7 @@ def test_a_power_loss_keeps_exactly_what_was_synced(forge):
     forge("up")
     unsynced = "os.pwrite(f, b'new', 0); os.rename('synced', 'renamed'); open('other', 'wb', 0).write(b'x')"
     run(forge, f"{WRITE_SYNCED}; {unsynced}")
-    assert "warning" not in forge("fault", "power-loss", "a").stderr
+    assert "warning" not in forge("fault", "power-loss", "a", "--whole-disk").stderr
     assert faults(forge) == {"service/a": "power-loss"}
     forge("fault", "restore", "a")
     assert run(forge, "print(os.listdir(), open('synced').read())") == "['synced'] old"
@@ -252,10 +252,12 @@ def test_without_root_it_says_what_it_cannot_do_and_spares_mounted_folders(forge
     require_ext4(forge.folder)
     assert "`size` does not limit these volumes: data" in forge("up").stderr
     assert "needs root" in forge("fault", "disk-full", "a", check=2).stderr
+    assert "a whole disk was demanded" in forge("fault", "power-loss", "a", "--whole-disk", check=2).stderr
     for attempt in range(3):  # any program on the machine may sync before the fault
         run(forge, f"{WRITE_SYNCED}; open('new{attempt}', 'wb', 0).write(b'x')")
         (forge.folder / "app/mine").write_text("unsynced")
-        assert "overwrites, renames and deletions survive" in forge("fault", "power-loss", "a").stderr
+        (warning,) = forge("fault", "power-loss", "a").stderr.splitlines()
+        assert "overwrites, renames and deletions survive" in warning
         forge("up")
         assert run(forge, "print(open('synced').read(), open('/app/mine').read())") == "old unsynced"
         if run(forge, f"print(open('new{attempt}').read())") != "x":

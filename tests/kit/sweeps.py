@@ -38,6 +38,20 @@ def service(name, image, port, *args, **fields):
     }
 
 
+def replicated(name, image, args, *, kind="Deployment", replicas=3, node_port=None):
+    """Return the manifests of a workload that serves on port 8000, and of its Service."""
+    probe = {"httpGet": {"port": 8000}, "periodSeconds": 1, "failureThreshold": 2}
+    container = {"name": name, "image": image, "args": args, "readinessProbe": probe}
+    template = {"metadata": {"labels": {"app": name}}, "spec": {"containers": [container]}}
+    spec = {"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "template": template}
+    exposed = {"selector": {"app": name}, "ports": [{"port": 8000}]}
+    if node_port:
+        exposed |= {"type": "NodePort", "ports": [{"port": 8000, "nodePort": node_port}]}
+    workload = {"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
+    entrance = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": exposed}
+    return f"{json.dumps(workload)}\n---\n{json.dumps(entrance)}\n"
+
+
 def sweep_rows(forge, *arguments):
     """Return the sweep's rows by name, and how it ended."""
     done = forge("fault", "sweep", "--report=report", *arguments, check=None)

@@ -23,6 +23,7 @@ def bad(at, took_s=0.1):
     [
         pytest.param([], [KILL], 3, "nothing to judge", id="no requests"),
         pytest.param([ok(1)], [], None, "", id="all succeed"),
+        pytest.param([bad(10.8), ok(15)], [KILL], None, "the first 0.20 s before `kill db` was in full effect", id="late in the injection"),
         pytest.param([bad(11), ok(15)], [KILL], None, "1 of 2 requests failed, the first 1.00 s after `kill db`: 1 x OSError: refused", id="no allowance"),
         pytest.param([bad(1), ok(2)], [], 3, "1 of 2", id="an allowance needs a fault"),
         pytest.param([bad(11), ok(15)], [TimelineEvent(10, "note", "x")], 3, "1 of 2", id="a note is no fault"),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from contextlib import nullcontext
+from dataclasses import replace
 
 import pytest
 
@@ -28,6 +29,22 @@ def test_a_workload_is_stopped_and_restored_unchanged(place: Place, how: FaultMo
     assert (place.thing["spec"]["replicas"], place.pods()) == (0, [])
     assert place.restore(fault) == place.thing["metadata"]["generation"]
     assert (place.thing["spec"]["replicas"], place.pods()) == (2, ["sim-0", "sim-1"])
+
+
+@pytest.mark.parametrize("how", [FaultMode.STOP, FaultMode.KILL])
+@pytest.mark.parametrize("driver", list(Driver))
+def test_one_pod_is_replaced_and_the_workload_is_not_scaled(how: FaultMode, driver: Driver) -> None:
+    place = Place(driver=driver)
+
+    def uids() -> list[str]:
+        return [place.cluster.objects["v1", "Pod", "shop", name]["metadata"]["uid"] for name in place.pods()]
+
+    before, generation = uids(), place.thing["metadata"]["generation"]
+    fault = replace(place.fault(how), pod="sim-1")
+    place.inject(fault)
+    place.restore(fault)
+    assert [old == new for old, new in zip(before, uids(), strict=True)] == [True, False]
+    assert place.thing["metadata"]["generation"] == generation
 
 
 def test_kill_annotates_pods_before_scaling_down(place: Place) -> None:

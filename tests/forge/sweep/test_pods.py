@@ -1,32 +1,13 @@
 """A fault can hit one pod of a workload, and the sweep does so when there are several."""
 
-import json
-
 import pytest
 
 from forge.api import open_lab
 from forge.errors import UsageError
-from tests.kit.sweeps import embedded_lab, sweep_rows
+from tests.kit.sweeps import embedded_lab, replicated, sweep_rows
 
 WEB = "dev/default/deployment/web"
 SERVE = ["sh", "-c", 'exec python3 -m http.server 8000 --bind "$POD_IP"']
-
-
-def manifests(image, args, kind="Deployment"):
-    probe = {"httpGet": {"port": 8000}, "periodSeconds": 1, "failureThreshold": 1}
-    container = {
-        "name": "web",
-        "image": image,
-        "args": args,
-        "readinessProbe": probe,
-        "imagePullPolicy": "Never",
-    }
-    template = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [container]}}
-    spec = {"replicas": 3, "selector": {"matchLabels": {"app": "web"}}, "template": template}
-    ports = {"selector": {"app": "web"}, "ports": [{"port": 8000}]}
-    workload = {"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": "web"}, "spec": spec}
-    service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": ports}
-    return f"{json.dumps(workload)}\n---\n{json.dumps(service)}\n"
 
 
 @pytest.fixture(scope="module")
@@ -39,7 +20,7 @@ def forge(tmp_path_factory):
         "forwards": [{"name": "web", "cluster": "dev"}],
     }
     with embedded_lab(
-        tmp_path_factory.mktemp("pods"), spec, {"web.yaml": manifests("app:1", SERVE)}
+        tmp_path_factory.mktemp("pods"), spec, {"web.yaml": replicated("web", "app:1", SERVE)}
     ) as forge:
         forge("up")
         yield forge
@@ -67,6 +48,19 @@ def test_the_command_and_the_fixture_hit_only_the_pod(forge):
         assert f"its pod {fault['pod']} is paused" in forge("fault", "pause", WEB, check=2).stderr
         forge("fault", "restore", WEB)
         assert lab.status().ok
+
+
+@pytest.mark.long
+@pytest.mark.needs("kubectl")
+def test_a_fault_on_a_workload_without_a_running_pod_is_no_evidence(forge):
+    with open_lab(forge.folder, runtime="embedded") as lab:
+        lab.kubectl("dev", "create", "deployment", "idle", "--image=unmapped")
+        traffic = lab.traffic(lambda: True)
+        with traffic, lab.fault.kill("dev/default/deployment/idle"):
+            traffic.wait(2)
+            with pytest.raises(AssertionError, match="none of its pods was running"):
+                traffic.assert_no_failures()
+            lab.kubectl("dev", "delete", "deployment", "idle")
 
 
 @pytest.mark.long

@@ -15,7 +15,7 @@ exec redis-server ./redis.conf
 SENTINEL = """
 cd "$1"
 [ -e sentinel.conf ] || printf '%s\\n' "bind $POD_IP" "sentinel monitor main $2 6379 2" \\
-  'sentinel down-after-milliseconds 2000' 'sentinel failover-timeout 1500' >sentinel.conf
+  'sentinel down-after-milliseconds main 2000' 'sentinel failover-timeout main 1500' >sentinel.conf
 exec redis-server ./sentinel.conf --sentinel
 """
 COUNTER = """
