@@ -1,4 +1,4 @@
-"""The deadline and the retry loop that actions and stack steps share."""
+"""The deadline, the retry loop and the polling loop that everything in Forge shares."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
-from forge.errors import ForgeError
-from forge.plan.interfaces.progress import Cancel
+from forge.errors import ForgeError, OperationFailed
+from forge.plan.interfaces.progress import Cancel, Progress
 
 T = TypeVar("T")
 
@@ -64,3 +64,31 @@ def retry(
             on_retry(error.why or error.what, attempt + 1)
         cancel.wait(min(_FIRST_PAUSE_S * 2**attempt, _LONGEST_PAUSE_S))
     return call()
+
+
+def poll_until(
+    pending: Callable[[], str],
+    cancel: Cancel,
+    on_reason: Progress = lambda _: None,
+    *,
+    first_s: float = 0.02,
+    slowest_s: float = 0.5,
+) -> str:
+    """Call *pending* until it returns no reason to wait, or until *cancel*. Return its last reason.
+
+    The pauses grow, each new reason is reported, and an error that may pass counts as a reason.
+    """
+    pause_s, reported = min(first_s, slowest_s), ""
+    while True:
+        try:
+            reason = pending()
+        except OperationFailed as error:
+            if not error.may_pass:
+                raise
+            reason = error.why or error.what
+        if reason and reason != reported:
+            on_reason(reason)
+            reported = reason
+        if not reason or cancel.wait(pause_s):
+            return reason
+        pause_s = min(pause_s * 1.5, slowest_s)

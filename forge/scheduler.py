@@ -252,6 +252,8 @@ def _gates(
     """Return the conditions to await after an action: its dependents' and its own readiness."""
     key = action.change.key
     wanted = desired.get(key)
+    if wanted is None and action.change.verb is Verb.WAIT:  # a wait that is an action of its own
+        return frozenset({Condition.STARTED})
     if wanted is None or action.change.verb is Verb.REMOVE or not key.traits.has_gates:
         return frozenset()
     asked = {need.condition for other in actions for need in other.after if need.key == key}

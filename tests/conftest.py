@@ -79,5 +79,8 @@ settings.load_profile("seeded")
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
+# Most tests are about something else than the wait for a program without a probe.
+os.environ["FORGE_MIN_UPTIME"] = "0.4"
+
 # `ls`, `gc` and the `auto` runtime ask an engine. Only a test's own may answer, never the machine's.
 os.environ["DOCKER_HOST"] = "unix:///nonexistent/docker.sock"

@@ -7,3 +7,5 @@ metadata:
   name: compose-shop
 include:
   - compose.yaml
+spec:
+  wait: true  # `up` fails unless everything becomes ready

@@ -9,6 +9,7 @@ kind: Environment
 metadata:
   name: etcd-regions
 spec:
+  wait: true  # `up` fails unless everything becomes ready
   runtime:
     provider: docker
     clusterPrefix: etcd

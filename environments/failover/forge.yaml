@@ -5,6 +5,7 @@ kind: Environment
 metadata:
   name: failover
 spec:
+  wait: true  # `up` fails unless everything becomes ready
   runtime:
     provider: auto
   images:

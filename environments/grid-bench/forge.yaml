@@ -6,6 +6,7 @@ metadata:
   name: grid-bench
 spec:
   root: ../..
+  wait: true  # `up` fails unless everything becomes ready
   runtime:
     provider: auto
     clusterPrefix: bench

@@ -12,6 +12,7 @@ include:
   - credentials.yaml   # certificates and generated secrets
 
 spec:
+  wait: true  # `up` fails unless everything becomes ready
   # The included files repeat over these lists. To add a region or an edge, add an entry.
   lists:
     regions:

@@ -10,6 +10,7 @@ include:
 
 spec:
   root: ../..
+  wait: true  # `up` fails unless everything becomes ready
   runtime:
     clusterPrefix: fleet
 

@@ -5,6 +5,7 @@ kind: Environment
 metadata:
   name: helm-chart
 spec:
+  wait: true  # `up` fails unless everything becomes ready
   runtime:
     provider: docker
     clusterPrefix: helm

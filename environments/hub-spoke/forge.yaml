@@ -7,6 +7,7 @@ kind: Environment
 metadata:
   name: hub-spoke
 spec:
+  wait: true  # `up` fails unless everything becomes ready
   runtime:
     provider: docker
     clusterPrefix: fleet

@@ -6,6 +6,7 @@ kind: Environment
 metadata:
   name: postgres-failover
 spec:
+  wait: true  # `up` fails unless everything becomes ready
   runtime:
     provider: auto
   images:

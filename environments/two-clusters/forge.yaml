@@ -5,6 +5,7 @@ kind: Environment
 metadata:
   name: two-clusters
 spec:
+  wait: true  # `up` fails unless everything becomes ready
   runtime:
     provider: auto
     clusterPrefix: two

@@ -96,7 +96,12 @@ class Runner:
 
 
 def _require_complete(ended: tuple[Plan, RunOutcome] | None) -> None:
-    if ended is None or (outcome := ended[1]).is_complete:
+    if ended is None:
+        return
+    outcome = ended[1]
+    for name, why in outcome.not_ready.items():
+        log.warning("warning: %s is not ready: %s", name, why)
+    if outcome.is_complete:
         return
     if outcome.failed:
         first, *others = outcome.failed.values()

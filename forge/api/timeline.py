@@ -25,6 +25,7 @@ from forge.app.faults.entrances import (
     read_socket_table,
 )
 from forge.app.faults.inject import active_faults
+from forge.app.services import service_runs
 from forge.app.up import RunOptions
 from forge.errors import ForgeError
 from forge.plan.crashes import ServiceRun, crashes
@@ -165,7 +166,7 @@ class Timeline:
     def find_crashes(self, *, report: bool = True) -> None:
         """Record each crash since the last call as an event, which lasts back to that call."""
         with self._lock:
-            runs = checks.service_runs(self.runner.lab)
+            runs = service_runs(self.runner.lab)
             now = time.time()
             if report and self._runs is not None:
                 for name, how in crashes(self._runs, runs).items():

@@ -26,6 +26,7 @@ from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.interfaces.tools import Tools
 from forge.plan.resources import Driver
 from forge.plan.values import Owner
+from forge.spec.model import Environment
 from forge.state.model import State
 from forge.threads import IMPORT_LOCK
 
@@ -110,9 +111,6 @@ class Adapters:
 
     def _tool_images(self) -> tuple[str, ...]:
         """A fault must end even if forge.yaml does not load. Forge then finds an image by itself."""
-        with IMPORT_LOCK:
-            from forge.app.reconcile.link_sync import tool_images
-
         try:
             return tool_images(self._lab.load().environment)
         except ForgeError:
@@ -166,3 +164,13 @@ def namespaces(adapters: LabAdapters, state: State, cluster: str) -> Sequence[st
     if adapters.clusters.driver(cluster) is Driver.EXISTING:
         return state.used_namespaces(cluster)
     return ("",)
+
+
+def tool_images(spec: Environment) -> tuple[str, ...]:
+    """The images of the lab that have `tc`, best first."""
+    with IMPORT_LOCK:
+        from forge.host.clusters.kind.preflight import node_images
+
+    given = spec.spec.network.link_image if spec.spec.network else None
+    clusters = [(c.node_image, c.kind_config) for c in spec.spec.clusters if c.driver != "existing"]
+    return (*filter(None, [given]), *node_images(clusters))

@@ -8,9 +8,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from forge.app import lab as labs
+from forge.app.adapters import tool_images
 from forge.app.lab import Lab
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
-from forge.app.reconcile.link_sync import tool_images
 from forge.app.up import RunOptions
 from forge.errors import ForgeError, ToolMissing
 from forge.host.clusters.kind.preflight import missing_node_images

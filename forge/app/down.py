@@ -18,12 +18,12 @@ from forge.app import state_cleanup
 from forge.app.clusters import unmerge
 from forge.app.faults.inject import restore_foreign_workloads
 from forge.app.faults.targets import FaultContext
+from forge.app.journal import Journal
 from forge.app.lab import DIRECTORY, NAMED_LABS, Lab, now
+from forge.app.observed import ObservedState, observe_lab
 from forge.app.reconcile.desired import RuntimeFactories
 from forge.app.reconcile.executor import Executor, ExecutorContext
-from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.losses import LossFinder
-from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.app.reconcile.suspension import thaw
 from forge.app.secrets import captured_secrets
 from forge.app.up import DEFAULTS, RunListener, RunOptions

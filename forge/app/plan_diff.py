@@ -159,6 +159,8 @@ class _ClusterPreview:
                 raise
             fields = tuple(f for f in field_changes(live, write.manifest, secrets) if f.after is not None)
             note = "" if replaced else _rejection(error, write.key)
+            if note and self._changes_definition_of(ref):
+                note = "not validated: its CRD changes first"
         else:  # a new object is shown without the server's defaults
             ref, fields = (
                 ObjectRef.of(result),
@@ -169,6 +171,15 @@ class _ClusterPreview:
             if fields or note or verb is not Verb.UPDATE
             else None
         )
+
+    def _changes_definition_of(self, ref: ObjectRef) -> bool:
+        """Whether the plan edits the object's CRD, while a dry run is checked against the present one."""
+        for write in self._writes.values():
+            spec = write.manifest.get("spec") or {}
+            is_crd = write.manifest["kind"] == "CustomResourceDefinition" and bool(write.live)
+            if is_crd and (spec.get("group"), spec.get("names", {}).get("kind")) == ref.identity[:2]:
+                return any(field.after is not None for field in field_changes(write.live, write.manifest, ()))
+        return False
 
     def _removals(self, kept: set[Identity]) -> Iterator[ObjectDiff]:
         note = "unless a step without a preview declares it" if self._unknown else ""

@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 
 from forge.app import lab as labs
+from forge.app.journal import Journal
 from forge.app.lab import Lab, now
-from forge.app.reconcile.journal import Journal
 from forge.app.up import RunListener, RunOptions, plan, up
-from forge.errors import LockHeld, UsageError
+from forge.errors import ForgeError, LockHeld, UsageError
+from forge.plan.crashes import ServiceRun, with_exit_judged
 from forge.plan.deletion_policy import DeletionPolicy
+from forge.plan.faults import services_with_full_disks
 from forge.plan.host_ports import port_bindings
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.registries import with_registry_services
 from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import PortBinding
-from forge.plan.values import PAUSED, Key, Observed, Phase, Plan, Recorded
+from forge.plan.values import PAUSED, Key, Observed, Phase, Plan, Recorded, RecordPhase
 from forge.state.model import State
 
 
@@ -207,3 +209,29 @@ def _locked_services(
     with lab.locked(environment, command, listener.note, is_cancelled):
         found = observe_services(lab, open_host)
         yield found, Journal(lab.store, found.state, now)
+
+
+def service_runs(lab: Lab) -> dict[str, ServiceRun]:
+    """Observe the services of a lab, which may be down. Those that a run is replacing count as held."""
+    state = lab.store.read()
+    if state is None or not any(key.kind == "service" for key in state.resources):
+        return {}
+    found = observe_services(lab)
+    held: set[Key] = set()
+    full: set[Key] = set()
+    for seen in (found.state, lab.store.read() or found.state):  # a fault or a run may begin or end meanwhile
+        for key, record in seen.resources.items():
+            if record.stopped or record.phase is not RecordPhase.CREATED:
+                held.add(key)
+        held.update(fault.key for fault in seen.faults)
+        full.update(services_with_full_disks(seen.faults))
+    servers: set[str] = set()
+    if any(live.phase is Phase.COMPLETED for live in found.live.values()):
+        with suppress(ForgeError):
+            servers = lab.load().environment.spec.servers
+    runs = {}
+    for name, live in found.live.items():
+        runs[name] = ServiceRun(
+            with_exit_judged(live, is_server=name in servers), live.key in held, live.key in full
+        )
+    return runs

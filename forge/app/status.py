@@ -8,22 +8,31 @@ from dataclasses import replace
 
 from forge.app.faults.checks import lapses
 from forge.app.lab import Lab, now
+from forge.app.observed import ObservedState, observe_lab
+from forge.app.readiness.builds import NodeBuilds
+from forge.app.readiness.waits import configured_uptime_s
+from forge.app.readiness.workloads import WorkloadTarget
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
-from forge.app.reconcile.observed import ObservedState, observe_lab
-from forge.app.reconcile.restarts import RestartTracker
-from forge.app.reconcile.workloads import workloads_of
+from forge.app.restarts.made_workloads import MadeWorkloads
+from forge.app.restarts.tracker import RestartTracker
 from forge.app.up import DEFAULTS, RunOptions
+from forge.app.workloads import programs_of
 from forge.errors import ForgeError
+from forge.host.clusters.input_digests import InputDigests
 from forge.plan.faults import faulted_uids
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.readiness import Probe, Program, judge, service_state
+from forge.plan.readiness import State as Readiness
 from forge.plan.reports.status import LabStatus, ResourceStatus, resource_status
-from forge.plan.resources import ForwardResource, ServiceResource
+from forge.plan.resources import ClusterResource, ForwardResource, ServiceResource
 from forge.plan.restarts import RestartTrigger
 from forge.plan.values import Desired, Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
-from forge.stack.readiness import readiness
 from forge.state.model import State
+from forge.threads import parallel_map
+
+_WORKERS = 32
 
 
 def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS) -> LabStatus:
@@ -42,6 +51,7 @@ def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS
         )
     state = state.with_frozen_as_stopped()
     desired = desired_state.resources if desired_state else {}
+    clusters = desired_state.clusters if desired_state else {}
     adapters = factories.adapters(state.runtime or host.runtime)
     live_state = ObservedState(
         host,
@@ -53,9 +63,10 @@ def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS
         state.key,
         state.faults,
     )
-    observed = observe_lab(live_state, desired, desired_state.clusters if desired_state else {})
+    observed = observe_lab(live_state, desired, clusters)
     live = {k: o for k, o in observed.items() if o.owner in (state.owner, None) or k in desired}
-    probes = {**_probe_all(host, desired, live), **_rollouts(live_state, live)}
+    probes = _judge_services(host, desired, live)
+    probes |= _judge_workloads(lab, live_state, desired, clusters, live, note)
     probes |= _probe_forwards(adapters, desired, live)
     keys = dict.fromkeys([*desired, *state.resources, *live])
     rows = tuple(
@@ -70,9 +81,7 @@ def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS
         )
         for key in keys
     )
-    triggers = (
-        RestartTracker(lab.state_dir, live_state, desired_state, observed).triggers() if desired_state else []
-    )
+    triggers = RestartTracker(lab.state_dir, live_state, desired, clusters, observed).triggers()
     rows = tuple(_with_changed_inputs(one, triggers) for one in rows)
     last = state.last_operation
     operation = f"{last.command} {last.outcome}" if last is not None else ""
@@ -118,20 +127,43 @@ def _with_changed_inputs(resource: ResourceStatus, triggers: list[RestartTrigger
     return replace(resource, drift=(*resource.drift, *drift))
 
 
-def _rollouts(live_state: ObservedState, live: Mapping[Key, Observed]) -> Mapping[Key, ProbeResult]:
+def _health(programs: Mapping[str, Program]) -> ProbeResult:
+    """Judge programs, by name. At a single look, only one that has exited before must have stayed up."""
+    problems = []
+    for name, program in programs.items():
+        has_exited = any(container.restarts for container in program.containers)
+        verdict = judge(program, now(), configured_uptime_s() if has_exited else 0.0)
+        if verdict.state is not Readiness.READY:
+            problems.append(f"{name}: {verdict.reason}" if name else verdict.reason)
+    return ProbeResult(not problems, "; ".join(problems))
+
+
+def _judge_workloads(
+    lab: Lab,
+    live_state: ObservedState,
+    desired: Mapping[Key, Desired],
+    clusters: Mapping[Key, ClusterResource],
+    live: Mapping[Key, Observed],
+    note: Callable[[str], None],
+) -> dict[Key, ProbeResult]:
     """The health of each step with workloads, ignoring those stopped by a fault."""
-    running = {
-        key.name for key, found in live.items() if key.kind == "cluster" and found.phase is Phase.RUNNING
-    }
-    results = {}
-    for key, record in live_state.recorded.items():
-        if key.kind == "step" and key.cluster in running and key in live:
-            workloads = workloads_of(live_state.lab.kube(str(key.cluster)), record)
-            states = [readiness(one) for one in workloads if one["metadata"]["uid"] not in live_state.held]
-            problems = [reason for state, reason in states if not state.is_ok]
-            if states:
-                results[key] = ProbeResult(not problems, "; ".join(problems))
-    return results
+    adapters, records = live_state.lab, live_state.recorded
+    targets = []
+    for cluster in (key for key in live if key.kind == "cluster" and live[key].phase is Phase.RUNNING):
+        builds = NodeBuilds(adapters, cluster.name, clusters.get(cluster), desired, records)
+        made = MadeWorkloads(InputDigests(lab.state_dir, cluster.name))
+        for key, record in records.items():
+            if key.kind == "step" and key.cluster == cluster.name and key in live:
+                refs = (*programs_of(adapters.kube(cluster.name), record), *made.of(key))
+                targets += [
+                    WorkloadTarget(adapters, key, r, builds) for r in refs if r.uid not in live_state.held
+                ]
+        for warning in builds.earlier_builds(records):
+            note(f"warning: {warning}")
+    programs: dict[Key, dict[str, Program]] = {}
+    for target, program in zip(targets, parallel_map(WorkloadTarget.observe, targets, _WORKERS), strict=True):
+        programs.setdefault(target.owner, {})[str(target.ref)] = program
+    return {key: _health(named) for key, named in programs.items()}
 
 
 def _probe_forwards(
@@ -154,23 +186,20 @@ def _probe_forwards(
         return dict(zip(forwards, pool.map(probe, forwards.values()), strict=True))
 
 
-def _probe_all(
+def _judge_services(
     host: Host, desired: Mapping[Key, Desired], live: Mapping[Key, Observed]
-) -> Mapping[Key, ProbeResult]:
-    jobs = {
-        key: (instance, resource)
-        for key, instance in live.items()
-        if instance.phase is Phase.RUNNING
-        and key in desired
-        and isinstance(resource := desired[key].resource, ServiceResource)
-        and resource.health is not None
-    }
-    if not jobs:
-        return {}
-    with ThreadPoolExecutor(max_workers=min(32, len(jobs))) as pool:
-        futures = {
-            key: pool.submit(host.probe, instance, resource, resource.health)
-            for key, (instance, resource) in jobs.items()
-            if resource.health is not None
-        }
-        return {key: future.result() for key, future in futures.items()}
+) -> dict[Key, ProbeResult]:
+    """The health of each running service that has a health check or is not ready."""
+
+    def health(key: Key) -> ProbeResult | None:
+        resource, state = desired[key].resource, service_state(live[key])
+        result = None
+        if isinstance(resource, ServiceResource) and resource.health is not None:
+            result = host.probe(live[key], resource, resource.health)
+            state = replace(state, probe=Probe.PASSED if result.ok else Probe.PENDING, detail=result.detail)
+        judged = _health({"": Program([state])})
+        return result if judged.ok else judged
+
+    running = [k for k in desired if k.kind == "service" and k in live and live[k].phase is Phase.RUNNING]
+    results = zip(running, parallel_map(health, running, _WORKERS), strict=True)
+    return {key: result for key, result in results if result is not None}

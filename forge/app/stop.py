@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 
 from forge import catalog
+from forge.app.journal import Journal
 from forge.app.lab import Lab, now
-from forge.app.reconcile.journal import Journal
-from forge.app.reconcile.observed import ObservedState, observe_lab
+from forge.app.observed import ObservedState, observe_lab
 from forge.app.reconcile.suspension import thaw
 from forge.app.up import DEFAULTS, RunListener, RunOptions, up
 from forge.errors import ForgeError, Interrupted

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from forge.app.faults import timer
+from forge.app.journal import Journal
 from forge.app.lab import Lab, now, require_running
 from forge.app.reconcile import suspension
-from forge.app.reconcile.journal import Journal
 from forge.app.up import DEFAULTS, RunOptions
 from forge.errors import OperationFailed
 from forge.plan.interfaces.progress import Cancel

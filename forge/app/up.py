@@ -8,13 +8,13 @@ from dataclasses import dataclass
 from forge.app import lab as labs
 from forge.app.adapters import Adapters, AdaptersFactory
 from forge.app.faults.ending import restore_fault
+from forge.app.journal import Journal
 from forge.app.lab import Lab
 from forge.app.reconcile import suspension
 from forge.app.reconcile.apply_plan import apply_plan
 from forge.app.reconcile.desired import (
     RuntimeFactories,
 )
-from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.link_sync import unsupported_link
 from forge.app.reconcile.preflight import preflight
 from forge.app.reconcile.prepare import PreparedPlan, prepare
@@ -54,6 +54,7 @@ class RunOptions:
     trust_builds: start the image that ran before, even if its parent or its tag has changed.
     reload: copy live updates into the programs that reload them, instead of restarting those.
     known_state: if the state is still this, a live update is planned from its records.
+    wait: a program that does not become ready is a failure, as with `spec.wait`.
     """
 
     parallel: int = DEFAULT_PARALLEL
@@ -66,6 +67,7 @@ class RunOptions:
     trust_builds: bool = False
     reload: bool = False
     known_state: State | None = None
+    wait: bool = False
 
     def factories(self, lab: Lab, owner: Owner) -> RuntimeFactories:
         """Return factories that open each runtime's host and adapters once."""
@@ -180,7 +182,7 @@ def up(
             restore_fault=restore_fault,
             parallel=request.parallel,
             timeout_s=request.timeout_s,
-            reload=request.reload,
+            require_all=request.wait or prepared.desired_state.spec.spec.wait,
             on_applied=listener.applied,
         )
 
@@ -229,4 +231,5 @@ def _prepare(
         rebuild=request.rebuild,
         trust_builds=request.trust_builds,
         trust_records=state is not None and state == request.known_state,
+        reload=request.reload,
     )

@@ -13,7 +13,6 @@ from pathlib import Path
 from forge.app.adapters import Adapters
 from forge.app.input_files import InputFiles
 from forge.app.lab import Lab
-from forge.app.reconcile.restart_steps import only_waits, waits_for_workloads
 from forge.app.up import RunListener, RunOptions, up
 from forge.errors import OperationFailed, Unhealthy
 from forge.plan.deletion_policy import SAVE, UP
@@ -21,6 +20,7 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.losses import list_files
 from forge.plan.reports.run import ActionEvent, ActionEventType, RunOutcome
 from forge.plan.resources import ImageResource
+from forge.plan.step_traits import only_waits, waits_for_workloads
 from forge.plan.values import Key, Owner, Plan
 from forge.spec.problems import ConfigErrors
 from forge.state.model import State

@@ -21,7 +21,7 @@ from forge.plan.resources import ForwardResource, ServiceResource
 from forge.plan.values import Desired, Plan
 from forge.render.object_diff import diff_json, diff_lines
 from forge.render.plan import loss_lines, plan_json, plan_lines
-from forge.render.run import outcome_json, summary_lines
+from forge.render.run import not_ready_line, outcome_json, summary_lines
 
 RunCall = Callable[[RunListener, SignalCancel], tuple[Plan, RunOutcome] | None]
 
@@ -57,7 +57,7 @@ def run_plan(
         console.result((console.hint(if_nothing),), {"plan": None})
         return
     plan, outcome = ended
-    if dry_run or (plan.is_empty and outcome.is_complete):
+    if dry_run or (plan.is_empty and outcome.is_complete and not outcome.not_ready):
         console.result((), {"plan": plan_json(plan)})
         return
     is_outdated = cancel is not None and outcome.cancelled and not cancel.is_set()
@@ -88,6 +88,8 @@ def _print_outcome(
     data = {"plan": plan_json(plan), "outcome": outcome_json(outcome, took)}
     if outcome.is_complete:
         lines = [*summary_lines(verb, outcome, took, console.out), *map(console.hint, _endpoints(verb, plan))]
+        if outcome.not_ready:
+            lines.append(not_ready_line(outcome, console.out))
         console.result(lines, data)
         return
     for line in summary_lines(verb, outcome, took, console.err):

@@ -6,13 +6,13 @@ import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 
-from forge.app.reconcile.restart_steps import only_waits
 from forge.app.up import RunListener
 from forge.cli.console import Console, clock
 from forge.errors import ForgeError
 from forge.plan.reports.run import UNCHANGED, ActionEvent, ActionEventType, RunOutcome
+from forge.plan.step_traits import only_waits
 from forge.plan.values import Key, Plan, Verb
-from forge.render.run import describe_event
+from forge.render.run import describe_event, not_ready_line
 from forge.render.saves import changed_text, effects_text
 from forge.render.style import seconds
 from forge.threads import in_background
@@ -50,6 +50,8 @@ class SaveReport:
             self._console.text_error(failure)
         if outcome.failed:
             self._print(f"failed after {self._took}; {WATCHING}", "red")
+        elif outcome.not_ready:
+            self._note(not_ready_line(outcome, self._console.err))
         elif not self._reported.is_set():
             self._print(f"stopped waiting after {self._took}", "dim")
 

@@ -51,9 +51,7 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     if not isinstance(resource, ForwardResource):
         raise TypeError(f"{desired.key} is not a forward")
     access = context.clusters.access(resource.target.cluster)
-    context.lab.forwards.start(
-        resource, access, context.owner, desired.fingerprint, context.progress, context.cancel
-    )
+    context.lab.forwards.start(resource, access, context.owner, desired.fingerprint)
     return resource.name
 
 

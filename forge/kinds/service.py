@@ -102,18 +102,10 @@ def _desired(service: Service, spec: Environment, context: PlanContext) -> Desir
         needs=_needs(service, spec, context, bases),
         start=service.auto_start,
         gated=service.health_check is not None and service.health_gate,
-        is_server=service.is_server and not _is_awaited_as_job(service, spec),
+        is_server=service.is_server and service.name in spec.spec.servers,
         replaces_with=bases,
         watched=tuple(_mount(v, spec, context).source for v in service.volumes if v.restart_on_change),
     )
-
-
-def _is_awaited_as_job(service: Service, spec: Environment) -> bool:
-    for other in spec.spec.services:
-        for dependency in other.depends_on:
-            if dependency.name == service.name and dependency.condition == "completed":
-                return True
-    return False
 
 
 def _needs(

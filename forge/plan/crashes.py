@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from forge.plan.values import Desired, Observed, Phase
+from forge.plan.readiness import Program, judge, service_state
+from forge.plan.values import Observed, Phase
 
 
 @dataclass(frozen=True, slots=True)
@@ -13,28 +14,24 @@ class ServiceRun:
     """A service at one moment.
 
     is_held: a fault or `service stop` keeps it down.
-    is_server: it has ports or a health check, so even a clean exit is a crash.
     has_full_disk: a fault has filled its disk, so it may exit.
     """
 
     live: Observed
     is_held: bool = False
-    is_server: bool = False
     has_full_disk: bool = False
 
     @property
     def is_dead(self) -> bool:
         """Whether it is down although nobody asked for that."""
-        if self.is_held or self.has_full_disk:
+        if self.is_held or self.has_full_disk or self.live.phase is Phase.STOPPED:
             return False
-        if self.live.phase is Phase.COMPLETED:
-            return self.is_server
-        return self.live.phase in (Phase.FAILED, Phase.STARTING, Phase.BROKEN)
+        return judge(Program([service_state(self.live)])).is_down
 
 
-def with_exit_judged(live: Observed, desired: Desired | None) -> Observed:
-    """Mark a server that exited with 0 as failed. Redis does that when the engine restarts."""
-    if live.phase is Phase.COMPLETED and desired is not None and desired.is_server:
+def with_exit_judged(live: Observed, *, is_server: bool) -> Observed:
+    """Mark a server that exited with 0 as failed. RabbitMQ does that when it cannot boot."""
+    if live.phase is Phase.COMPLETED and is_server:
         return replace(live, phase=Phase.FAILED)
     return live
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from enum import Enum, auto
 
 from forge.plan.values import Change, Key, Verb
 
@@ -16,8 +17,8 @@ class RestartTrigger:
 
     key: the service, or the step that applied the workload. source: the input, such as `image app:1`.
     changed: it already differs from what the program started with. producers: resources that write it.
-    workload: such as `Deployment shop/web`; empty for a service. Without a source, it stands for a restart
-    whose rollout has not completed.
+    workload: such as `Deployment shop/web`; empty for a service. unready: instead of an input, why a workload
+    that an earlier run has changed is still not ready.
     """
 
     key: Key
@@ -25,12 +26,34 @@ class RestartTrigger:
     changed: bool
     producers: tuple[Key, ...] = ()
     workload: str = ""
+    unready: str = ""
 
     @property
     def drift(self) -> str:
-        if not self.source:
-            return f"{self.workload} has not become available since its restart"
+        if self.unready:
+            return f"{self.workload} is not ready: {self.unready}"
         return f"{self.source} changed after {self.workload or 'it'} started"
+
+
+class RestartKind(Enum):
+    """From the quickest to the one that always works."""
+
+    RELOAD = auto()
+    IN_PLACE = auto()
+    ROLLOUT = auto()
+
+
+def choose_restart(*, is_live_update: bool, can_reload: bool, has_copy: bool) -> RestartKind:
+    """Choose how changed inputs reach a workload.
+
+    is_live_update: no other input has changed. has_copy: every container has received its files.
+    """
+    if not is_live_update:
+        return RestartKind.ROLLOUT
+    if has_copy:
+        return RestartKind.RELOAD
+    # A pod that reloads must keep the image's name, so that a restarted container gets later edits.
+    return RestartKind.ROLLOUT if can_reload else RestartKind.IN_PLACE
 
 
 def with_restarts(changes: Mapping[Key, Change], triggers: Iterable[RestartTrigger]) -> dict[Key, Change]:
@@ -58,7 +81,7 @@ def with_causes(changes: Mapping[Key, Change], triggers: Sequence[RestartTrigger
 
 
 def _cause(trigger: RestartTrigger, changes: Mapping[Key, Change]) -> str:
-    if not trigger.source:
+    if trigger.unready:
         return trigger.drift
     action = f"restarts {trigger.workload}" if trigger.workload else "replaced"
     if _is_rewritten(trigger, changes):

@@ -129,6 +129,8 @@ class Desired:
     is_server: bool = False
 
 
+PENDING = "an earlier run left it unfinished"
+"""The `detail` of a step that must run again, although it has not changed."""
 PAUSED = "paused"
 """The `detail` of a STOPPED service whose processes are frozen."""
 
@@ -283,6 +285,7 @@ class Plan:
     """The actions of a run in dependency order, and the resources that stay unchanged.
 
     Read `actions`. The field keeps its released name, `steps`, for callers that construct or copy a plan.
+    schedule: the actions with their restarts and waits, as a run of `up` takes them.
     """
 
     environment: str
@@ -290,6 +293,7 @@ class Plan:
     steps: tuple[Action, ...] = ()
     kept: tuple[Change, ...] = ()
     desired: Mapping[Key, Desired] = field(default_factory=dict)
+    schedule: tuple[Action, ...] = ()
 
     @property
     def actions(self) -> tuple[Action, ...]:

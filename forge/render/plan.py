@@ -78,6 +78,10 @@ def plan_json(plan: Plan) -> dict[str, Any]:
             }
             for action in plan.actions
         ],
+        "schedule": [
+            {"action": str(action.change.key), "after": [need_text(need) for need in action.after]}
+            for action in plan.schedule
+        ],
         "unchanged": [{"kind": c.key.kind, "name": c.key.name, "cause": c.cause} for c in plan.kept],
         "counts": {
             verb.value: sum(action.change.verb is verb for action in plan.actions)

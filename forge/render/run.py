@@ -70,7 +70,9 @@ def summary_lines(verb: str, outcome: RunOutcome, took: float, style: Style) -> 
     """Format the action timings (slowest first), the critical path and the result."""
     lines = [*_timing_lines(outcome, style)] if len(outcome.timings) > 1 else []
     if outcome.is_complete:
-        lines.append(style.paint(f"{verb} done in {seconds(took)}", "green"))
+        lines.append(
+            style.paint(f"{verb} done in {seconds(took)}", "yellow" if outcome.not_ready else "green")
+        )
         return tuple(lines)
     counts = f"{len(outcome.done)} done, {len(outcome.failed)} failed, {len(outcome.skipped)} skipped"
     word = "stopped" if outcome.cancelled else "failed"
@@ -78,6 +80,11 @@ def summary_lines(verb: str, outcome: RunOutcome, took: float, style: Style) -> 
     if outcome.skipped:
         lines += [f"  {key}: {why}" for key, why in outcome.skipped.items()]
     return tuple(lines)
+
+
+def not_ready_line(outcome: RunOutcome, style: Style) -> str:
+    listed = "; ".join(f"{name} ({why})" for name, why in outcome.not_ready.items())
+    return style.paint(f"not ready: {listed}", "yellow")
 
 
 def _timing_lines(outcome: RunOutcome, style: Style) -> tuple[str, ...]:
@@ -113,6 +120,7 @@ def outcome_json(outcome: RunOutcome, took: float) -> dict[str, Any]:
         "done": [str(key) for key in outcome.done],
         "failed": {str(key): error_json(error) for key, error in outcome.failed.items()},
         "skipped": {str(key): why for key, why in outcome.skipped.items()},
+        "notReady": dict(outcome.not_ready),
         "timings": {str(k): _timing_json(outcome, k) for k in outcome.timings},
         "criticalPath": [str(key) for key in critical_path(outcome.timings)],
     }

@@ -25,6 +25,8 @@ metadata:
   name: @NAME@
 
 spec:
+  wait: true  # `up` fails unless everything becomes ready
+
   runtime:
     # docker, podman, or embedded: supervised processes on a machine without a container engine.
     # auto uses the first one that works.
@@ -89,6 +91,9 @@ metadata:
 
 include:
   - {file}
+
+spec:
+  wait: true  # `up` fails unless everything becomes ready
 """
 
 

@@ -152,6 +152,9 @@ class EnvironmentSpec(SpecModel):
     """The environment's resources and settings."""
 
     runtime: Runtime = Field(default_factory=Runtime, description="Runtime settings.")
+    wait: Flag = Field(
+        default=False, description="Whether `up` fails unless everything becomes ready, as with --wait."
+    )
     network: Network | None = Field(default=None, description="The lab's own network.")
     clusters: tuple[Cluster, ...] = Field(default=(), description="Kubernetes clusters.")
     services: tuple[Service, ...] = Field(default=(), description="Services outside the clusters.")
@@ -173,6 +176,14 @@ class EnvironmentSpec(SpecModel):
         pattern=r"^(\./?|(\.\./)*\.\./?)$",
         description="Directory that all paths must stay inside: this file's (.) or a parent (.., ../..).",
     )
+
+    @property
+    def servers(self) -> set[str]:
+        """The names of the services that must keep running, unlike those that others await as jobs."""
+        jobs: set[str] = set()
+        for service in self.services:
+            jobs.update(one.name for one in service.depends_on if one.condition == "completed")
+        return {service.name for service in self.services if service.is_server} - jobs
 
 
 class Environment(SpecModel):

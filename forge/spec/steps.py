@@ -23,6 +23,9 @@ class ForEachStep(BaseStep):
     property: NonBlank = Field(description="Name of the list in clusters[].properties; at most 256 items.")
     steps: tuple[Step, ...] = Field(min_length=1, description="Steps to repeat; `item` is the current item.")
 
+    def leaves(self) -> list[StepType]:
+        return [leaf for inner in self.steps for leaf in inner.leaves()]
+
 
 STEP_TYPES: tuple[type[Step], ...] = (
     resolve_name("forge.stack.steps.url:UrlStep"),

@@ -13,7 +13,7 @@ from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import FIELD_MANAGER, Chart, HelmRelease, Object, ObjectRef
 from forge.plan.resources import StepResource
 from forge.plan.values import Key, Recorded
-from forge.stack.expand import RenderedStep, expand_resource, leaf_steps, rendered_so_far
+from forge.stack.expand import RenderedStep, expand_resource, rendered_so_far
 from forge.stack.handover import release_of, with_manager
 from forge.stack.ignored_fields import may_have_placeholders, without_ceded_fields
 from forge.stack.inventory import Identity, StepInventory, build_inventory, identities
@@ -161,7 +161,7 @@ class ClusterView:
         return {
             self.namespaces.release(release): (resource, rendered)
             for resource in self.steps
-            if any(leaf.helm_release() for leaf in leaf_steps(resource.step))
+            if any(leaf.helm_release() for leaf in resource.step.leaves())
             for rendered in rendered_so_far(resource)
             if (release := rendered.step.helm_release())
         }

@@ -19,27 +19,9 @@ from typing import Any
 
 from forge.jsonpath import InvalidJsonPath, JsonPath, parse
 from forge.plan.objects import Object
+from forge.plan.readiness import Cause, Program, State, judge
 from forge.stack import in_place, rollout
-
-FATAL_REASONS = frozenset(
-    {
-        "ImagePullBackOff",
-        "ErrImagePull",
-        "ErrImageNeverPull",
-        "InvalidImageName",
-        "CreateContainerConfigError",
-        "CreateContainerError",
-    }
-)
-"""Container waiting reasons that do not clear without intervention."""
-_TRANSIENT = re.compile(
-    r"failed to sync \w+ cache|context deadline exceeded|is reserved for|QPS exceeded|TLS handshake timeout"
-)
-"""A busy node reports these messages under the same reasons, and the kubelet's next attempt clears them."""
-MAX_CRASHES = 2
-"""Restarts after which a crashing container fails the wait. One crash often only means that it started
-before a dependency, and each further restart adds at least ten seconds of backoff.
-"""
+from forge.stack.pod_states import pod_states
 
 
 class InvalidCondition(ValueError):
@@ -219,46 +201,27 @@ def _failure_reason(condition: WaitCondition, obj: Object) -> str:
 
 
 def _check_pod(pod: Object) -> WaitResult:
-    name = str(_mapping(pod.get("metadata")).get("name", ""))
-    status = _mapping(pod.get("status"))
-    if _mapping(pod.get("metadata")).get("deletionTimestamp"):
+    """A wait step also gives up on a pod that is blocked, since no later step runs before it has ended."""
+    name, status = pod["metadata"]["name"], _mapping(pod.get("status"))
+    if pod["metadata"].get("deletionTimestamp"):
         return WaitResult(WaitState.MET)
-    waiting = ""
-    for container in (
-        *_list(status.get("initContainerStatuses")),
-        *_list(status.get("containerStatuses")),
-    ):
-        state = _mapping(_mapping(container).get("state"))
-        held = _mapping(state.get("waiting"))
-        reason, message = str(held.get("reason", "")), str(held.get("message", ""))
-        if reason in FATAL_REASONS and not _TRANSIENT.search(message):
-            return WaitResult(WaitState.FAILED, f"pod {name}: {reason}: {message}".rstrip(": "), name)
+    verdict = judge(Program(pod_states(pod)))
+    if verdict.cause is Cause.NONE:
+        return WaitResult(WaitState.MET)
+    has_failed = verdict.state is State.FAILED or verdict.cause is Cause.BLOCKED
+    if verdict.cause is Cause.KEEPS_EXITING:
         # The kubelet may take a minute to report the back-off. In a new lab, that lets dependencies start.
-        has_failed = bool(_mapping(state.get("terminated")).get("exitCode")) and in_place.was_restarted(pod)
-        if reason == "CrashLoopBackOff" or (has_failed and in_place.crashes(pod, container) >= 0):
-            count = in_place.crashes(pod, container)
-            ended = _last_exit(container)
-            if count >= MAX_CRASHES:
-                return WaitResult(
-                    WaitState.FAILED, f"pod {name}: CrashLoopBackOff: restarted {count} times{ended}", name
-                )
-            waiting = waiting or f"pod {name} crashed once{ended}"
-        elif reason:
-            waiting = waiting or f"pod {name}: {reason}"
-    if status.get("phase") == "Failed":
-        return WaitResult(
-            WaitState.FAILED, f"pod {name} has failed: {status.get('reason', '')}".rstrip(": "), name
-        )
-    scheduled = _condition(status, "podscheduled")
-    if scheduled is not None and scheduled.get("status") == "False":
-        waiting = waiting or f"pod {name} is not scheduled: {scheduled.get('message', '')}".rstrip(": ")
-    return WaitResult(WaitState.WAITING, waiting) if waiting else WaitResult(WaitState.MET)
+        if _is_backing_off(status) or in_place.was_restarted(pod):
+            return WaitResult(WaitState.FAILED, f"{verdict.reason} (CrashLoopBackOff)", name)
+        has_failed = False
+    return WaitResult(WaitState.FAILED if has_failed else WaitState.WAITING, verdict.reason, name)
 
 
-def _last_exit(container: Mapping[str, Any]) -> str:
-    ended = _mapping(_mapping(container.get("lastState")).get("terminated"))
-    code = ended.get("exitCode")
-    return f", last with exit code {code}" if code is not None else ""
+def _is_backing_off(status: Mapping[str, Any]) -> bool:
+    for container in (*_list(status.get("initContainerStatuses")), *_list(status.get("containerStatuses"))):
+        if _mapping(_mapping(container.get("state")).get("waiting")).get("reason") == "CrashLoopBackOff":
+            return True
+    return False
 
 
 def current_pods(

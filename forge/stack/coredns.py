@@ -11,11 +11,10 @@ from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import ObjectRef
-from forge.retry import Deadline
-from forge.stack.conditions import WaitState
+from forge.retry import Deadline, poll_until
+from forge.stack.conditions import WaitState, parse_condition
 from forge.stack.corefile import without_zone
-from forge.stack.pod_status import Rollout
-from forge.stack.polling import poll_until
+from forge.stack.pod_status import ConditionCheck
 
 _KEY = "Corefile"
 _RESTART_ANNOTATION = "dev.praxis.forge/corefile"
@@ -61,9 +60,17 @@ def write_corefile(corefile: str, kube: Kube, time_s: float) -> None:
 
 def await_coredns(kube: Kube, cancel: Cancel, progress: Progress) -> None:
     """Raises Unhealthy FG0767 if the new pods fail. Slow ones only cause a warning: they may lack a CNI."""
-    rollout = Rollout(kube, _DEPLOYMENT)
-    state, reason = poll_until(rollout.check, 0.5, Deadline(cancel, _ROLLOUT_S), lambda _: None)
-    if state is WaitState.FAILED:
-        raise rollout.failure(reason, "check the zone and its upstreams")
-    if state is WaitState.WAITING:
+    available = ConditionCheck(kube, parse_condition("available"))
+
+    def pending() -> str:
+        live = kube.get(*_DEPLOYMENT.address)
+        state, reason = available.check([live]) if live else (WaitState.MET, "")
+        if state is WaitState.FAILED:
+            what, hint = f"{_DEPLOYMENT} did not become available", "check the zone and its upstreams"
+            raise Unhealthy(
+                "FG0767", what, why=reason, hint=hint, changed=True, detail=available.diagnostics()
+            )
+        return reason
+
+    if reason := poll_until(pending, Deadline(cancel, _ROLLOUT_S)):
         progress(f"warning: CoreDNS has not loaded the new Corefile yet: {reason}")

@@ -25,7 +25,6 @@ from forge.spec.expression import bound_expressions
 from forge.spec.model import Cluster, Environment
 from forge.spec.services import Service
 from forge.spec.steps import ForEachStep, Step
-from forge.stack.expand import leaf_steps
 from forge.stack.file_order import StepDependencies
 from forge.stack.late_certificates import late_keys, with_late_certificates
 from forge.stack.load_balancer import may_install_cni, needs_load_balancer
@@ -45,7 +44,7 @@ class _Edges:
 def reruns(step: Step) -> bool:
     """Whether the step runs again whenever an earlier one of its stack does."""
     if isinstance(step, ForEachStep):
-        return any(inner.ONLY_WAITS for inner in leaf_steps(step))
+        return any(inner.ONLY_WAITS for inner in step.leaves())
     return step.RERUNS
 
 
@@ -169,7 +168,7 @@ def _add_file_edges(
 
 
 def _input_paths(step: Step) -> Iterator[str]:
-    return (one.name for leaf in leaf_steps(step) for one in leaf.inputs() if one.IS_PATH)
+    return (one.name for leaf in step.leaves() for one in leaf.inputs() if one.IS_PATH)
 
 
 def _installs_metallb(balancer: Desired) -> bool:

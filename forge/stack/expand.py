@@ -61,13 +61,6 @@ def expand_step(step: Step, scope: Callable[[], Scope], suffix: str = "") -> Ite
             yield from expand_step(inner, partial(_item_scope, scope, item), f"{suffix}, item {number}")
 
 
-def leaf_steps(step: Step) -> list[StepType]:
-    """Return the step itself, or the unrendered steps inside a for-each."""
-    if isinstance(step, StepType):
-        return [step]
-    return [leaf for inner in step.steps for leaf in leaf_steps(inner)]
-
-
 def render_step(step: StepType, values: Scope) -> StepType:
     """Render a step's templated fields and revalidate it, since a value may make a path or URL invalid.
 

@@ -20,7 +20,6 @@ from forge.spec.rules.step_links import (
     leaves_of,
     step_ids,
 )
-from forge.stack.expand import leaf_steps
 
 
 class StepDependencies:
@@ -67,9 +66,9 @@ class StepDependencies:
     def _affected(self, link: Link) -> Iterator[tuple[Key, list[Key]]]:
         """Treat the awaited stack like earlier steps of the waiting one: say which step follows which."""
         awaited = self._stack(link.source)
-        commands = [k for k in awaited if any(one.RUNS_COMMAND for one in leaf_steps(self._steps[k].step))]
+        commands = [k for k in awaited if any(one.RUNS_COMMAND for one in self._steps[k].step.leaves())]
         for key in self._stack(link.step):
-            leaves = leaf_steps(self._steps[key].step)
+            leaves = self._steps[key].step.leaves()
             if any(leaf.RERUNS for leaf in leaves):
                 yield key, awaited
             elif any(one.IS_PATH for leaf in leaves for one in leaf.inputs()):

@@ -17,7 +17,7 @@ from forge.plan.resources import StepResource
 from forge.stack.expand import RenderedStep, expand_step
 from forge.stack.template import Scope, TemplateFailed
 
-_UNHASHED_FIELDS = {"retries", "timeout", "interval", "when"}
+_UNHASHED_FIELDS = {"retries", "timeout", "interval", "when", "await_ready"}
 
 
 def fingerprint(resource: StepResource, files: Files, *, released: bool = False) -> str:

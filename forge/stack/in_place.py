@@ -136,17 +136,13 @@ def _can_run_by_id(container: Object, declared_image: str) -> bool:
 
 
 def pending(pod: Object) -> str:
-    """Name a container of the pod that is not yet ready with its new image; empty if there is none."""
+    """Name a container of the pod that has yet to start with its new image; empty if there is none."""
     if pod["metadata"].get("deletionTimestamp"):
         return ""
     statuses = _statuses(pod)
     for name, before in _restarts_before(pod).items():
-        status = statuses.get(name, {})
-        where = f"container {name} of pod {pod['metadata']['name']}"
-        if status.get("restartCount", 0) <= before:
-            return f"{where} has not restarted yet (see terminationGracePeriodSeconds)"
-        if not status.get("ready"):
-            return f"{where} is not ready"
+        if statuses.get(name, {}).get("restartCount", 0) <= before:
+            return f"container {name} has not restarted yet (see terminationGracePeriodSeconds)"
     return ""
 
 

@@ -19,7 +19,8 @@ from forge.plan.interfaces.resource_kind import (
     PlanContext,
 )
 from forge.plan.resources import Driver, StepResource
-from forge.plan.values import Change, Desired, Key, Observed, Phase, Recorded, Verb
+from forge.plan.step_traits import has_passed
+from forge.plan.values import Change, Desired, Key, Observed, Recorded, Verb
 from forge.spec.expression import evaluate_when
 from forge.spec.fields import seconds
 from forge.spec.model import Cluster, Environment
@@ -28,8 +29,7 @@ from forge.spec.steps import ForEachStep, Step
 from forge.stack.cluster_view import ClusterView
 from forge.stack.commands import first_captures
 from forge.stack.dependencies import reruns
-from forge.stack.drift import PENDING
-from forge.stack.expand import expand_resource, leaf_steps
+from forge.stack.expand import expand_resource
 from forge.stack.fingerprint import fingerprint
 from forge.stack.flatten import flatten
 from forge.stack.prune import prune, remove_all
@@ -53,7 +53,7 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 
 def _require_nodes(key: Key, resource: StepResource, cluster: Cluster, context: PlanContext) -> None:
     driver = "embedded" if _is_embedded(cluster, context) else cluster.driver
-    on_nodes = [leaf for leaf in leaf_steps(resource.step) if leaf.runs_on_nodes()]
+    on_nodes = [leaf for leaf in resource.step.leaves() if leaf.runs_on_nodes()]
     if driver in (None, "kind") or all(_is_skipped(leaf, resource.stack, cluster) for leaf in on_nodes):
         return
     if not _is_skipped(resource.step, resource.stack, cluster):
@@ -98,7 +98,7 @@ def _desired(
         in_place=True,
         always_runs=reruns(step.step),
         timeout_s=_time_limit_s(step.step),
-        captures_secrets=any(leaf.captures_secret() for leaf in leaf_steps(step.step)),
+        captures_secrets=any(leaf.captures_secret() for leaf in step.step.leaves()),
     )
 
 
@@ -144,7 +144,7 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     resource = _resource_of(desired)
     view = _view(resource, context)
     identity = view.kube.identity()
-    if _has_passed(desired, observed) and _cannot_repeat(resource, view):
+    if has_passed(desired, observed) and _cannot_repeat(resource, view):
         return ApplyResult(identity)
     if desired.name:
         context.intend(ApplyIntent(identity))  # record the cluster, so a failed step's file is cleaned up
@@ -159,7 +159,7 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
         tuple(output for output in context.outputs if output not in done.outputs),
     )
     left = prune(desired.key, dropped, resource, view, context)
-    if done.captures or done.outputs or any(leaf.RUNS_COMMAND for leaf in leaf_steps(resource.step)):
+    if done.captures or done.outputs or any(leaf.RUNS_COMMAND for leaf in resource.step.leaves()):
         del context.cache[resource.cluster]  # later steps may now render differently
     return ApplyResult(
         identity,
@@ -171,12 +171,6 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
         done.outputs,
         left,
     )
-
-
-def _has_passed(desired: Desired, observed: Observed | None) -> bool:
-    if observed is None or observed.fingerprint != desired.fingerprint:
-        return False
-    return observed.phase is Phase.PRESENT or observed.detail == PENDING
 
 
 def _cannot_repeat(resource: StepResource, view: ClusterView) -> bool:
@@ -249,7 +243,7 @@ def tools(spec: Environment, among: Collection[Key] | None = None) -> Mapping[st
         if (among is None or key in among) and not _is_skipped(
             resource.step, resource.stack, clusters[resource.cluster]
         ):
-            for program in (one for leaf in leaf_steps(resource.step) for one in leaf.programs()):
+            for program in (one for leaf in resource.step.leaves() for one in leaf.programs()):
                 found.setdefault(program, str(key))
     return found
 

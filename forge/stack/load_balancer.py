@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from forge.plan.interfaces.files import Files
 from forge.spec.steps import ForEachStep, Step
-from forge.stack.expand import leaf_steps
 
 
 def needs_load_balancer(step: Step, files: Files | None) -> bool:
     """Whether the step may need an assigned address, or MetalLB's CRDs or namespace."""
-    return any(_in_metallb_namespace(leaf) or leaf.needs_load_balancer(files) for leaf in leaf_steps(step))
+    return any(_in_metallb_namespace(leaf) or leaf.needs_load_balancer(files) for leaf in step.leaves())
 
 
 def may_install_cni(step: Step, files: Files | None) -> bool:

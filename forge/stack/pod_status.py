@@ -6,10 +6,10 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
-from forge.errors import ForgeError, OperationFailed, Unhealthy
-from forge.plan import uptime
+from forge.errors import ForgeError, OperationFailed
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.objects import Object, ObjectRef
+from forge.plan.readiness import Program, judge
 from forge.stack import in_place
 from forge.stack.conditions import (
     WaitCondition,
@@ -19,6 +19,7 @@ from forge.stack.conditions import (
     evaluate_condition,
     parse_condition,
 )
+from forge.stack.pod_states import pod_states
 from forge.stack.readiness import has_pods
 from forge.stack.workloads import pod_selector
 
@@ -52,46 +53,36 @@ class ConditionCheck:
     def _after_restarts(self) -> WaitResult:
         """A workload's status says nothing of a restart in place that the kubelet has yet to begin."""
         for pod in self._pods:
-            reason = in_place.pending(pod)
-            if reason:
-                return WaitResult(WaitState.WAITING, reason, pod["metadata"]["name"])
+            if in_place.RESTARTS_BEFORE in (pod["metadata"].get("annotations") or {}):
+                verdict = judge(Program(pod_states(pod)))
+                if verdict.reason and not pod["metadata"].get("deletionTimestamp"):
+                    return WaitResult(WaitState.WAITING, verdict.reason, verdict.pod)
         return WaitResult(WaitState.MET)
 
-    def unprobed_runs(self) -> frozenset[tuple[str, str, int]] | None:
-        """Return the pod, name and restart count of each container without a probe; None if one is down."""
-        runs = set()
-        for pod in self._pods:
-            if pod["metadata"].get("deletionTimestamp") or pod["status"].get("phase") != "Running":
-                continue
-            unprobed = unprobed_containers(pod["spec"])
-            for status in pod["status"].get("containerStatuses") or ():
-                if status["name"] not in unprobed:
-                    continue
-                if not status.get("ready"):
-                    return None
-                runs.add((pod["metadata"]["uid"], status["name"], status["restartCount"]))
-        return frozenset(runs)
-
     def diagnostics(self) -> tuple[str, ...]:
-        """Return the events and log tails of the failing pod, or the events of the object itself."""
-        lines: list[str] = []
-        named = [p for p in self._pods if self._result and p["metadata"]["name"] == self._result.pod]
-        with suppress(ForgeError):  # the wait's reason already reports an unreachable API
-            for pod in named or self._pods[-1:]:
-                ref = ObjectRef.of(pod)
-                lines += [f"event of pod {ref.name}: {line}" for line in self._events(ref)]
-                spec = pod.get("spec") or {}
-                containers = (*(spec.get("initContainers") or ()), *(spec.get("containers") or ()))
-                for name in (one.get("name", "") for one in containers):
-                    with suppress(ForgeError):  # a container that never started has no log
-                        log = self.kube.pod_log(ref.namespace, ref.name, container=name, tail=_LOG_LINES)
-                        lines += [f"{ref.name} {name}: {line}" for line in log]
-            for one in () if self._pods else self._objects[:1]:
-                lines += [f"event: {line}" for line in self._events(ObjectRef.of(one))]
-        return tuple(lines)
+        return diagnostics(self.kube, self._objects, self._pods, self._result.pod if self._result else "")
 
-    def _events(self, ref: ObjectRef) -> tuple[str, ...]:
-        return self.kube.events(ref.namespace, ref.kind, ref.name)[-_EVENTS:]
+
+def diagnostics(kube: Kube, objects: Sequence[Object], pods: Sequence[Object], name: str) -> tuple[str, ...]:
+    """Return the events and log tails of the named or else the newest pod, or the events of the object."""
+
+    def events(ref: ObjectRef) -> tuple[str, ...]:
+        return kube.events(ref.namespace, ref.kind, ref.name)[-_EVENTS:]
+
+    lines: list[str] = []
+    named = [pod for pod in pods if pod["metadata"]["name"] == name]
+    with suppress(ForgeError):  # the wait's reason already reports an unreachable API
+        for pod in named or pods[-1:]:
+            ref = ObjectRef.of(pod)
+            lines += [f"event of pod {ref.name}: {line}" for line in events(ref)]
+            spec = pod.get("spec") or {}
+            for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ())):
+                with suppress(ForgeError):  # a container that never started has no log
+                    log = kube.pod_log(ref.namespace, ref.name, container=container["name"], tail=_LOG_LINES)
+                    lines += [f"{ref.name} {container['name']}: {line}" for line in log]
+        for one in () if pods else objects[:1]:
+            lines += [f"event: {line}" for line in events(ObjectRef.of(one))]
+    return tuple(lines)
 
 
 def pods_of(kube: Kube, workload: Object) -> tuple[Object, ...]:
@@ -108,15 +99,6 @@ def pods_of(kube: Kube, workload: Object) -> tuple[Object, ...]:
         return ()
 
 
-def unprobed_containers(pod_spec: Object) -> dict[str, str]:
-    """Return, by name, the image of each container that counts as ready as soon as it runs."""
-    return {
-        container["name"]: container.get("image", "")
-        for container in pod_spec.get("containers") or ()
-        if not container.get("readinessProbe") and not container.get("startupProbe")
-    }
-
-
 def first_unavailable(kube: Kube, objects: Iterable[Object]) -> tuple[str, tuple[str, ...]] | None:
     """Return the reason and the diagnostics of the first workload among *objects* that is not available."""
     condition = ConditionCheck(kube, parse_condition("available"))
@@ -126,37 +108,3 @@ def first_unavailable(kube: Kube, objects: Iterable[Object]) -> tuple[str, tuple
             if state is not WaitState.MET:
                 return reason, condition.diagnostics()
     return None
-
-
-class Rollout:
-    """The rollout of a workload that Forge restarted. It also ends if the workload is paused or deleted."""
-
-    def __init__(self, kube: Kube, ref: ObjectRef) -> None:
-        self._ref = ref
-        self._condition = ConditionCheck(kube, parse_condition("available"))
-        self._uptime = uptime.Uptime()
-
-    def check(self) -> tuple[WaitState, str]:
-        live = self._condition.kube.get(*self._ref.address)
-        if not live or live["spec"].get("paused"):
-            return WaitState.MET, ""
-        return self._condition.check([live])
-
-    def check_uptime(self, now: float) -> tuple[WaitState, str]:
-        """Like `check`, but the containers without a probe must also have stayed up."""
-        live = self._condition.kube.get(*self._ref.address)
-        if not live or live["spec"].get("paused"):
-            return WaitState.MET, ""
-        state, reason = self._condition.check([live])
-        runs = self._condition.unprobed_runs() if state is WaitState.MET else None
-        if self._uptime.has_stayed_up(runs, now) or runs == frozenset():
-            return WaitState.MET, ""
-        if state is WaitState.MET:
-            return WaitState.WAITING, uptime.WAITING
-        return state, reason
-
-    def failure(self, why: str, hint: str) -> Unhealthy:
-        what = f"{self._ref} did not become available"
-        return Unhealthy(
-            "FG0767", what, why=why, hint=hint, changed=True, detail=self._condition.diagnostics()
-        )

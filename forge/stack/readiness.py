@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final
 
 from forge.plan.objects import Object, ObjectRef
-from forge.plan.values import Key
-from forge.stack.conditions import WaitResult, WaitState, evaluate_condition, parse_condition
+from forge.plan.readiness import Cause, ContainerState, Program, State, Verdict, judge
+from forge.plan.values import Key, Phase
+from forge.stack.conditions import WaitState, evaluate_condition, parse_condition
+from forge.stack.old_pods import why_pods_stay
+from forge.stack.pod_states import pod_states
 
 
 class Readiness(StrEnum):
@@ -37,13 +40,13 @@ class ObjectStatus:
     reason: str = ""
 
 
+_WITH_PODS: Final = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job")
 _READY_CONDITIONS: Final = {
     "Deployment": "available",
     "StatefulSet": "available",
     "DaemonSet": "available",
     "ReplicaSet": "available",
     "Job": "complete",
-    "Pod": "ready",
     "CustomResourceDefinition": "established",
     "APIService": "available",
 }
@@ -52,7 +55,7 @@ _READY_CONDITIONS: Final = {
 
 def has_pods(ref: ObjectRef) -> bool:
     """Whether the object manages pods, whose status can explain why it is not ready."""
-    return ref.kind in ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job")
+    return ref.kind in _WITH_PODS
 
 
 def readiness(obj: Object | None, pods: Iterable[Object] = ()) -> tuple[Readiness, str]:
@@ -62,22 +65,56 @@ def readiness(obj: Object | None, pods: Iterable[Object] = ()) -> tuple[Readines
     if (obj.get("metadata") or {}).get("deletionTimestamp"):
         return Readiness.WAITING, "it is being deleted"
     kind = str(obj.get("kind"))
+    if kind in ("Pod", *_WITH_PODS):
+        verdict = judge(program_of(obj, pods))
+        if verdict.state is State.FAILED or verdict.cause is Cause.BLOCKED:
+            return Readiness.FAILED, verdict.reason
+        return Readiness.READY if verdict.state is State.READY else Readiness.WAITING, verdict.reason
     if kind in _READY_CONDITIONS:
-        return _from_wait_result(evaluate_condition(parse_condition(_READY_CONDITIONS[kind]), [obj], pods))
+        result = evaluate_condition(parse_condition(_READY_CONDITIONS[kind]), [obj])
+        return Readiness.READY if result.state is WaitState.MET else Readiness.WAITING, result.reason
     missing = _pending_reason(kind, obj)
     if missing is None:
         return Readiness.PRESENT, ""
     return (Readiness.WAITING, missing) if missing else (Readiness.READY, "")
 
 
-def _from_wait_result(verdict: WaitResult) -> tuple[Readiness, str]:
-    match verdict.state:
-        case WaitState.MET:
-            return Readiness.READY, ""
-        case WaitState.FAILED:
-            return Readiness.FAILED, verdict.reason
-        case WaitState.WAITING:
-            return Readiness.WAITING, verdict.reason
+def program_of(
+    workload: Object, pods: Iterable[Object], builds: Mapping[str, Collection[str]] | None = None
+) -> Program:
+    """Describe a workload or a bare pod for `judge`. pods: those of its current revision."""
+    kind, spec = workload["kind"], workload.get("spec") or {}
+    if kind == "Pod":
+        return Program(pod_states(workload))
+    if spec.get("suspend"):
+        return Program()
+    containers = []
+    for pod in pods:
+        # The controller replaces a pod that was deleted, evicted or has failed.
+        if not pod["metadata"].get("deletionTimestamp") and pod.get("status", {}).get("phase") != "Failed":
+            containers += pod_states(pod, builds)
+    result = evaluate_condition(parse_condition(_READY_CONDITIONS[kind]), [workload])
+    reason = result.reason.removeprefix(f"{ObjectRef.of(workload)}: ")
+    if kind == "Job":
+        return _job(result.state, reason, containers)
+    if held := why_pods_stay(workload):
+        status = workload.get("status") or {}
+        updated = status.get("updatedReplicas", status.get("updatedNumberScheduled", 0))
+        has_old_pods = updated < status.get("replicas", status.get("currentNumberScheduled", 0))
+        if has_old_pods or (spec.get("paused") and reason):
+            return Program(containers, Verdict(Cause.HELD, f"it gets no new pods, as {held}"))
+    causes = {WaitState.MET: Cause.NONE, WaitState.WAITING: Cause.STARTING, WaitState.FAILED: Cause.BLOCKED}
+    return Program(containers, Verdict(causes[result.state], reason))
+
+
+def _job(state: WaitState, reason: str, containers: Iterable[ContainerState]) -> Program:
+    """The Job's controller counts its crashes. It would wait for ever for a container that cannot start."""
+    if state is WaitState.MET:
+        return Program()
+    if state is WaitState.FAILED:
+        return Program(controller=Verdict(Cause.ENDED, reason))
+    unstarted = [one for one in containers if one.phase in (Phase.PRESENT, Phase.BROKEN)]
+    return Program(unstarted, Verdict(Cause.STARTING, "it has not completed"))
 
 
 def _pending_reason(kind: str, obj: Object) -> str | None:

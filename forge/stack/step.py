@@ -17,7 +17,7 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Chart, HelmRelease, Object, ObjectRef, StepOutput
 from forge.plan.resources import StepResource
-from forge.spec.fields import Duration, Integer, NonBlank, SpecModel
+from forge.spec.fields import Duration, Flag, Integer, NonBlank, SpecModel
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
 from forge.spec.source import Source
@@ -42,6 +42,11 @@ class BaseStep(SpecModel):
     when: NonBlank | None = Field(
         default=None,
         description="Run only if this is true: `a == b`, `a != b`, or a single template.",
+    )
+    await_ready: Flag = Field(
+        default=True,
+        exclude_if=bool,
+        description="Whether `up` waits for the step's workloads, and fails if they do.",
     )
     type: str
 
@@ -84,6 +89,8 @@ class StepType(BaseStep):
     """It changes nothing, so repeating it is worth a rerun of a whole for-each."""
     RUNS_COMMAND: ClassVar[bool] = False
     """It may change any file or object."""
+    USES_PROGRAMS: ClassVar[bool] = False
+    """It may talk to the lab's programs, so it runs after the rollouts of earlier steps."""
     DECLARES_NOTHING: ClassVar[bool] = False
     """It never has objects or outputs, so pruning need not wait until it can be rendered."""
 
@@ -102,6 +109,10 @@ class StepType(BaseStep):
     @abstractmethod
     def programs(self) -> Iterable[str]:
         """The commands that must be on PATH."""
+
+    def leaves(self) -> list[StepType]:
+        """The step itself. A for-each returns the unrendered steps inside it."""
+        return [self]
 
     def output_files(self) -> dict[str, str]:
         return {key: output.name for key, output in self.outputs().items() if output.kind == "file"}

@@ -17,7 +17,7 @@ from forge.plan.resources import StepResource
 from forge.plan.values import Desired, Key, Recorded
 from forge.stack.cluster_view import ClusterView
 from forge.stack.drift import is_helm_ref, observe_objects
-from forge.stack.expand import expand_resource, leaf_steps
+from forge.stack.expand import expand_resource
 from forge.stack.fingerprint import fingerprint
 from forge.stack.helm.storage import last_revisions
 from forge.stack.inventory import Identity, identities
@@ -116,6 +116,6 @@ def _superseded(record: Recorded, upgraded_later: Collection[HelmRelease]) -> se
 def _is_edited(resource: StepResource, lab: LabAdapters) -> bool:
     """Whether a file or DNS zone differs from what the step writes, or its guard asks for it."""
     with suppress(ForgeError):
-        if any(leaf.may_be_edited() for leaf in leaf_steps(resource.step)):
+        if any(leaf.may_be_edited() for leaf in resource.step.leaves()):
             return any(r.step.is_edited(r.sources(resource, lab, Event())) for r in expand_resource(resource))
     return False

@@ -22,7 +22,7 @@ from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import UNDO, StepOutput
 from forge.plan.resources import Driver, StepResource
 from forge.stack.cluster_view import ClusterView
-from forge.stack.expand import leaf_steps, rendered_so_far
+from forge.stack.expand import rendered_so_far
 from forge.stack.invocation import Invocation
 
 FOLDER = "secrets/_undo"
@@ -94,7 +94,7 @@ def undo_replaced(resource: StepResource, view: ClusterView, context: ApplyConte
     declared = {
         rendered.step.effect(step)
         for step in view.steps
-        if any(leaf.RUNS_COMMAND for leaf in leaf_steps(step.step))
+        if any(leaf.RUNS_COMMAND for leaf in step.step.leaves())
         for rendered in rendered_so_far(step)
     }
     run_undos((one for stack, one in recorded if stack not in others and one not in declared), context)

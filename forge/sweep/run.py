@@ -78,7 +78,6 @@ class Sweep:
         self._timing = timing
         self._progress = progress
         self._mask = self._lab.masker()
-        self._servers = {service.name for service in self._lab.spec().services if service.is_server}
 
     def check_baseline(self) -> None:
         """Raises Unhealthy FG0940 unless the lab is healthy, and answers every request."""
@@ -216,7 +215,7 @@ class Sweep:
                 return self._mask(f"{row.key} is unhealthy: {row.health_detail}")
             if row.key.kind != "service" or row.live is None:
                 continue
-            if ServiceRun(row.live, is_server=row.key.name in self._servers).is_dead:
+            if ServiceRun(row.live).is_dead:
                 return f"{row.key} is not running"
         return ""
 

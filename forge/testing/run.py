@@ -15,8 +15,8 @@ import pytest
 
 from forge.api import Lab, open_lab, parse_bounds
 from forge.api.bounds import invalid
-from forge.app.faults.checks import service_runs
 from forge.app.lab import LabOptions, find
+from forge.app.services import service_runs
 from forge.errors import ForgeError
 from forge.render.problems import error_text
 from forge.testing.sharing import SharedLab

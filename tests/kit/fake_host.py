@@ -342,6 +342,7 @@ class FakeHost:
             policy is RestartPolicy.ON_FAILURE and code
         ):
             thing.restarts += 1
+            thing.started_wall = time.time()
             return Phase.STARTING, code
         return (Phase.FAILED, code) if code else (Phase.COMPLETED, 0)
 

@@ -28,7 +28,12 @@ class Forge:
     @property
     def environ(self) -> dict[str, str]:
         plain = {k: v for k, v in os.environ.items() if not k.startswith("FORGE_") and k != "GITHUB_ACTIONS"}
-        return {**plain, "NO_COLOR": "1", **self.env}
+        return {
+            **plain,
+            "NO_COLOR": "1",
+            "FORGE_MIN_UPTIME": os.environ.get("FORGE_MIN_UPTIME", ""),
+            **self.env,
+        }
 
     def __call__(self, *arguments: str, check: int | None = 0) -> subprocess.CompletedProcess[str]:
         """Runs a command. check: the exit code it must have; None takes any."""

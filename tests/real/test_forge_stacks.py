@@ -212,6 +212,35 @@ def test_diff_shows_fields_masks_secrets_and_changes_nothing(lab):
     assert lab.get("cm/b") == "one"
 
 
+GADGETS = """\
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: gadgets.GROUP.test}
+spec:
+  group: GROUP.test
+  scope: Namespaced
+  names: {kind: Gadget, plural: gadgets}
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      schema: {openAPIV3Schema: {type: object, properties: {%s: {type: string}}}}
+---
+{apiVersion: GROUP.test/v1, kind: Gadget, metadata: {name: one, namespace: NS}, %s: x}
+"""
+
+
+def test_diff_does_not_reject_a_field_that_the_same_edit_adds_to_a_crd(lab):
+    gadgets = GADGETS.replace("GROUP", lab.namespace)
+    lab.write("m.yaml", gadgets % ("size", "size"))
+    lab.up(MANIFEST)
+    lab.write("m.yaml", gadgets % ("size", "colour"))
+    assert "the API server rejects it" in lab.forge("plan", "--diff").stdout
+    lab.write("m.yaml", gadgets % ("colour", "colour"))
+    assert "not validated: its CRD changes first" in lab.forge("plan", "--diff").stdout
+    lab.forge("up")
+
+
 DIFF = r"""step/east/app/01-manifest
   ~ ConfigMap NS/b
       - data.gone: "x"

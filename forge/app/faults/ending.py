@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from forge.app.faults.kind import RestoreContext
 from forge.app.faults.kinds import KINDS
-from forge.app.reconcile.journal import Journal
+from forge.app.journal import Journal
 from forge.app.reconcile.link_sync import LinkSync
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.values import Key

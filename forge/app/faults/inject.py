@@ -7,15 +7,16 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 
+from forge.app.adapters import tool_images
 from forge.app.faults import timer, workloads
 from forge.app.faults.kind import FaultKind, FaultRequest
 from forge.app.faults.kinds import KINDS
 from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions, refused
 from forge.app.faults.restore import end_faults
 from forge.app.faults.targets import FaultContext, parse_target, refusal, target_type
+from forge.app.journal import Journal
 from forge.app.lab import Lab, now, require_running
-from forge.app.reconcile.journal import Journal
-from forge.app.reconcile.link_sync import LinkSync, tool_images
+from forge.app.reconcile.link_sync import LinkSync
 from forge.app.up import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, UsageError
 from forge.plan.faults import (

@@ -10,8 +10,8 @@ from typing import ClassVar
 from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions
 from forge.app.faults.targets import FaultContext
 from forge.app.faults.view import LabView
+from forge.app.journal import Journal
 from forge.app.lab import Lab
-from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.link_sync import LinkSync
 from forge.plan.faults import Fault, FaultMode, TargetType
 from forge.plan.interfaces.resource_kind import ApplyContext

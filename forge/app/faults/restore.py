@@ -12,10 +12,10 @@ from contextlib import suppress
 from dataclasses import replace
 
 from forge.app.faults.ending import restore_fault
+from forge.app.journal import Journal
 from forge.app.lab import Lab, now
-from forge.app.reconcile.journal import Journal
+from forge.app.observed import ObservedState, observe_lab
 from forge.app.reconcile.link_sync import LinkSync
-from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.app.up import RunListener, RunOptions, up
 from forge.app.user_folders import FOLDER_IN_USE
 from forge.errors import ForgeError, Interrupted, LockHeld, OperationFailed

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
-from forge.app.reconcile.journal import Journal
+from forge.app.journal import Journal
 from forge.errors import UsageError
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import (

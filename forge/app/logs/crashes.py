@@ -3,25 +3,24 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
 from forge.app.lab import Lab
-from forge.app.logs.pods import states, watch_pods
+from forge.app.logs.follow import LabLogs, LogRequest
+from forge.app.logs.pods import watch_pods
 from forge.app.masker import Masker
-from forge.app.reconcile.service_monitor import LOG_LINES
+from forge.app.readiness.services import LOG_LINES
 from forge.app.secrets import all_secrets
-from forge.app.services import LiveServices, observe_services
+from forge.app.services import service_runs
 from forge.errors import ForgeError
 from forge.plan.crashes import ServiceRun, crashes
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.objects import Object
-from forge.plan.values import RecordPhase
 from forge.stack.pod_containers import PodContainer, containers_of, is_selected, workload_of
-from forge.state.model import State
 
 _SERVICE_POLL_S = 2.0
 
@@ -66,26 +65,13 @@ def watch_pod_crashes(lab: Lab, report: Callable[[Crash], None], cancel: Cancel)
 def watch_service_crashes(lab: Lab, report: Callable[[Crash], None], cancel: Cancel) -> None:
     """Report the crashes of services that were seen running, until cancelled."""
     before: dict[str, ServiceRun] = {}
-    for state in states(lab, cancel, _SERVICE_POLL_S):
-        if not any(key.kind == "service" for key in state.resources):
-            continue
+    while not cancel.is_set():
         with suppress(ForgeError, OSError):
-            found = observe_services(lab)
-            after = _service_runs(found, lab.state())
+            after = service_runs(lab)
             for name, summary in crashes(before, after).items():
-                report(Crash(name, summary, (found.live[name].id,), partial(_service_log, lab, found, name)))
+                report(Crash(name, summary, (after[name].live.id,), partial(_service_log, lab, name)))
             before = after
-
-
-def _service_runs(found: LiveServices, state: State) -> dict[str, ServiceRun]:
-    """state: read after the observation, so that it knows of every stop that Forge has made."""
-    faulted = {fault.key for fault in state.faults}
-    runs = {}
-    for name, live in found.live.items():
-        record = state.resources.get(live.key)
-        if record is not None and record.phase is RecordPhase.CREATED and record.id == live.id:
-            runs[name] = ServiceRun(live, is_held=record.stopped or live.key in faulted)
-    return runs
+        cancel.wait(_SERVICE_POLL_S)
 
 
 def _pod_log(lab: Lab, kube: Kube, container: PodContainer) -> list[str]:
@@ -95,8 +81,12 @@ def _pod_log(lab: Lab, kube: Kube, container: PodContainer) -> list[str]:
     return lines or _masked(lab, (text for _, text in kube.timed_log(replace(query, previous=True))))
 
 
-def _service_log(lab: Lab, found: LiveServices, name: str) -> list[str]:
-    return _masked(lab, (line.text for line in found.host.logs(found.live[name], tail=LOG_LINES)))
+def _service_log(lab: Lab, name: str) -> list[str]:
+    def lines() -> Iterator[str]:
+        for line in LabLogs(lab, LogRequest((name,), LOG_LINES, only_services=True)).stored():
+            yield line.text
+
+    return _masked(lab, lines())
 
 
 def _masked(lab: Lab, log: Iterable[str]) -> list[str]:

@@ -15,8 +15,8 @@ from forge.app.adapters import namespaces
 from forge.app.logs.pod_logs import stored_lines
 from forge.app.masker import Masker
 from forge.app.monitor.views import Details, ItemEvent, ItemHealth, LogTail
-from forge.app.reconcile.workloads import unless_refused
 from forge.app.secrets import add_cluster_secrets, add_pod_values
+from forge.app.workloads import unless_refused
 from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters

@@ -62,7 +62,9 @@ class ServiceReader:
             wanted = desired[live.key].resource if live.key in desired else None
             if live.phase is Phase.RUNNING and isinstance(wanted, ServiceResource) and wanted.health:
                 return LiveService(live, self._host.probe(live, wanted, wanted.health))
-            return LiveService(with_exit_judged(live, desired.get(live.key)))
+            return LiveService(
+                with_exit_judged(live, is_server=live.key in desired and desired[live.key].is_server)
+            )
 
         with ThreadPoolExecutor(8) as pool:
             return {one.live.key: one for one in pool.map(probe, own)}

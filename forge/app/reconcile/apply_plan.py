@@ -9,28 +9,30 @@ from functools import partial
 from typing import Protocol
 
 from forge import catalog
+from forge.app.journal import Journal
 from forge.app.lab import Lab, now
+from forge.app.readiness.waits import Waits
+from forge.app.reconcile.awaiting import RunWaits
 from forge.app.reconcile.desired import (
     plan_context,
     runtime_facts,
 )
+from forge.app.reconcile.dispatch import Dispatcher
+from forge.app.reconcile.events import TaskEvents
 from forge.app.reconcile.executor import Executor, ExecutorContext
-from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.link_sync import LinkSync
 from forge.app.reconcile.masking import RunMasking
 from forge.app.reconcile.prepare import PreparedPlan
-from forge.app.reconcile.rollouts import with_rollouts
-from forge.app.reconcile.service_monitor import ServiceGates
 from forge.errors import ForgeError
 from forge.plan.deletion_policy import DeletionPolicy
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import KIND as FAULT
 from forge.plan.fingerprint import has_other_key
 from forge.plan.interfaces import resource_kind
-from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult
 from forge.plan.reports.run import ActionEvent, RunOutcome
-from forge.plan.values import Action, Condition, Desired, Key, Owner, Phase, Plan, RecordPhase, Verb
+from forge.plan.values import Desired, Key, Owner, Phase, Plan, RecordPhase, Verb
 from forge.scheduler import SchedulerCallbacks, apply
 from forge.state.registry import RegistryEntry, register
 
@@ -53,11 +55,12 @@ def apply_plan(  # noqa: PLR0913 - independent options
     restore_fault: RestoreFault,
     parallel: int,
     timeout_s: float,
-    reload: bool = False,
-    on_applied: Callable[[Mapping[str, str]], None] = lambda _: None,
+    require_all: bool,
+    on_applied: Callable[[Mapping[str, str]], None],
 ) -> tuple[Plan, RunOutcome]:
     """Apply the plan; return it with late values resolved, and the outcome."""
     desired_state, lab, plan = prepared.desired_state, prepared.lab, prepared.plan
+    waits = Waits(cancel)
     journal = _open_journal(prepared)
     no_op = _is_no_op(prepared)
     if not no_op:
@@ -84,42 +87,32 @@ def apply_plan(  # noqa: PLR0913 - independent options
         prepared.restarts.is_outdated,
         prepared.forced,
         prepared.partial,
-        handlers={FAULT: partial(restore_fault, journal, links, faults_remain=_leaves_faults(prepared))},
+        handlers={FAULT: partial(restore_fault, journal, links, faults_remain=prepared.leaves_faults)},
         apply_links=links.apply,
         secrets=masking.secrets,
         is_live_update=prepared.restarts.is_live_update,
     )
     executor = Executor(tools, journal, desired_state.resources, prepared.observed, cancel, timeout_s)
-    gates = ServiceGates(
-        prepared.host, journal, executor.desired, cancel, timeout_s, faults_remain=_leaves_faults(prepared)
+    events = TaskEvents(on_event, masking)
+    awaiting = RunWaits(
+        prepared, journal, executor.desired, waits, events, timeout_s=timeout_s, require_all=require_all
     )
     executor.begin(plan.actions)
-    prepared.restarts.begin(plan.actions, cancel, timeout_s, is_whole=not prepared.partial)
+    prepared.restarts.begin(plan.actions, cancel)
 
-    def act(action: Action, progress: Progress) -> None:
-        if reload:
-            prepared.restarts.reload(action.change.key, progress)
-        prepared.restarts.before(action.change, progress)
-        executor.act(action, progress)
-        links.after(action.change)
-        prepared.restarts.after(action.change.key, journal.state.resources, progress)
-
-    def gate(key: Key, condition: Condition, progress: Progress) -> None:
-        if key.traits.in_sequence:
-            prepared.restarts.await_rollouts(key, progress)
-        else:
-            gates.await_gate(key, condition, progress)
-
-    work = masking.around(SchedulerCallbacks(act, gate, on_event, time.monotonic))
-    epoch = work.now()
-    outcome = apply(plan.actions, desired_state.resources, work, parallel=parallel, cancel=cancel)
+    run = Dispatcher(journal, executor, links, prepared.restarts, awaiting, on_applied)
+    work = masking.around(SchedulerCallbacks(run.act, run.await_gate, events.forward, time.monotonic))
+    outcome = apply(plan.schedule, desired_state.resources, work, parallel=parallel, cancel=cancel)
+    outcome = events.without_tasks(outcome)
     _clear_restored_faults(journal, prepared, outcome)
+    warnings = [*prepared.restarts.outdated(journal.state.resources)]
     if outcome.is_complete:
-        outcome = _await_restarted(prepared, journal, outcome, work, epoch, on_applied)
-    for warning in prepared.restarts.outdated(journal.state.resources):
+        warnings += awaiting.earlier_builds()
+    for warning in warnings:
         note(f"warning: {warning}")
     if not no_op:
         journal.activity.end(outcome)
+    if not no_op or outcome.failed:
         _record_outcome(journal, outcome)
     return replace(plan, desired=executor.desired), outcome
 
@@ -132,28 +125,6 @@ def _open_journal(prepared: PreparedPlan) -> Journal:
     kept = state.kept if state.generation else lab.store.kept()
     state = replace(state, kept=kept, home=str(lab.state_dir.resolve()), root=str(lab.root))
     return Journal(lab.store, state, now)
-
-
-def _await_restarted(
-    prepared: PreparedPlan,
-    journal: Journal,
-    outcome: RunOutcome,
-    work: SchedulerCallbacks,
-    epoch: float,
-    on_applied: Callable[[Mapping[str, str]], None],
-) -> RunOutcome:
-    """Wait until what the run has restarted is available, and then until it has stayed up."""
-    restarts = prepared.restarts
-    outcome = with_rollouts(outcome, restarts.rolling(), work, epoch)
-    if not outcome.is_complete:
-        return outcome
-    restarts.end_old_pods()
-    on_applied(restarts.updated(journal.state.resources))
-    unprobed = restarts.start_uptime_checks(journal.state.resources)
-    restarts.await_services()
-    work = replace(work, await_gate=lambda key, _, progress: restarts.await_uptime(key, progress))
-    work = RunMasking(prepared, journal).around(work)
-    return with_rollouts(outcome, unprobed, work, epoch)
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,13 +162,6 @@ def _title(prepared: PreparedPlan) -> str:
         return "up"
     restores = any(fault.key in prepared.plan.desired for fault in prepared.state.faults)
     return "restore" if restores else "partial up"
-
-
-def _leaves_faults(prepared: PreparedPlan) -> bool:
-    """Whether this run restores some of the lab's faults, and leaves others in place."""
-    faults = prepared.state.faults if prepared.partial and prepared.state is not None else ()
-    restored = [fault for fault in faults if fault.key in prepared.plan.desired]
-    return 0 < len(restored) < len(faults)
 
 
 def _is_no_op(prepared: PreparedPlan) -> bool:

@@ -8,13 +8,14 @@ from difflib import get_close_matches
 from functools import cache
 from threading import Event
 
+from forge.app.observed import ObservedState
 from forge.app.reconcile.losses import LossFinder
-from forge.app.reconcile.observed import ObservedState
-from forge.app.reconcile.restart_steps import restart_steps, runs_a_command
+from forge.app.reconcile.restart_steps import restart_steps
 from forge.errors import UsageError
 from forge.plan.diff import diff
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.restarts import RestartTrigger
+from forge.plan.step_traits import runs_a_command
 from forge.plan.values import Change, Desired, Key, Observed, Phase, Verb
 from forge.stack.cluster_view import ClusterView
 from forge.stack.overlaps import StepOverlaps

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from forge import catalog
-from forge.app.reconcile.journal import Journal
+from forge.app.journal import Journal
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
 from forge.plan.deletion_policy import DeletionPolicy, NotAnnounced
 from forge.plan.facts import RuntimeFacts

@@ -5,7 +5,8 @@ from __future__ import annotations
 import threading
 from collections.abc import Collection, Mapping
 
-from forge.app.reconcile.journal import Journal
+from forge.app.adapters import tool_images
+from forge.app.journal import Journal
 from forge.errors import ForgeError
 from forge.plan import links
 from forge.plan.faults import Fault
@@ -69,13 +70,3 @@ def unsupported_paths(paths: Mapping[str, links.Paths], spec: Environment, host:
         if lacking := links.needed_modules(own).intersection(missing):
             return links.lacks_modules(what, lacking)
     return None
-
-
-def tool_images(spec: Environment) -> tuple[str, ...]:
-    """The images of the lab that have `tc`, best first."""
-    with IMPORT_LOCK:
-        from forge.host.clusters.kind.preflight import node_images
-
-    given = spec.spec.network.link_image if spec.spec.network else None
-    clusters = [(c.node_image, c.kind_config) for c in spec.spec.clusters if c.driver != "existing"]
-    return (*filter(None, [given]), *node_images(clusters))

@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import cached_property
 from threading import Event
 
-from forge.app.reconcile.observed import ObservedState
+from forge.app.observed import ObservedState
 from forge.plan import losses
 from forge.plan.losses import Loss
 from forge.plan.objects import StepOutput

@@ -9,8 +9,8 @@ from copy import deepcopy
 from dataclasses import replace
 
 from forge.app.adapters import namespaces
+from forge.app.journal import Journal
 from forge.app.lab import DIRECTORY
-from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.secrets import add_cluster_secrets, add_service_values, captured_secrets, local_secrets
 from forge.errors import ForgeError, OperationFailed, Unhealthy
@@ -26,7 +26,7 @@ _MAX_PROGRESS = 400
 
 
 class RunMasking:
-    """A run generates and captures secrets and may write env files, so they are collected again after that."""
+    """The secrets are collected again whenever the run has generated, captured or written something."""
 
     def __init__(self, prepared: PreparedPlan, journal: Journal) -> None:
         self._prepared = prepared
@@ -40,16 +40,21 @@ class RunMasking:
     def secrets(self) -> KnownValues:
         with self._lock, suppress(ForgeError):  # the service reports an env file that a step has spoilt
             state = self._journal.state
-            writers = [
-                r for r in state.resources.values() if r.captures or r.outputs or r.key.kind == "secret"
-            ]
-            written = [record.at for record in writers]
+            written = []
+            for record in state.resources.values():
+                if record.captures or record.outputs or record.key.kind == "secret":
+                    written.append(record.at)
             if written != self._written:
                 self._known = local_secrets(self._prepared.desired_state.loaded, state, self._adapters)
                 add_service_values(self._known, self._prepared.plan.desired)
                 self._redactor = self._known.redactor()
                 self._written = written
         return self._known
+
+    def text(self, text: str) -> str:
+        """Mask a line of progress."""
+        self.secrets()
+        return text if text == UNCHANGED else self._redactor.text(text)[:_MAX_PROGRESS]
 
     def around(self, work: SchedulerCallbacks) -> SchedulerCallbacks:
         def act(action: Action, progress: Progress) -> None:
@@ -64,14 +69,8 @@ class RunMasking:
 
     @contextmanager
     def _masking(self, key: Key, progress: Progress) -> Iterator[Progress]:
-        """Yield a masking *progress*, and mask the error that the block raises."""
-        self.secrets()
-
-        def report(text: str) -> None:
-            progress(text if text == UNCHANGED else self._redactor.text(text)[:_MAX_PROGRESS])
-
         try:
-            yield report
+            yield lambda text: progress(self.text(text))
         except ForgeError as error:
             self.mask_error(key, error)
             raise
@@ -85,6 +84,7 @@ class RunMasking:
                 add_cluster_secrets(known, self._adapters.kube(key.cluster), spaces)
         sentences = error.what, error.why, error.hint
         error.what, error.why, error.hint = map(known.redactor(only_secret=True).text, sentences)
+        error.args = tuple(known.redactor(only_secret=True).text(str(one)) for one in error.args)
         error.detail = tuple(map(known.redactor().text, error.detail))
         if isinstance(error, OperationFailed) and error.log:
             error.hint += self._save_log(error.log[0], known.redactor().text(error.log[1]))

@@ -6,18 +6,19 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
 from forge.app.lab import Lab, now
+from forge.app.observed import ObservedState, observe_lab
 from forge.app.reconcile.changes import plan_changes
 from forge.app.reconcile.desired import (
     DesiredState,
     RuntimeFactories,
     load_desired_state,
 )
-from forge.app.reconcile.live_updates import LiveUpdates, with_rebuilds
-from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.app.reconcile.recalled import state_without_refresh
-from forge.app.reconcile.restarts import RestartTracker
 from forge.app.reconcile.resume import with_resumed, without_reruns
+from forge.app.restarts.live_updates import LiveUpdates, with_rebuilds
+from forge.app.restarts.tracker import RestartTracker
 from forge.errors import UsageError
+from forge.plan.crashes import with_exit_judged
 from forge.plan.faults import KIND as FAULT
 from forge.plan.faults import (
     Fault,
@@ -33,6 +34,7 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.links import with_link_causes
 from forge.plan.node_images import only_with_loads
 from forge.plan.order import order
+from forge.plan.schedule import schedule
 from forge.plan.teardown import with_teardown_order
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Plan, Recorded, Verb
 from forge.state.model import State
@@ -57,6 +59,13 @@ class PreparedPlan:
     partial: bool = False
     forced: frozenset[Key] = frozenset()
 
+    @property
+    def leaves_faults(self) -> bool:
+        """Whether this run restores some of the lab's faults, and leaves others in place."""
+        faults = self.state.faults if self.partial and self.state is not None else ()
+        restored = [fault for fault in faults if fault.key in self.plan.desired]
+        return 0 < len(restored) < len(faults)
+
 
 def prepare(  # noqa: PLR0913 - independent options
     lab: Lab,
@@ -70,6 +79,7 @@ def prepare(  # noqa: PLR0913 - independent options
     rebuild: bool = False,
     trust_builds: bool = False,
     trust_records: bool = False,
+    reload: bool = False,
 ) -> PreparedPlan:
     """Plan the resources in *only*, or all. For *pull*, see `choose_runtime`."""
     desired_state, host = load_desired_state(lab, state, factories, note, pull)
@@ -90,10 +100,11 @@ def prepare(  # noqa: PLR0913 - independent options
         trust_builds=trust_builds,
     )
     observed = _selected_observations(found, desired_state, only)
+    observed = _with_named_jobs_due(observed, set(only) - {fault.key for fault in known.faults})
 
     desired = without_reruns(known.owner, desired_state.resources, observed, recorded)
     desired_state = replace(desired_state, resources=desired)
-    restarts = RestartTracker(lab.state_dir, live_state, desired_state, observed)
+    restarts = RestartTracker(lab.state_dir, live_state, desired, desired_state.clusters, observed)
     changes, forced = plan_changes(
         live_state, desired, observed, restarts.triggers(), replacements, restarts.hooked_steps
     )
@@ -104,6 +115,8 @@ def prepare(  # noqa: PLR0913 - independent options
         _warn_of_unmatched_restarts(restarts.live_updates, observed, note)
 
     plan = _plan(desired_state, changes, observed, recorded)
+    reloaded = restarts.images_with_live_updates() if reload else ()
+    plan = replace(plan, schedule=schedule(plan.actions, desired, observed, reloaded))
     return PreparedPlan(
         lab,
         desired_state,
@@ -174,8 +187,7 @@ def _requested_state(
     resources = _with_faults_ended(resources, state.faults, only)
     running = state.resources.keys() - faulted
     resources, selected = with_routes(resources, only, running)
-    narrowed = _select(replace(desired_state, resources=resources), selected)
-    return replace(narrowed, resources=_with_named_services_running(narrowed, set(only) - faulted))
+    return _select(replace(desired_state, resources=resources), selected)
 
 
 def _with_faults_ended(
@@ -189,13 +201,9 @@ def _with_faults_ended(
     return ended | restored
 
 
-def _with_named_services_running(desired_state: DesiredState, named: set[Key]) -> dict[Key, Desired]:
-    """Start a service that the command names even if it has exited with 0, which a server may do too."""
-    resources = dict(desired_state.resources)
-    for key in named:
-        if key.traits.has_gates:
-            resources[key] = replace(resources[key], is_server=True)
-    return resources
+def _with_named_jobs_due(observed: Mapping[Key, Observed], named: set[Key]) -> dict[Key, Observed]:
+    """Start a service that the command names even if it has completed."""
+    return {key: with_exit_judged(live, is_server=key in named) for key, live in observed.items()}
 
 
 def _select(desired_state: DesiredState, keys: tuple[Key, ...]) -> DesiredState:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from forge.app.reconcile.observed import ObservedState, from_record
+from forge.app.observed import ObservedState, from_record
 from forge.plan.crashes import with_exit_judged
 from forge.plan.fingerprint import keyed
 from forge.plan.live_update import pending_update
@@ -38,7 +38,9 @@ def state_without_refresh(live: ObservedState, desired: Mapping[Key, Desired]) -
     for service in parallel_map(lambda one: live.host.inspect_service(one.key, one.name), services, _WORKERS):
         if service is None:
             return None
-        found[service.key] = with_exit_judged(keyed(service, live.key), desired[service.key])
+        found[service.key] = with_exit_judged(
+            keyed(service, live.key), is_server=desired[service.key].is_server
+        )
     return found
 
 

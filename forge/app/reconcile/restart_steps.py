@@ -9,11 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from forge.app.reconcile.observed import ObservedState
+from forge.app.observed import ObservedState
 from forge.plan.diff import diff
-from forge.plan.resources import StepResource
+from forge.plan.step_traits import only_waits, runs_a_command
 from forge.plan.values import Change, Desired, Key, Observed, Phase, Verb
-from forge.stack.expand import leaf_steps
 
 
 def restart_steps(
@@ -37,20 +36,3 @@ def restart_steps(
             settled[key] = replace(observed[key], phase=Phase.PRESENT)
     baseline = diff(live.owner, desired.values(), settled, live.recorded)
     return updated & {change.key for change in baseline if change.verb is Verb.KEEP}
-
-
-def only_waits(desired: Desired) -> bool:
-    step = desired.resource
-    return isinstance(step, StepResource) and all(leaf.ONLY_WAITS for leaf in leaf_steps(step.step))
-
-
-def runs_a_command(desired: Desired) -> bool:
-    step = desired.resource
-    return isinstance(step, StepResource) and any(leaf.RUNS_COMMAND for leaf in leaf_steps(step.step))
-
-
-def waits_for_workloads(desired: Desired) -> bool:
-    step = desired.resource
-    return isinstance(step, StepResource) and any(
-        leaf.waits_for_workloads() for leaf in leaf_steps(step.step)
-    )

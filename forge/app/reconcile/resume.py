@@ -8,7 +8,6 @@ from dataclasses import replace
 from forge.plan.diff import diff
 from forge.plan.resources import StepResource
 from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded, Verb
-from forge.stack.expand import leaf_steps
 
 
 def with_resumed(desired: Mapping[Key, Desired], recorded: Mapping[Key, Recorded]) -> dict[Key, Desired]:
@@ -48,5 +47,5 @@ def without_reruns(
 def _outlasts_a_stop(desired: Desired) -> bool:
     if not isinstance(desired.resource, StepResource):
         return False
-    leaves = tuple(leaf_steps(desired.resource.step))
+    leaves = tuple(desired.resource.step.leaves())
     return not (all(one.ONLY_WAITS for one in leaves) or any(one.runs_on_nodes() for one in leaves))

@@ -12,11 +12,12 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TypeVar
 
+from forge.app.journal import Journal
 from forge.app.lab import Lab, now, require_running
+from forge.app.observed import ObservedState, observe_lab
+from forge.app.readiness.services import ServiceTarget, await_service
+from forge.app.readiness.waits import Waits
 from forge.app.reconcile.desired import RuntimeFactories, load_desired_state
-from forge.app.reconcile.journal import Journal
-from forge.app.reconcile.observed import ObservedState, observe_lab
-from forge.app.reconcile.service_monitor import ServiceGates
 from forge.errors import ForgeError
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import PAUSED, Condition, Key, Phase
@@ -142,9 +143,13 @@ def await_serving(
             note(f"warning: no health check of a service was run: {error.what}")
             desired = {}
     recovery.result()
-    gates = ServiceGates(factories.host(state.runtime), journal, desired, cancel, timeout_s)
-    gated = [key for key in thawed.running if key in desired and desired[key].gated]
-    _on_each(gated, lambda key: gates.await_gate(key, Condition.HEALTHY, lambda _: None))
+    host, waits = factories.host(state.runtime), Waits(cancel)
+
+    def await_healthy(key: Key) -> None:
+        await_service(ServiceTarget(host, desired[key], Condition.HEALTHY), waits, timeout_s, lambda _: None)
+        journal.mark_ready(key)
+
+    _on_each([key for key in thawed.running if key in desired and desired[key].gated], await_healthy)
 
 
 def _on_each(keys: Iterable[Key], action: Callable[[Key], T]) -> dict[Key, T]:

@@ -65,6 +65,9 @@ def up(
     *,
     parallel: Parallel = PARALLEL,
     timeout: Timeout = TIMEOUT_S,
+    wait: Annotated[
+        bool, Option("--wait", help="Fail unless everything becomes ready within the timeout.")
+    ] = False,
     watch: Annotated[
         bool, Option("-w", "--watch", help="Apply again whenever an input file is saved.")
     ] = False,
@@ -90,8 +93,10 @@ def up(
         from forge.cli.watch import watch_up
 
         with session(flags) as (lab, console):
-            watch_up(lab, console, RunOptions(parallel, timeout), logs=not no_logs, verbose=verbose)
-    _up(flags, replacements or (), rebuild=rebuild, parallel=parallel, timeout=timeout)
+            watch_up(
+                lab, console, RunOptions(parallel, timeout, wait=wait), logs=not no_logs, verbose=verbose
+            )
+    _up(flags, replacements or (), rebuild=rebuild, parallel=parallel, timeout=timeout, wait=wait)
 
 
 @app.command()
@@ -118,6 +123,7 @@ def _up(
     parallel: int,
     timeout: float,
     rebuild: bool = False,
+    wait: bool = False,
 ) -> None:
     from forge.app import up as use_case
     from forge.cli.lab_output import LabOutput
@@ -128,7 +134,7 @@ def _up(
         return
     with session(flags) as (lab, console):
         request = use_case.RunOptions(
-            parallel=parallel, timeout_s=timeout, replace=tuple(replacements), rebuild=rebuild
+            parallel=parallel, timeout_s=timeout, replace=tuple(replacements), rebuild=rebuild, wait=wait
         )
         with LabOutput(lab, console) as output:
             run_plan(

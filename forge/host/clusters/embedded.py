@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import forge
@@ -227,16 +228,9 @@ def _wait_for_pods(api: ClusterApi, name: str, since: float, progress: Progress,
     with suppress(ApiUnreachable, WrongCluster):
         started = {node["metadata"]["name"]: since for node in api.get("/api/v1/nodes")[1]["items"]}
     restart.release_stale_leases(api, started)
-    deadline, reported = time.monotonic() + _START_S, ""
-    while missing := restart.pending_pods(api, started):
-        if time.monotonic() > deadline:
-            progress(f"warning: gave up waiting for {missing}")
-            return
-        if missing != reported:
-            progress(f"waiting for {missing}")
-            reported = missing
-        if cancel.wait(0.2):
-            raise readiness.interrupted(name)
+    pending = partial(restart.pending_pods, api, started)
+    if missing := readiness.await_cluster(name, pending, _START_S, progress, cancel):
+        progress(f"warning: gave up waiting for {missing}")
 
 
 def update_images(state_dir: Path, wanted: ClusterResource) -> None:

@@ -6,7 +6,6 @@ would be rejected. Polling starts at 10 ms, for embedded clusters, and slows to 
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
@@ -14,6 +13,7 @@ from typing import Any
 from forge.errors import ForgeError, Interrupted, Unhealthy
 from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
 from forge.plan.interfaces.progress import Cancel, Progress
+from forge.retry import Deadline, poll_until
 
 _NO_RESPONSE = "its API to answer"
 _FIRST_INTERVAL_S = 0.01
@@ -42,20 +42,40 @@ def wait(
 
     *alive* can end the wait early by returning an error to raise.
     """
-    deadline, pause, reported = time.monotonic() + timeout_s, _FIRST_INTERVAL_S, ""
-    while missing := pending(api, wanted):
-        if error := alive():
+
+    def check() -> str:
+        missing = pending(api, wanted)
+        if missing and (error := alive()):
             raise error
-        if time.monotonic() > deadline:
-            raise _timeout_error(wanted.name, missing, timeout_s)
-        # A booting node's connection errors alternate; report only the first.
-        topic = _NO_RESPONSE if missing.startswith(_NO_RESPONSE) else missing
-        if topic != reported and pause >= _MAX_INTERVAL_S:
-            progress(f"waiting for {missing}")
-            reported = topic
-        if cancel.wait(pause):
-            raise interrupted(wanted.name)
-        pause = min(_MAX_INTERVAL_S, pause * 1.5)
+        return missing
+
+    if missing := await_cluster(wanted.name, check, timeout_s, progress, cancel):
+        raise _timeout_error(wanted.name, missing, timeout_s)
+
+
+def await_cluster(
+    name: str,
+    missing: Callable[[], str],
+    timeout_s: float,
+    progress: Progress,
+    cancel: Cancel,
+    pause_s: float | None = None,
+) -> str:
+    """Poll a starting or recovering cluster, and return what it still lacks. Raises Interrupted."""
+    has_reported_silence = False
+
+    def report(lacking: str) -> None:
+        nonlocal has_reported_silence
+        is_silent = lacking.startswith(_NO_RESPONSE)
+        if not (is_silent and has_reported_silence):  # a booting node's connection errors alternate
+            progress(f"waiting for {lacking}")
+        has_reported_silence = is_silent
+
+    first_s, slowest_s = (pause_s, pause_s) if pause_s else (_FIRST_INTERVAL_S, _MAX_INTERVAL_S)
+    lacking = poll_until(missing, Deadline(cancel, timeout_s), report, first_s=first_s, slowest_s=slowest_s)
+    if lacking and cancel.is_set():
+        raise interrupted(name)
+    return lacking
 
 
 def pending(api: ClusterApi, wanted: ReadinessGoal) -> str:

@@ -23,36 +23,29 @@ IsPending = Callable[[str, int], bool]
 
 _RECOVER_S: Final = 180.0
 _POLL_S: Final = 0.3
-_QUIET_S: Final = 2.0
-"""Shorter waits are not reported."""
 
 
 def wait(
     api: ClusterApi, name: str, since: float, is_pending: IsPending, progress: Progress, cancel: Cancel
 ) -> None:
     """Wait for a cluster that was frozen at Unix time *since*. Raises Unhealthy FG0703, or Interrupted."""
-    began = time.monotonic()
-    reported = ""
     was_fine = False
-    while True:
+
+    def pending() -> str:
+        nonlocal was_fine
         missing = _pending(api, since, is_pending if was_fine else None)
-        if was_fine and not missing:  # twice, since a controller acts just after it renews its lease
-            return
+        is_confirmed = was_fine  # it takes two looks, since a controller acts just after it renews its lease
         was_fine = not missing
-        waited_s = time.monotonic() - began
-        if missing and waited_s > _RECOVER_S:
-            raise Unhealthy(
-                "FG0703",
-                f"cluster {name!r} runs again, but has not recovered in {_RECOVER_S:.0f} s",
-                why=f"still waiting for {missing}",
-                hint=f"inspect it: praxis-forge cluster kubectl {name} -- get nodes,pods -A",
-                changed=True,
-            )
-        if missing not in ("", reported) and waited_s > _QUIET_S:
-            progress(f"waiting for {missing}")
-            reported = missing
-        if cancel.wait(_POLL_S):
-            raise readiness.interrupted(name)
+        return missing or ("" if is_confirmed else "its controllers")
+
+    if missing := readiness.await_cluster(name, pending, _RECOVER_S, progress, cancel, _POLL_S):
+        raise Unhealthy(
+            "FG0703",
+            f"cluster {name!r} runs again, but has not recovered in {_RECOVER_S:.0f} s",
+            why=f"still waiting for {missing}",
+            hint=f"inspect it: praxis-forge cluster kubectl {name} -- get nodes,pods -A",
+            changed=True,
+        )
 
 
 def _pending(api: ClusterApi, since: float, is_pending: IsPending | None) -> str:

@@ -28,13 +28,13 @@ from typing import IO, TYPE_CHECKING, Any, Final, cast
 
 import forge
 from forge import atomic
-from forge.errors import ForgeError, Interrupted, OperationFailed
+from forge.errors import ForgeError, OperationFailed
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.kube import FORBIDDEN
-from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ForwardResource
 from forge.plan.values import Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
+from forge.retry import Deadline, poll_until
 from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
@@ -43,7 +43,6 @@ if TYPE_CHECKING:
 RECORD: Final = "forward.json"
 LOCK: Final = "lock"
 LOG: Final = "log"
-_READY_S: Final = 60.0
 _EXIT_S: Final = 30.0
 
 
@@ -85,14 +84,11 @@ class ForwardProcesses:
         access: ClusterAccess,
         owner: Owner,
         fingerprint: str,
-        progress: Progress,
-        cancel: Cancel,
     ) -> None:
         with IMPORT_LOCK:
             from forge.host.forwards.relay import listen
 
-        with _relay(wanted, access) as relay:
-            _await_pod(relay, wanted, progress, cancel)
+        self.try_connection(wanted, access)  # for its errors
         record = {
             "owner": asdict(owner),
             "fingerprint": fingerprint,
@@ -117,6 +113,18 @@ class ForwardProcesses:
             if not ready.readline():
                 raise _process_error(wanted.name, f"its process exited with {process.wait()}", folder)
 
+    def try_connection(self, wanted: ForwardResource, access: ClusterAccess) -> str:
+        try:
+            with _relay(wanted, access) as relay:
+                relay.try_connection()
+        except OperationFailed as error:
+            if error.code in ("FG0872", FORBIDDEN):
+                raise
+            return error.why or error.what
+        except OSError as error:
+            return str(error) or type(error).__name__
+        return ""
+
     def probe(self, wanted: ForwardResource, access: ClusterAccess) -> ProbeResult:
         try:
             with _relay(wanted, access) as relay:
@@ -132,11 +140,9 @@ class ForwardProcesses:
             if _is_held(lock) and (pid := int(lock.read() or 0)):
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
-            deadline = time.monotonic() + _EXIT_S
-            while _is_held(lock):
-                if time.monotonic() > deadline:
-                    raise _process_error(name, "its process does not exit", path.parent)
-                time.sleep(0.01)
+            deadline = Deadline(threading.Event(), _EXIT_S)
+            if why := poll_until(lambda: "its process does not exit" if _is_held(lock) else "", deadline):
+                raise _process_error(name, why, path.parent)
 
     def remove(self, name: str) -> None:
         with self._changing(name):
@@ -161,27 +167,6 @@ def _relay(wanted: ForwardResource, access: ClusterAccess) -> closing[ServiceRel
 
     session = ApiSession(wanted.target.cluster, access.kubeconfig, access.context)
     return closing(ServiceRelay(session, wanted.target))
-
-
-def _await_pod(relay: ServiceRelay, wanted: ForwardResource, progress: Progress, cancel: Cancel) -> None:
-    """Only warn if no pod becomes ready: the forward works as soon as one does."""
-    deadline, reported = time.monotonic() + _READY_S, ""
-    while True:
-        try:
-            return relay.try_connection()
-        except OperationFailed as error:
-            if error.code in ("FG0872", FORBIDDEN):
-                raise
-            reason = error.why or error.what
-        except OSError as error:
-            reason = str(error)
-        if time.monotonic() > deadline:
-            return progress(f"warning: gave up waiting for {wanted.target}: {reason}")
-        if reason != reported:
-            progress(f"waiting: {reason}")
-            reported = reason
-        if cancel.wait(0.2):
-            raise Interrupted("FG0406", f"forward/{wanted.name} was stopped", signal_number=2)
 
 
 def _spawn(folder: Path, listener: socket.socket) -> subprocess.Popen[bytes]:

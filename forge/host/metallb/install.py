@@ -21,6 +21,7 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.resources import BalancerResource, PinnedFile
 from forge.plan.values import Owner
+from forge.retry import Deadline, poll_until
 from forge.stack.conditions import parse_condition
 from forge.stack.pod_status import ConditionCheck
 
@@ -114,15 +115,13 @@ class MetalLB:
     def _wait_for_kube_proxy(self, cluster: str, kube: Kube, progress: Progress, cancel: Cancel) -> None:
         if kube.get("apps/v1", "DaemonSet", "kube-system", "kube-proxy") is None:
             return
-        deadline, reported = time.monotonic() + self._kube_proxy_s, False
-        while nodes := startup.nodes_without_kube_proxy(kube.find("events", "default")):
-            if not reported:
-                progress(f"waiting for kube-proxy on {', '.join(nodes)}")
-                reported = True
-            if time.monotonic() >= deadline:
-                return
-            if cancel.wait(_POLL_S):
-                raise _interrupted(cluster)
+
+        def pending() -> str:
+            nodes = startup.nodes_without_kube_proxy(kube.find("events", "default"))
+            return f"waiting for kube-proxy on {', '.join(nodes)}" if nodes else ""
+
+        if poll_until(pending, Deadline(cancel, self._kube_proxy_s), progress) and cancel.is_set():
+            raise _interrupted(cluster)
 
     def _wait(self, cluster: str, ref: ObjectRef, kube: Kube, progress: Progress, cancel: Cancel) -> None:
         """Wait for a workload. Its pods may crash until the node is ready, but must get their image."""

@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from typing import Protocol
 
 from forge.plan.interfaces.clusters import ClusterAccess
-from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ForwardResource
 from forge.plan.values import Key, Observed, Owner
 from forge.probes.result import ProbeResult
@@ -25,13 +24,15 @@ class Forwards(Protocol):
         access: ClusterAccess,
         owner: Owner,
         fingerprint: str,
-        progress: Progress,
-        cancel: Cancel,
     ) -> None:
-        """Start or replace a forward, and wait a while for its Service to have a ready pod.
+        """Start or replace a forward.
 
         Raises OperationFailed if the Service or its port is missing, or the local port is taken.
         """
+        ...
+
+    def try_connection(self, wanted: ForwardResource, access: ClusterAccess) -> str:
+        """Return why no pod accepts a connection, if so. Raises OperationFailed if none ever could."""
         ...
 
     def probe(self, wanted: ForwardResource, access: ClusterAccess) -> ProbeResult:

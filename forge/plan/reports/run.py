@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 
 from forge.errors import ForgeError
@@ -59,7 +59,7 @@ class RunOutcome:
     """The actions of a run, by result.
 
     cancelled: a signal or the run's timeout stopped it. skipped: actions that never started or were
-    cancelled.
+    cancelled. not_ready: why each service, workload or forward that has not failed is not ready, by its name.
     """
 
     done: tuple[Key, ...]
@@ -67,6 +67,7 @@ class RunOutcome:
     skipped: Mapping[Key, str]
     timings: Mapping[Key, ActionTiming]
     cancelled: bool = False
+    not_ready: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def is_complete(self) -> bool:

@@ -7,6 +7,7 @@ from enum import StrEnum
 
 from forge.errors import ForgeError
 from forge.plan.faults import Fault
+from forge.plan.readiness import Program, judge, service_state
 from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded
 from forge.probes.result import ProbeResult
 
@@ -108,17 +109,7 @@ def _drift(
     if is_built and desired and recorded and recorded.fingerprint != desired.fingerprint:
         found.append("its build inputs changed")
     if live is not None and live.phase in (Phase.FAILED, Phase.BROKEN, Phase.STARTING):
-        found.append(_failure_text(live))
+        found.append(judge(Program([service_state(live)])).reason)
     if live is not None and live.phase is Phase.STOPPED and not (recorded and recorded.stopped):
         found.append("stopped outside Forge")
     return tuple(found)
-
-
-def _failure_text(live: Observed) -> str:
-    match live.phase:
-        case Phase.FAILED:
-            return f"exited with {live.exit_code}"
-        case Phase.STARTING:
-            return f"keeps exiting (last with {live.exit_code}), restarted {live.restarts} times"
-        case _:
-            return live.detail or "partly created"

@@ -33,6 +33,7 @@ class CaptureStep(WaitingStep):
     """Waits for a value in a resource and stores it as captures.<cluster>.<key>."""
 
     TEMPLATED = ("resource", "jsonpath", "key")
+    USES_PROGRAMS = True
 
     type: Literal["capture"] = Field(description="Capture a value from a resource.")
     resource: NonBlank = Field(description="Resource as kind/name.")

@@ -59,6 +59,7 @@ class ExecStep(RunnableStep):
     TEMPLATED = ("command", "env", "stdin", "unless", "undo", "capture", "reads", "writes")
     RERUNS = True
     RUNS_COMMAND = True
+    USES_PROGRAMS = True
 
     type: Literal["exec"] = Field(description="Run a command.")
     command: tuple[NonBlank, ...] = Field(min_length=1, repr=False, description="Program and arguments.")

@@ -20,6 +20,7 @@ class HttpWaitStep(WaitingStep):
     """Waits until a URL returns the expected response."""
 
     TEMPLATED = ("url", "contains", "ca")
+    USES_PROGRAMS = True
 
     type: Literal["http-wait"] = Field(description="Wait for an HTTP response.")
     url: Annotated[NonBlank, Field(pattern=r"^https?://.")] = Field(description="HTTP or HTTPS URL.")

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from forge.app.faults import inject as use_case
-from forge.app.reconcile.journal import Journal
+from forge.app.journal import Journal
 from forge.app.status import status
 from forge.errors import UsageError
 from forge.plan.faults import Fault, FaultMode

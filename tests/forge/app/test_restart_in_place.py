@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from forge.app.reconcile.workload_restarts import WorkloadRestarts
+from forge.app.restarts.workloads import WorkloadRestarts
 from forge.errors import OperationFailed
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.objects import ObjectRef

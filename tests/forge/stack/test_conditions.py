@@ -147,7 +147,7 @@ ROWS = [
         [DOWN],
         [pod("CrashLoopBackOff", 3, code=1)],
         LOST,
-        "pod web-1: CrashLoopBackOff: restarted 3 times, last with exit code 1",
+        "pod web-1: keeps exiting (last with 1), restarted 3 times (CrashLoopBackOff)",
         id="crashes",
     ),
     pytest.param(
@@ -155,7 +155,7 @@ ROWS = [
         [DOWN],
         [pod("CrashLoopBackOff", 1, code=2)],
         WAITING,
-        "Deployment shop/web: Available is False (MinimumReplicasUnavailable: about Available); pod web-1 crashed once, last with exit code 2",
+        "Deployment shop/web: Available is False (MinimumReplicasUnavailable: about Available); pod web-1: exited with 2, and is to be restarted",
         id="crashed once",
     ),
     pytest.param(
@@ -206,7 +206,7 @@ ROWS = [
         "pod web-1: ImagePullBackOff: said so",
         id="a pod itself",
     ),
-    pytest.param("ready", [pod(phase="Failed")], [], LOST, "pod web-1 has failed", id="failed pod"),
+    pytest.param("ready", [pod(phase="Failed")], [], LOST, "pod web-1: it has failed", id="failed pod"),
     pytest.param("exists", [UP], [], HOLDS, "", id="exists"),
     pytest.param("exists", [], [], WAITING, "it does not exist yet", id="does not exist"),
     pytest.param("deleted", [], [], HOLDS, "", id="deleted"),
@@ -268,7 +268,7 @@ def test_a_pod_waits_for_a_node() -> None:
     status = {"conditions": [{"type": "PodScheduled", "status": "False", "message": "0/1 nodes fit"}]}
     waiting = {"kind": "Pod", "metadata": {"name": "web-1"}, "status": status}
     assert (
-        "pod web-1 is not scheduled: 0/1 nodes fit"
+        "pod web-1: it is not scheduled: 0/1 nodes fit"
         in evaluate_condition(parse_condition("available"), [DOWN], [waiting]).reason
     )
 
@@ -323,6 +323,8 @@ def test_only_pods_of_the_current_template_are_checked() -> None:
     ],
 )
 def test_a_busy_node_does_not_end_the_wait(reason, message, fails) -> None:
-    status = {"containerStatuses": [{"state": {"waiting": {"reason": reason, "message": message}}}]}
-    result = evaluate_condition(parse_condition("available"), [deployment()], [{"status": status}])
+    status = {
+        "containerStatuses": [{"name": "c", "state": {"waiting": {"reason": reason, "message": message}}}]
+    }
+    result = evaluate_condition(parse_condition("available"), [deployment()], [pod() | {"status": status}])
     assert result.state is (WaitState.FAILED if fails else WaitState.WAITING)

@@ -79,15 +79,15 @@ def test_other_workloads_need_a_rollout(found, pods):
         (
             '{"app": 3}',
             {},
-            "container app of pod web-1 has not restarted yet (see terminationGracePeriodSeconds)",
+            "container app has not restarted yet (see terminationGracePeriodSeconds)",
         ),
-        ('{"app": 2}', {"ready": False}, "container app of pod web-1 is not ready"),
+        ('{"app": 2}', {"ready": False}, ""),
         ('{"app": 2}', {}, ""),
         (None, {}, ""),
         ("[damaged", {}, ""),
     ],
 )
-def test_a_restart_is_over_when_the_new_container_is_ready(before, status, reason):
+def test_a_restart_is_over_when_the_new_container_has_started(before, status, reason):
     assert in_place.pending(pod(before=before, status=status)) == reason
 
 

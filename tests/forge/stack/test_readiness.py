@@ -14,11 +14,15 @@ def thing(
     kind: str, status: dict[str, Any] | None = None, spec: dict[str, Any] | None = None, **meta: Any
 ) -> Object:
     return {
+        "apiVersion": "apps/v1",
         "kind": kind,
         "metadata": {"name": "x", "generation": 2, **meta},
         "spec": spec or {},
         "status": status or {},
     }
+
+
+RUNNING = {"name": "c", "ready": True, "state": {"running": {}}}
 
 
 def condition(type_: str, status: str = "True", **rest: Any) -> dict[str, Any]:
@@ -68,7 +72,7 @@ def condition(type_: str, status: str = "True", **rest: Any) -> dict[str, Any]:
             "BackoffLimit",
             id="a failed Job",
         ),
-        pytest.param(thing("Pod", condition("Ready")), "ready", "", id="a ready Pod"),
+        pytest.param(thing("Pod", {"containerStatuses": [RUNNING]}), "ready", "", id="a ready Pod"),
         pytest.param(thing("CustomResourceDefinition", condition("Established")), "ready", "", id="a CRD"),
         pytest.param(thing("Service"), "there", "", id="a Service inside the cluster"),
         pytest.param(
@@ -104,7 +108,11 @@ def test_object_readiness(found: Object | None, expected: str, reason: str) -> N
 def test_a_pod_that_cannot_start_is_reported_as_the_cause() -> None:
     pod = thing(
         "Pod",
-        {"containerStatuses": [{"state": {"waiting": {"reason": "ImagePullBackOff", "message": "no"}}}]},
+        {
+            "containerStatuses": [
+                {"name": "c", "state": {"waiting": {"reason": "ImagePullBackOff", "message": "no"}}}
+            ]
+        },
     )
     state, why = readiness(thing("Deployment", condition("Available", "False")), [pod])
     assert state is Readiness.FAILED

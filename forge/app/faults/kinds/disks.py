@@ -13,7 +13,7 @@ from forge.app.faults.kinds.halting import service_lapse
 from forge.app.faults.targets import FaultContext, not_running, recorded_key, refusal
 from forge.app.faults.view import LabView
 from forge.app.lab import now
-from forge.app.reconcile.observed import ObservedState, observe_lab
+from forge.app.observed import ObservedState, observe_lab
 from forge.errors import UsageError
 from forge.plan.data import is_named_volume
 from forge.plan.deletion_policy import POWER_LOSS, DeletionPolicy

@@ -177,6 +177,8 @@ def terminated_state(status: ProcessStatus, why: str = "") -> Json:
     )
     if message:
         state["message"] = message
+    if status.phase is ProcessPhase.BROKEN:
+        state["reason"] = "Unknown"  # as containerd reports after a restart of the node
     return state
 
 

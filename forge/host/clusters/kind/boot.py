@@ -52,14 +52,7 @@ class NodeBoot:
 
     def wait(self, cluster: str, pending: Callable[[], str], progress: Progress, cancel: Cancel) -> str:
         """Poll *pending* until it is empty or the boot time is over; return its last result."""
-        deadline, reported = time.monotonic() + self.seconds_left, ""
-        while (missing := pending()) and time.monotonic() < deadline:
-            if missing != reported:
-                progress(f"waiting for {missing}")
-                reported = missing
-            if cancel.wait(1.0):
-                raise readiness.interrupted(cluster)
-        return missing
+        return readiness.await_cluster(cluster, pending, self.seconds_left, progress, cancel, pause_s=1.0)
 
     def pending_workloads(self, api: ClusterApi, probe: AddressProbe) -> str:
         """Name a pod, controller or load-balancer address that is not back yet; empty when all are."""

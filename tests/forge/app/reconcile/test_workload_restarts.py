@@ -162,7 +162,7 @@ def test_what_a_restart_does_not_reach_is_named_until_it_is_recreated(lab):
         up.plan(lab.lab, notes.append, lab.request)
         return sorted(" ".join(note.split()[1:4]) for note in notes if "default/once" in note)
 
-    spec = {"restartPolicy": "Never", "containers": [{"name": "c", "image": "app:1"}]}
+    spec = {"restartPolicy": "Never", "containers": [{"name": "c", "image": "app:1", "command": ["true"]}]}
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "once"}, "spec": spec}
     (lab.lab.root / "app.yaml").write_text(yaml.safe_dump_all([*WORKLOADS, pod]))
     lab.up()

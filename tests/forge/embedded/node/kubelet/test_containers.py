@@ -171,5 +171,5 @@ def test_a_waiting_container_reports_its_last_termination() -> None:
 
 def test_a_dead_daemon_counts_as_a_kill() -> None:
     ended = containers.terminated_state(status(ProcessPhase.BROKEN))
-    assert (ended["exitCode"], ended["reason"]) == (137, "Error")
+    assert (ended["exitCode"], ended["reason"]) == (137, "Unknown")
     assert "daemon exited" in ended["message"]

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
 from itertools import chain
 
-from forge.app.reconcile.workloads import unless_refused
+from forge.app.workloads import unless_refused
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import ObjectRef

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from typing import TypeVar
 
 from forge.errors import OperationFailed
 from forge.plan.interfaces.kube import Kube
-from forge.plan.objects import HelmRelease, Object
+from forge.plan.objects import HelmRelease, Object, ObjectRef
 from forge.plan.values import Recorded
 from forge.stack.drift import is_helm_ref
 from forge.stack.rollout import KINDS
 
 T = TypeVar("T")
+_PROGRAMS = {*(("apps/v1", kind) for kind in (*KINDS, "ReplicaSet")), ("batch/v1", "Job"), ("v1", "Pod")}
 
 
 def workloads_of(kube: Kube, record: Recorded) -> Iterator[Object]:
@@ -25,6 +27,18 @@ def workloads_of(kube: Kube, record: Recorded) -> Iterator[Object]:
     for release in () if any(map(is_helm_ref, record.objects)) else record.releases:
         for kind in KINDS:
             yield from _of_release(kube, release, kind)
+
+
+def programs_of(kube: Kube, record: Recorded) -> list[ObjectRef]:
+    """The step's objects that run containers. Only a release of an early Forge has to be looked up."""
+    refs = [ref for ref in record.objects if (ref.api_version, ref.kind) in _PROGRAMS]
+    if record.releases and not any(map(is_helm_ref, record.objects)):
+        refs += map(ref_of, workloads_of(kube, replace(record, objects=())))
+    return [ObjectRef(*ref.address, ref.uid) for ref in refs]
+
+
+def ref_of(live: Object) -> ObjectRef:
+    return replace(ObjectRef.of(live), uid=live["metadata"]["uid"])
 
 
 def unless_refused(read: Callable[[], T]) -> T | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -10,34 +11,36 @@ from functools import cache
 
 from forge import delete
 from forge.app.lab import now
-from forge.app.reconcile.live_updates import LiveUpdates
-from forge.app.reconcile.observed_workload import ObservedWorkload, as_user, save_digests
-from forge.app.reconcile.pod_updates import PodUpdates
-from forge.app.reconcile.reloads import ReloadTarget
-from forge.app.reconcile.unrestarted import UnrestartedObjects
-from forge.app.reconcile.workloads import unless_refused, workloads_of
+from forge.app.restarts.live_updates import LiveUpdates
+from forge.app.restarts.made_workloads import MadeWorkloads
+from forge.app.restarts.observed_workload import ObservedWorkload, as_user, save_digests
+from forge.app.restarts.pod_updates import PodUpdates
+from forge.app.restarts.reloads import ReloadTarget
+from forge.app.restarts.unrestarted import UnrestartedObjects
+from forge.app.workloads import unless_refused, workloads_of
 from forge.errors import OperationFailed
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.interfaces.containers import Container
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import Object, ObjectRef
-from forge.plan.restarts import RestartTrigger
+from forge.plan.readiness import Cause, judge
+from forge.plan.restarts import RestartKind, RestartTrigger
 from forge.plan.values import Key, Recorded
 from forge.stack import in_place
 from forge.stack.in_place import RESTARTED_AT
-from forge.stack.old_pods import blocking_pods, why_pods_stay
+from forge.stack.old_pods import blocking_pods
 from forge.stack.pod_inputs import IMAGE, PodInput, pod_inputs, short_reference
-from forge.stack.pod_status import unprobed_containers
-from forge.stack.readiness import readiness
+from forge.stack.pod_states import has_probe
+from forge.stack.readiness import program_of
 from forge.stack.workloads import pod_selector
 
 
 class WorkloadRestarts:
     """Compares inputs with the stored digests. An input without one is assumed to be up to date.
 
-    built: the images that the lab builds. unprobed: by step, the restarted workloads that must also stay up.
-    updated: by user, `reloaded` or `restarted`. checks_new_pods: a first start must stay up too.
+    built: the images that the lab builds. updated: by user, `reloaded` or `restarted`.
+    changed_at: by UID, when this run created, edited or restarted a workload.
     """
 
     def __init__(self, store: InputDigests, live_updates: LiveUpdates, built: Collection[str] = ()) -> None:
@@ -48,14 +51,17 @@ class WorkloadRestarts:
         self._image_ids: dict[str, str] = {}
         self._pushed: dict[str, str] = {}
         """By each name of a pushed image, its name in the engine."""
-        self._observed: list[ObservedWorkload] = []
+        self._observed: dict[tuple[str, ...], ObservedWorkload] = {}
+        """By address, as they were before the run."""
         self._readers: dict[tuple[str, str], dict[Key, None]] = {}
         """By kind and name of an input, the steps whose workloads were seen to read it."""
-        self.rolling: dict[Key, dict[ObjectRef, None]] = {}
-        self.unprobed: dict[Key, dict[ObjectRef, None]] = {}
-        self._with_old_pods: dict[str, ObservedWorkload] = {}
+        self._rolling: dict[Key, set[str]] = {}
+        """By step, the UIDs of the workloads that must become ready again."""
+        self._unprobed_builds: set[str] = set()
+        self.changed_at: dict[str, float] = {}
+        self.made = MadeWorkloads(store)
         self._with_new_image: list[ObservedWorkload] = []
-        self.checks_new_pods = False
+        self.has_restarted_in_place = False
         self.updated: dict[str, str] = {}
         self._lock = threading.Lock()
         self.pod_updates = PodUpdates(store, self._lock, live_updates, self._image_ids, self._pushed)
@@ -80,27 +86,23 @@ class WorkloadRestarts:
         The records are in apply order. A workload that several steps write belongs to the last.
         """
         records = tuple(records)
-        self._observed = list({one.uid: one for one in self._read(kube, records)}.values())
+        self._observed = {one.ref.address: one for one in self._read(kube, records)}
         if self._image_ids:
             self._unrestarted.observe(kube, records)
-        for workload in self._observed:
-            self._note_old_pods(kube, workload)
-        unfinished = [
-            RestartTrigger(one.step.key, "", changed=True, workload=str(one))
-            for one in self._observed
-            if one.is_rolling
-        ]
-        return unfinished + [
-            RestartTrigger(
-                workload.step.key,
-                f"{one.kind} {one.name}",
-                one in workload.changed,
-                self._producers(one, workload, records),
-                str(workload),
-            )
-            for workload in self._observed
-            for one in workload.current
-        ]
+        triggers = []
+        for workload in self._observed.values():
+            step, name = workload.step.key, str(workload)
+            if workload.is_rolling:
+                self._rolling.setdefault(step, set()).add(workload.uid)
+                triggers.append(
+                    RestartTrigger(step, "", changed=True, workload=name, unready=workload.unready)
+                )
+            for one in workload.current:
+                producers = self._producers(one, workload, records)
+                triggers.append(
+                    RestartTrigger(step, f"{one.kind} {one.name}", one in workload.changed, producers, name)
+                )
+        return triggers
 
     def _producers(
         self, one: PodInput, workload: ObservedWorkload, records: Iterable[Recorded]
@@ -116,7 +118,7 @@ class WorkloadRestarts:
 
     def save_baseline(self) -> None:
         """Store the observed inputs that have no digest yet, before a run changes them."""
-        for workload in self._observed:
+        for workload in self._observed.values():
             save_digests(
                 self._store,
                 workload.uid,
@@ -127,9 +129,7 @@ class WorkloadRestarts:
 
     def outdated(self, records: Iterable[Recorded], changing: Collection[str]) -> Iterator[str]:
         """Describe what a restart does not reach. changing: the images that a plan may replace."""
-        yield from self._unrestarted.warnings(records, set(map(short_reference, changing)))
-        for workload in self._with_old_pods.values():
-            yield f"{workload} keeps pods with an earlier image or input, as {why_pods_stay(workload.live)}"
+        return self._unrestarted.warnings(records, set(map(short_reference, changing)))
 
     def has_outdated_hook(self, record: Recorded, changing: Collection[str]) -> bool:
         names = set(map(short_reference, changing))
@@ -158,35 +158,51 @@ class WorkloadRestarts:
                 self._unrestarted.observe(kube, records)
                 self._unrestarted.save()
             for workload in self._read(kube, records):
-                if only_broken and workload.is_available:
+                if only_broken and not workload.unready:
                     continue
                 self._refuse_stale(workload)
+                before = self._observed.get(workload.ref.address)
+                is_edited = before is None or _revision(before) != _revision(workload)
+                if workload.changed or (is_edited and workload.uid not in self.changed_at):
+                    self.changed_at[workload.uid] = time.time()
                 live = self._update(kube, workload, progress) if workload.changed else workload.live
-                rolling = bool(workload.changed) or workload.is_rolling or self._has_unproven_pods(workload)
+                rolling = bool(workload.changed) or workload.is_rolling or (is_edited and _was_ready(before))
                 if rolling:
-                    ref = ObjectRef("apps/v1", workload.kind, workload.namespace, workload.name, workload.uid)
-                    self.rolling.setdefault(workload.step.key, {})[ref] = None
-                    if workload.is_unprobed:
-                        self.unprobed.setdefault(workload.step.key, {})[ref] = None
-                    if workload.kind == "StatefulSet" and (workload.changed or workload.is_rolling):
-                        _unblock(kube, replace(workload, live=live), progress, cancel)
+                    self._rolling.setdefault(workload.step.key, set()).add(workload.uid)
+                if workload.kind == "StatefulSet" and (workload.changed or workload.is_rolling):
+                    _unblock(kube, replace(workload, live=live), progress, cancel)
+                rolling = rolling or workload.uid in self._rolling.get(workload.step.key, ())
                 save_digests(self._store, workload.uid, workload.digests, rolling=rolling)
 
     def _update(self, kube: Kube, workload: ObservedWorkload, progress: Progress) -> Object:
         """Bring a workload's changed inputs to its pods, and return the workload as it is afterwards."""
-        if self.pod_updates.has_reloaded(kube, workload):
+        kind = self.pod_updates.choose(kube, workload)
+        if kind is RestartKind.RELOAD:
             self.updated[workload.user] = "reloaded"
             return workload.live
         sources = dict.fromkeys(f"{one.kind} {one.name}" for one in workload.changed)
         progress(f"restarting {workload}: {', '.join(sources)} changed")
         self.updated[workload.user] = "restarted"
-        if self.pod_updates.restart_in_place(kube, workload):
+        if kind is RestartKind.IN_PLACE and self.pod_updates.restart_in_place(kube, workload):
+            self.has_restarted_in_place = True
             return workload.live
-        live = _start_rollout(kube, workload)
         if any(one.kind == IMAGE and one.name not in self._pushed for one in workload.changed):
             self._with_new_image.append(workload)
-        self._note_old_pods(kube, replace(workload, live=live))
-        return live
+        return _start_rollout(kube, workload)
+
+    def rolling_out(self, step: Key) -> Collection[str]:
+        """Return the UIDs of the step's workloads that ran before, and that have been edited or restarted."""
+        return self._rolling.get(step, ())
+
+    def must_become_ready(self, ref: ObjectRef, *, is_whole: bool) -> bool:
+        """Whether it was ready before or was restarted, or has no probe that could excuse the lab's build."""
+        if any(ref.uid in uids for uids in self._rolling.values()):
+            return True
+        return is_whole and (_was_ready(self._observed.get(ref.address)) or ref.uid in self._unprobed_builds)
+
+    def mark_ready(self, uid: str) -> None:
+        with self._lock:
+            save_digests(self._store, uid, self._store.get(uid), rolling=False)
 
     def outdated_containers(self, kube: Callable[[], Kube]) -> list[Container]:
         """Return what still runs an earlier image on KIND nodes, although its rollout is complete."""
@@ -195,24 +211,8 @@ class WorkloadRestarts:
             found += in_place.terminating_containers(_all_pods(kube(), workload))
         return found
 
-    def _has_unproven_pods(self, workload: ObservedWorkload) -> bool:
-        """Whether this run created the workload or changed its pods, and no probe says that they work."""
-        if not self.checks_new_pods or not workload.is_unprobed:
-            return False
-        for before in self._observed:
-            if before.uid == workload.uid:
-                return bool(before.live["spec"]["template"] != workload.live["spec"]["template"])
-        return not workload.started
-
     def reload_targets(self, kube: Kube, reference: str) -> Iterator[ReloadTarget]:
-        return self.pod_updates.reload_targets(kube, self._observed, reference)
-
-    def _note_old_pods(self, kube: Kube, workload: ObservedWorkload) -> None:
-        self._with_old_pods.pop(workload.uid, None)
-        if why_pods_stay(workload.live):
-            stamp = _restarted_at(workload.live["spec"]["template"])
-            if any(_restarted_at(pod) != stamp for pod in _all_pods(kube, workload)):
-                self._with_old_pods[workload.uid] = workload
+        return self.pod_updates.reload_targets(kube, self._observed.values(), reference)
 
     def _refuse_stale(self, workload: ObservedWorkload) -> None:
         """Raises OperationFailed FG0855, because the restarted pods would run the old image."""
@@ -224,16 +224,6 @@ class WorkloadRestarts:
                     why="it was pushed under the same tag, and the nodes keep their copy of that tag",
                     hint="set imagePullPolicy: Always on its containers",
                 )
-
-    def mark_rolled_out(self, step: Key, ref: ObjectRef) -> None:
-        with self._lock:
-            del self.rolling[step][ref]
-        if ref not in self.unprobed.get(step, ()):
-            self.mark_restarted(ref)
-
-    def mark_restarted(self, ref: ObjectRef) -> None:
-        with self._lock:
-            save_digests(self._store, ref.uid, self._store.get(ref.uid), rolling=False)
 
     def _read(self, kube: Kube, records: Iterable[Recorded]) -> Iterator[ObservedWorkload]:
         @cache
@@ -263,30 +253,30 @@ class WorkloadRestarts:
                     for one in pod_inputs(found)
                     if (value := digest(one, namespace, user) or started.get(one.id))
                 }
-                is_available = readiness(found)[0].is_ok or bool(found["spec"].get("paused"))
-                unprobed = unprobed_containers(found["spec"].get("template", {}).get("spec", {}))
+                for container in found["spec"].get("template", {}).get("spec", {}).get("containers", ()):
+                    if self._in_engine(container.get("image", "")) in self._built and not has_probe(
+                        container
+                    ):
+                        self._unprobed_builds.add(uid)
+                verdict = judge(program_of(found, ()))
+                unready = "" if verdict.cause is Cause.HELD else verdict.reason
                 yield ObservedWorkload(
-                    record,
-                    found["kind"],
-                    namespace,
-                    name,
-                    uid,
-                    current,
-                    started,
-                    is_available,
-                    found,
-                    is_unprobed=any(self._in_engine(image) in self._built for image in unprobed.values()),
+                    record, found["kind"], namespace, name, uid, current, started, unready, found
                 )
+
+
+def _revision(workload: ObservedWorkload) -> tuple[str, object]:
+    return workload.uid, workload.live["metadata"].get("generation")
+
+
+def _was_ready(before: ObservedWorkload | None) -> bool:
+    return before is not None and not before.unready and before.live["spec"].get("replicas") != 0
 
 
 def _start_rollout(kube: Kube, workload: ObservedWorkload) -> Object:
     stamp = {RESTARTED_AT: datetime.fromtimestamp(now(), UTC).isoformat()}
     patch = {"spec": {"template": {"metadata": {"annotations": stamp}}}}
     return kube.patch("apps/v1", workload.kind, workload.namespace, workload.name, patch)
-
-
-def _restarted_at(pod: Object) -> object:
-    return (pod.get("metadata", {}).get("annotations") or {}).get(RESTARTED_AT)
 
 
 def _all_pods(kube: Kube, workload: ObservedWorkload) -> tuple[Object, ...]:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from forge.app.reconcile.observed import ObservedState
+from forge.app.observed import ObservedState
 from forge.plan.interfaces.containers import Container
 from forge.plan.interfaces.progress import Progress
 from forge.plan.patch_layer import LayerEntry, NeedsBuild

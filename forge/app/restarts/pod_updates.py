@@ -6,13 +6,14 @@ import threading
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
 
-from forge.app.reconcile.live_updates import LiveUpdates
-from forge.app.reconcile.observed_workload import UNKNOWN_DIGEST, ObservedWorkload, save_digests
-from forge.app.reconcile.reloads import ReloadTarget
-from forge.app.reconcile.workloads import unless_refused
+from forge.app.restarts.live_updates import LiveUpdates
+from forge.app.restarts.observed_workload import UNKNOWN_DIGEST, ObservedWorkload, save_digests
+from forge.app.restarts.reloads import ReloadTarget
+from forge.app.workloads import unless_refused
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.interfaces.containers import Container
 from forge.plan.interfaces.kube import Kube
+from forge.plan.restarts import RestartKind, choose_restart
 from forge.stack import in_place
 from forge.stack.pod_inputs import IMAGE, PodInput, short_reference
 from forge.stack.pod_status import pods_of
@@ -41,7 +42,6 @@ class PodUpdates:
         self._pushed = pushed
         self.copied: set[Container] = set()
         self.on_terminating: Callable[[list[Container]], None] = lambda _: None
-        self.has_restarted_in_place = False
 
     def reload_targets(
         self, kube: Kube, workloads: Iterable[ObservedWorkload], reference: str
@@ -67,27 +67,26 @@ class PodUpdates:
                 rolling=True,
             )
 
-    def has_reloaded(self, kube: Kube, workload: ObservedWorkload) -> bool:
-        """Whether every container got a copy. One that has started since may have the earlier image."""
-        if not self.copied:
-            return False
+    def choose(self, kube: Kube, workload: ObservedWorkload) -> RestartKind:
+        changed = workload.changed
+        return choose_restart(
+            is_live_update=all(map(self._is_live_update, changed)),
+            can_reload=any(self._live_updates.can_reload(workload.user, one.name) for one in changed),
+            has_copy=bool(self.copied) and self._has_copy(kube, workload),
+        )
+
+    def _has_copy(self, kube: Kube, workload: ObservedWorkload) -> bool:
+        """A container that has started since the copy may have the earlier image."""
         pods = pods_of(kube, workload.live)
         for one in workload.changed:
-            if not self._is_live_update(one):
-                return False
             containers = in_place.reloadable_containers(workload.live, pods, one.name)
             if not containers or not containers <= self.copied:
                 return False
         return True
 
     def restart_in_place(self, kube: Kube, workload: ObservedWorkload) -> bool:
-        """Restart only the containers, if nothing but a live update concerns the workload."""
-        image_ids = {}
-        for one in workload.changed:
-            # A pod that reloads must keep the image's name, so that a restarted container gets later edits.
-            if not self._is_live_update(one) or self._live_updates.can_reload(workload.user, one.name):
-                return False
-            image_ids[one.name] = self._image_ids[one.name]
+        """Restart only the containers. Return False if the pods do not allow that."""
+        image_ids = {one.name: self._image_ids[one.name] for one in workload.changed}
         patches = in_place.pod_patches(workload.live, pods_of(kube, workload.live), image_ids)
         if patches is None:
             return False
@@ -101,7 +100,6 @@ class PodUpdates:
                 return False
             outgoing += in_place.outgoing_containers(pod)
         self.on_terminating(outgoing)
-        self.has_restarted_in_place = True
         return True
 
     def _is_live_update(self, one: PodInput) -> bool:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 from pathlib import Path
 
-from forge.app.reconcile.live_updates import LiveUpdates
-from forge.app.reconcile.reloads import ReloadTarget
+from forge.app.restarts.live_updates import LiveUpdates
+from forge.app.restarts.reloads import ReloadTarget
 from forge.host.copied_files import CopiedFiles
 from forge.host.file_times import MountedFiles
 from forge.plan.interfaces.containers import Container
@@ -20,7 +21,7 @@ _NO_VERSION = "unknown"
 
 
 class ServiceInputs:
-    """reloaded: the services that got this run's live update as a copy."""
+    """reloaded_at: when a service got this run's live update as a copy."""
 
     def __init__(
         self,
@@ -35,7 +36,7 @@ class ServiceInputs:
         self._desired = desired
         self._observed = observed
         self._image_ids = {key: found.id for key, found in observed.items() if key.kind == "image"}
-        self.reloaded: list[Key] = []
+        self.reloaded_at: dict[Key, float] = {}
 
     def triggers(self, desired: Desired, found: Observed) -> Iterator[RestartTrigger]:
         user = str(desired.key)
@@ -81,4 +82,4 @@ class ServiceInputs:
         for key, found in self._observed.items():
             if Container(found.id) in copied:
                 self._copies.record(found, image_id)
-                self.reloaded.append(key)
+                self.reloaded_at[key] = time.time()

@@ -21,8 +21,7 @@ from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.pushes import pushed_images
 from forge.plan.resources import ClusterResource, ImageResource
-from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase
-from forge.stack.drift import PENDING
+from forge.plan.values import PENDING, Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase
 from forge.stack.step_drift import check_drift, with_current_fingerprint
 
 
@@ -67,7 +66,8 @@ def observe_lab(
     found: dict[Key, Observed] = {}
     for part in _run_concurrently(_readers(live_state, desired, recorded, clusters, partial=partial)):
         for key, live in part.items():
-            found[key] = with_exit_judged(keyed(live, live_state.key), desired.get(key))
+            is_server = key in desired and desired[key].is_server
+            found[key] = with_exit_judged(keyed(live, live_state.key), is_server=is_server)
     for key in clusters.keys() & desired.keys() & found.keys():
         found[key] = _with_comparable_fingerprint(found[key], desired[key], recorded.get(key), live_state.key)
     for key in desired.keys() & recorded.keys() & found.keys():

@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from typing import Final
 
 from forge.host.clusters.input_digests import InputDigests
-from forge.plan.objects import Object
+from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Recorded
 from forge.stack.pod_inputs import PodInput
 
 _ROLLING: Final = "rolling"
-"""Stored among a workload's digests from its restart until it is available."""
+"""Stored among the digests of a workload that must become ready, until a run has seen that."""
 UNKNOWN_DIGEST: Final = "unknown"
 """Stands for the digest of an input that a workload's pods may not agree on."""
 
@@ -22,7 +22,7 @@ class ObservedWorkload:
     """A Deployment, StatefulSet or DaemonSet that a step applied.
 
     current: the digest of each input now. started: by input id, the digests that it was last started with.
-    live: the object as it was read. is_unprobed: it runs an image that the lab builds, without a probe.
+    live: the object as it was read. unready: why its controller does not count it as ready.
     """
 
     step: Recorded
@@ -32,9 +32,8 @@ class ObservedWorkload:
     uid: str
     current: Mapping[PodInput, str]
     started: Mapping[str, str]
-    is_available: bool
+    unready: str
     live: Object
-    is_unprobed: bool
 
     def __str__(self) -> str:
         return f"{self.kind} {self.namespace}/{self.name}"
@@ -49,7 +48,11 @@ class ObservedWorkload:
 
     @property
     def is_rolling(self) -> bool:
-        return _ROLLING in self.started and (self.is_unprobed or not self.is_available)
+        return _ROLLING in self.started and bool(self.unready)
+
+    @property
+    def ref(self) -> ObjectRef:
+        return ObjectRef("apps/v1", self.kind, self.namespace, self.name, self.uid)
 
     @property
     def digests(self) -> dict[str, str]:

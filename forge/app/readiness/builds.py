@@ -1,0 +1,80 @@
+"""Tell whether a container runs the lab's current build of an image, by the id that is reported for it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from forge.app.workloads import unless_refused
+from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.resources import ClusterResource, Driver, ImageResource
+from forge.plan.values import Desired, Key, Recorded
+from forge.stack.pod_containers import workload_of
+from forge.stack.pod_inputs import short_reference
+
+
+def build_ids(lab: LabAdapters, image: Desired | None, current: Recorded | None) -> frozenset[str]:
+    """Return the ids of a built image's last full build and its live updates; none for another image."""
+    resource = image and image.resource
+    if not isinstance(resource, ImageResource) or resource.build is None or current is None or not current.id:
+        return frozenset()
+    ids = {current.id}
+    history = lab.images.history(resource.reference) if resource.build.live is not None else None
+    for version in history.versions if history is not None else ():
+        ids |= {version.id, version.node_id}
+    return frozenset(ids)
+
+
+class NodeBuilds:
+    """The built images on the nodes of one cluster. Only KIND nodes get any."""
+
+    def __init__(
+        self,
+        lab: LabAdapters,
+        name: str,
+        cluster: ClusterResource | None,
+        desired: Mapping[Key, Desired],
+        records: Mapping[Key, Recorded],
+    ) -> None:
+        self._lab = lab
+        self._name = name
+        self._cluster = cluster
+        self._resolved: dict[str, str] = {}
+        self._ids: dict[str, frozenset[str]] = {}
+        is_kind = cluster is not None and cluster.driver is Driver.KIND
+        for key, load in desired.items():
+            if is_kind and (key.kind, key.cluster) == ("load", name):
+                ids = build_ids(lab, desired.get(Key("image", load.name)), records.get(key))
+                self._ids[short_reference(load.name)] = ids
+
+    def ids_of(self, reference: str) -> frozenset[str]:
+        return self._ids.get(short_reference(reference), frozenset())
+
+    def image_id(self, reported: str) -> str:
+        """A kubelet reports `NAME@DIGEST` in place of the id, if the node knows the image by a digest."""
+        if self._cluster is not None and "@" in reported and reported not in self._resolved:
+            found = self._lab.images.on_nodes(self._cluster, [reported])
+            self._resolved[reported] = found.get(reported, reported)
+        return self._resolved.get(reported, reported)
+
+    def earlier_builds(self, records: Mapping[Key, Recorded]) -> Iterator[str]:
+        """Name the workloads that run an earlier build and that no step applies, such as an operator's."""
+        if not any(self._ids.values()):
+            return
+        named = set()
+        for record in (one for one in records.values() if one.key.cluster == self._name):
+            named |= {(ref.kind, ref.namespace, ref.name) for ref in record.objects}
+        for pod in unless_refused(lambda: self._lab.kube(self._name).select("pods", "")) or ():
+            kind, name = workload_of(pod)
+            identity = kind, pod["metadata"]["namespace"], name
+            images = {one["name"]: one["image"] for one in pod["spec"]["containers"]}
+            for status in pod["status"].get("containerStatuses") or ():
+                image = images.get(status["name"], "")
+                is_serving = "running" in status["state"] and not pod["metadata"].get("deletionTimestamp")
+                if identity in named or not is_serving or not self.ids_of(image):
+                    continue
+                if self.image_id(status["imageID"]) not in self.ids_of(image):
+                    named.add(identity)
+                    yield (
+                        f"{kind} {identity[1]}/{name} in {self._name} runs an earlier build of {image}; "
+                        "no step applies it, so Forge does not restart it"
+                    )

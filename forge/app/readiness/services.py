@@ -1,0 +1,166 @@
+"""Observe one service for a wait: inspect it, run its health check and fetch its last log lines."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Collection
+from concurrent.futures import Future
+from dataclasses import replace
+from functools import partial
+
+from forge.app.readiness.waits import Awaited, Waits
+from forge.errors import ForgeError, Unhealthy
+from forge.plan.crashes import with_exit_judged
+from forge.plan.interfaces.host import Host
+from forge.plan.interfaces.progress import Progress
+from forge.plan.patience import Decision, Expectation
+from forge.plan.readiness import MAX_RESTARTS, SETTLE_S, Cause, Probe, Program, Verdict, service_state
+from forge.plan.resources import HealthCheck, ProbeType, ServiceResource
+from forge.plan.runtimes import traits_of
+from forge.plan.values import Condition, Desired, Observed, Phase
+from forge.probes.result import ProbeResult
+from forge.threads import in_background
+
+LOG_LINES = 20
+"""Log lines shown with a service failure; enough for the end of a traceback."""
+_MAX_COMPOSE_RESTARTS = 9
+"""Compose files often let a service crash until its database is up. Docker's backoff makes this 25 s."""
+_REINSPECT_S = 0.8
+_PORT_IN_USE = re.compile("address (already )?in use|EADDRINUSE", re.IGNORECASE)
+_SHARED_PORTS = (
+    "embedded services share this machine's ports, so a listener on 0.0.0.0 clashes with every other "
+    "listener on its port, even a published one: make each service listen on $POD_IP, or use another port"
+)
+
+
+class ServiceTarget:
+    """A service that must meet a condition. builds: the image ids that it may run.
+
+    Probes run in the background, one at a time, so a slow probe does not delay noticing an exit. A passed
+    probe counts only if the service is still running afterwards.
+    """
+
+    def __init__(
+        self, host: Host, desired: Desired, condition: Condition, builds: Collection[str] = ()
+    ) -> None:
+        if not isinstance(desired.resource, ServiceResource):
+            raise TypeError(f"{desired.key} is not a service")
+        self.owner = desired.key
+        self.reloaded_at = 0.0
+        self.failures = 0
+        """The consecutive failures of its health check."""
+        self._host = host
+        self._desired = desired
+        self._resource = desired.resource
+        self._condition = condition
+        self._builds = builds
+        self._check = desired.resource.health if condition is Condition.HEALTHY else None
+        self._begun = time.monotonic()
+        self._next_counted: float | None = None
+        self._probing: Future[ProbeResult] | None = None
+        self._is_counted = False
+        self._result: ProbeResult | None = None
+        self._live: Observed | None = None
+        self._inspected_at = 0.0
+
+    def __str__(self) -> str:
+        return str(self.owner)
+
+    def observe(self) -> Program:
+        self._take_result()
+        live = self._inspect()
+        if live is None:
+            return Program(controller=Verdict(Cause.ENDED, "the service no longer exists"))
+        max_restarts = _MAX_COMPOSE_RESTARTS if self._resource.compose_defaults else MAX_RESTARTS
+        state = replace(service_state(live), max_restarts=max_restarts, builds=self._builds)
+        if live.phase is not Phase.RUNNING:
+            return Program([state])
+        if self._condition is Condition.COMPLETED:
+            return Program([state], Verdict(Cause.STARTING, "running"))
+        if self._check is not None:
+            probe, detail = self._probe(live, self._check)
+            state = replace(state, probe=probe, detail=detail)
+        return Program([state], reloaded_at=self.reloaded_at)
+
+    def failure(self, verdict: Verdict) -> Unhealthy:
+        lines = self._last_lines()
+        hint = f"read its full log with: praxis-forge service logs {self.owner.name}"
+        if traits_of(self._host.runtime).uses_loopback and any(map(_PORT_IN_USE.search, lines)):
+            hint = f"{_SHARED_PORTS}; {hint}"
+        what = f"{self.owner} did not come up"
+        return Unhealthy("FG0402", what, why=verdict.reason, hint=hint, changed=True, detail=lines)
+
+    def _take_result(self) -> None:
+        """At most one failure counts per interval, so fast polling does not use up `retries`."""
+        if self._check is None or self._probing is None or not self._probing.done():
+            return
+        self._result = self._probing.result()
+        self._probing = None
+        is_starting = time.monotonic() - self._begun < self._check.start_period_s
+        if self._result.ok or is_starting:
+            self.failures = 0
+        elif self._is_counted:
+            self.failures += 1
+
+    def _inspect(self) -> Observed | None:
+        """An inspection starts a process, so it is done less often while only probes fail."""
+        before = self._live
+        if self._check is not None and before is not None and before.phase is Phase.RUNNING:
+            may_decide = (
+                self._result is not None and self._result.ok
+            ) or self.failures >= self._check.retries
+            if not may_decide and time.monotonic() - self._inspected_at < _REINSPECT_S:
+                return before
+        live = self._host.inspect_service(self.owner, self._resource.container)
+        self._live = live and with_exit_judged(live, is_server=self._desired.is_server)
+        self._inspected_at = time.monotonic()
+        if live is not None and before is not None and live.started_at != before.started_at:
+            self._result = None  # it was about an earlier run
+        if live is not None and self._check is not None and self._check.type is ProbeType.IMAGE:
+            self._check = self._host.effective_check(live, self._check)
+        return self._live
+
+    def _probe(self, live: Observed, check: HealthCheck) -> tuple[Probe, str]:
+        """Return what the health check has shown so far, and run it again unless it has passed."""
+        if self._result is not None and self._result.ok:
+            return Probe.PASSED, ""
+        detail = self._result.detail if self._result is not None else ""
+        if self.failures >= check.retries and self._desired.gated:
+            times = "once" if self.failures == 1 else f"{self.failures} times in a row"
+            return Probe.EXHAUSTED, f"failed {times}: {detail}"
+        if self._probing is None:
+            now = time.monotonic()
+            if self._next_counted is None:
+                self._next_counted = now + check.interval_s
+            self._is_counted = now >= self._next_counted
+            if self._is_counted:
+                self._next_counted = now + check.interval_s
+            probe = partial(self._host.probe, live, self._resource, check)
+            self._probing = in_background(probe, f"probe {live.key}")
+        return Probe.PENDING, detail
+
+    def _last_lines(self) -> tuple[str, ...]:
+        if self._live is None:
+            return ()
+        try:
+            return tuple(line.text for line in self._host.logs(self._live, tail=LOG_LINES))
+        except ForgeError:
+            return ()
+
+
+def await_service(target: ServiceTarget, waits: Waits, timeout_s: float, progress: Progress) -> None:
+    """Wait until the service's dependents may start. Raises Unhealthy FG0402, or Interrupted."""
+    one = Awaited(target, Expectation(is_required=True))
+    reported = ""
+
+    def report() -> None:
+        nonlocal reported
+        reason = "starting" if one.verdict.cause is Cause.TOO_NEW else one.verdict.reason
+        if reason != reported and one.decision not in (Decision.DONE, Decision.FAIL):
+            progress(reason)
+        reported = reason
+
+    waits.wait([one], timeout_s, min(SETTLE_S, waits.min_uptime_s), report)
+    if one.decision is Decision.FAIL:
+        raise target.failure(one.verdict)

@@ -1,0 +1,172 @@
+"""The one wait for services, workloads and forwards, which every action of a run shares."""
+
+from __future__ import annotations
+
+import math
+import os
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from typing import Protocol
+
+from forge.errors import ForgeError, Interrupted, OperationFailed, UsageError
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.patience import Clock, Decision, Expectation, decide, may_still_start
+from forge.plan.readiness import MIN_UPTIME_S, Cause, Probe, Program, Verdict, judge
+from forge.plan.values import Key, Phase
+from forge.retry import poll_until
+from forge.threads import parallel_map
+
+_WORKERS = 8
+_VARIABLE = "FORGE_MIN_UPTIME"
+_LOADING_UPTIMES = 2.5
+"""A program without a probe may take this many minimal uptimes until it serves those that need it."""
+_UNSEEN = Verdict(Cause.STARTING)
+_WAITING = (Decision.WAIT, Decision.FAIL_UNLESS_OTHERS_START)
+
+
+class Target(Protocol):
+    """A service, workload or forward. owner: the resource that stands for it in a plan."""
+
+    @property
+    def owner(self) -> Key: ...
+
+    def observe(self) -> Program: ...
+
+    def failure(self, verdict: Verdict) -> ForgeError:
+        """Return the error, with the end of the log."""
+        ...
+
+
+@dataclass(eq=False)
+class Awaited:
+    """A target during one wait. is_bystander: it is watched only because a crashing one may need it."""
+
+    target: Target
+    expected: Expectation
+    is_changed: bool = True
+    is_bystander: bool = False
+    verdict: Verdict = _UNSEEN
+    decision: Decision = Decision.WAIT
+    first_seen: dict[tuple[str, float], float] = field(default_factory=dict)
+
+
+class Waits:
+    """Knows when something last came up, and so whether a crash may still pass."""
+
+    def __init__(self, cancel: Cancel) -> None:
+        self.min_uptime_s = configured_uptime_s()
+        self._cancel = cancel
+        self._loading_s = _LOADING_UPTIMES * self.min_uptime_s
+        self._quiet_at = time.time()
+        self._installed_at = 0.0
+        self._busy: set[object] = set()
+
+    @contextmanager
+    def acting(self, *, runs_command: bool) -> Iterator[None]:
+        """Enclose an action, which may bring what a crashing program lacks."""
+        token = object()
+        self._busy.add(token)
+        try:
+            yield
+        finally:
+            self._note_progress(time.time())
+            if runs_command:
+                self._installed_at = time.time() + self._loading_s
+                self._note_progress(self._installed_at)
+            self._busy.discard(token)
+
+    def wait(
+        self,
+        awaited: Sequence[Awaited],
+        timeout_s: float,
+        min_uptime_s: float,
+        on_look: Callable[[], None],
+    ) -> None:
+        """Update each verdict and decision, until one fails or none is worth a wait. Raises Interrupted."""
+        began = time.time()
+        token = object()
+
+        def look_at(some: Sequence[Awaited]) -> None:
+            programs = parallel_map(_observe, some, _WORKERS)
+            for one, program in zip(some, programs, strict=True):
+                self._judge(one, program, min_uptime_s)
+            clock = Clock(time.time(), began, began + timeout_s, self._quiet_at, self._installed_at)
+            for one in awaited:
+                one.decision = decide(one.verdict, one.expected, clock)
+
+        def pending() -> str:
+            unready = [one for one in awaited if one.decision is not Decision.DONE]
+            look_at(unready)
+            if len(unready) < len(awaited) and not _is_open(awaited):
+                look_at(awaited)  # those that were ready earlier may have ended meanwhile
+            has_hope = any(map(_gives_hope, awaited))
+            (self._busy.add if has_hope else self._busy.discard)(token)
+            for one in awaited:
+                if one.decision is Decision.FAIL_UNLESS_OTHERS_START and not self._busy:
+                    one.decision = Decision.FAIL
+            on_look()
+            return "waiting" if _is_open(awaited) else ""
+
+        try:
+            if poll_until(pending, self._cancel, slowest_s=0.25):
+                raise Interrupted("FG0406", "the wait was stopped", signal_number=2)
+        finally:
+            self._busy.discard(token)
+        for one in awaited:
+            is_late = time.time() >= began + timeout_s and not one.verdict.is_down
+            if one.decision is Decision.FAIL and is_late:
+                one.verdict = replace(
+                    one.verdict, reason=f"not ready within {timeout_s:g} s (--timeout): {one.verdict.reason}"
+                )
+
+    def _judge(self, one: Awaited, program: Program, min_uptime_s: float) -> None:
+        now = time.time()
+        was_waiting = one.verdict is not _UNSEEN and one.verdict.cause is not Cause.NONE
+        containers = []
+        for container in program.containers:
+            # The clock of a node or an engine may be ahead of ours.
+            first = one.first_seen.setdefault((container.pod, container.started_at), now)
+            containers.append(replace(container, started_at=min(container.started_at, first)))
+        one.verdict = judge(replace(program, containers=containers), now, min_uptime_s)
+        if one.verdict.cause is not Cause.NONE or not containers:
+            return
+        if was_waiting:
+            self._note_progress(now)
+        for container in containers:
+            if container.phase is Phase.RUNNING and container.probe is Probe.NONE and not container.restarts:
+                self._note_progress(container.started_at + self._loading_s)
+
+    def _note_progress(self, at: float) -> None:
+        self._quiet_at = max(self._quiet_at, at)
+
+
+def configured_uptime_s() -> float:
+    """Return how long a program without a probe must stay up. Raises UsageError FG0408."""
+    text = os.environ.get(_VARIABLE)
+    if not text:
+        return MIN_UPTIME_S
+    with suppress(ValueError):
+        if 0 < float(text) < math.inf:
+            return float(text)
+    what = f"{_VARIABLE}={text} is not a positive number of seconds"
+    raise UsageError("FG0408", what, hint=f"unset it, or write for example {MIN_UPTIME_S:g}", changed=False)
+
+
+def _observe(one: Awaited) -> Program:
+    try:
+        return one.target.observe()
+    except OperationFailed as error:
+        if not error.may_pass:
+            raise
+        return Program(controller=Verdict(Cause.STARTING, error.why or error.what))
+
+
+def _is_open(awaited: Sequence[Awaited]) -> bool:
+    decisions = {one.decision for one in awaited if not one.is_bystander}
+    return Decision.FAIL not in decisions and not decisions.isdisjoint(_WAITING)
+
+
+def _gives_hope(one: Awaited) -> bool:
+    return one.target.owner.kind != "forward" and may_still_start(one.verdict, one.decision)

@@ -1,0 +1,249 @@
+"""Run the waits of a plan: choose what each is about, and report how it ends."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from forge.app.journal import Journal
+from forge.app.readiness.builds import NodeBuilds, build_ids
+from forge.app.readiness.services import ServiceTarget, await_service
+from forge.app.readiness.waits import Awaited, Waits
+from forge.app.readiness.workloads import ForwardTarget, WorkloadTarget
+from forge.app.reconcile.events import TaskEvents
+from forge.app.reconcile.prepare import PreparedPlan
+from forge.app.restarts.workloads import WorkloadRestarts
+from forge.app.workloads import programs_of
+from forge.errors import ForgeError, Unhealthy
+from forge.plan.faults import faulted_uids
+from forge.plan.interfaces.progress import Progress
+from forge.plan.objects import ObjectRef
+from forge.plan.patience import SHORT_PATIENCE_S, Decision, Expectation
+from forge.plan.readiness import Cause
+from forge.plan.reports.run import ActionEventType
+from forge.plan.resources import ForwardResource
+from forge.plan.schedule import Task
+from forge.plan.step_traits import awaits_readiness, has_passed, runs_a_command
+from forge.plan.values import Condition, Desired, Key
+
+
+class RunWaits:
+    """desired: the executor's, which gains late values. require_all: what is not ready is a failure."""
+
+    def __init__(
+        self,
+        prepared: PreparedPlan,
+        journal: Journal,
+        desired: Mapping[Key, Desired],
+        waits: Waits,
+        events: TaskEvents,
+        *,
+        timeout_s: float,
+        require_all: bool,
+    ) -> None:
+        self._prepared = prepared
+        self._restarts = prepared.restarts
+        self._lab = prepared.factories.adapters(prepared.plan.runtime)
+        self._journal = journal
+        self._desired = desired
+        self.waits = waits
+        self._events = events
+        self._timeout_s = timeout_s
+        self._require_all = require_all and not prepared.partial
+        self._planned = {action.change.key for action in prepared.plan.actions}
+        self._faults = journal.state.faults
+        self._earlier_uids: set[str] = set()
+        for record in journal.state.resources.values():
+            self._earlier_uids.update(ref.uid for ref in record.objects)
+
+    def await_gate(self, key: Key, condition: Condition, progress: Progress) -> None:
+        """Wait until the dependents of a service may start."""
+        target = ServiceTarget(self._prepared.host, self._desired[key], condition)
+        try:
+            await_service(target, self.waits, self._timeout_s, progress)
+        except Unhealthy:
+            if not (self._prepared.leaves_faults and target.failures):
+                raise
+            self._journal.mark_pending([key])  # another fault may keep it from being healthy
+            return
+        if condition is Condition.HEALTHY or not self._desired[key].gated:
+            self._journal.mark_ready(key)
+
+    def await_rollouts(self, task: Task, step: Key) -> None:
+        """Wait for the workloads that were restarted or edited, and that *step* uses or waits for."""
+        desired = self._desired[step]
+        steps = self._earlier_steps(step) if task is Task.AWAIT_ROLLOUTS else [step]
+        rolling = {uid for key in steps for uid in self._restarts.cluster_of(key).rolling_out(key)}
+        if not rolling:
+            return
+        awaited = list(self._workloads(steps))
+        for one in awaited:
+            one.is_bystander = not (isinstance(one.target, WorkloadTarget) and one.target.ref.uid in rolling)
+        if task is not Task.AWAIT_ROLLOUTS:
+            self._wait(awaited, desired.timeout_s or self._timeout_s, 0.0)
+            self._raise_failures(awaited)
+            return
+        self._wait(awaited, self._timeout_s, self.waits.min_uptime_s)
+        if has_passed(desired, self._prepared.observed.get(step)):  # an edited step may bring what they lack
+            self._raise_failures(awaited)
+        self._restarts.finish_rollouts(is_used_next=True)
+
+    def await_lab(self, on_started: Callable[[], None]) -> None:
+        """Wait for everything, or in a partial run for what it has changed.
+
+        on_started: called once all that is left to see of the changed programs is that they stay up.
+        """
+        keys = [key for key in self._desired if key in self._planned or not self._prepared.partial]
+        awaited = [*self._services(keys), *self._workloads(keys), *self._forwards(keys)]
+        has_started = False
+
+        def start_once() -> None:
+            nonlocal has_started
+            if not has_started:
+                has_started = True
+                self._restarts.finish_rollouts(is_used_next=False)
+                on_started()
+
+        def on_look() -> None:
+            if all(one.verdict.cause <= Cause.TOO_NEW for one in awaited if one.is_changed):
+                start_once()
+
+        self._wait(awaited, self._timeout_s, self.waits.min_uptime_s, on_look)
+        for one in awaited:
+            if one.decision is Decision.GIVE_UP and self._require_all and one.expected.may_fail:
+                one.decision = Decision.FAIL
+            elif one.decision is Decision.GIVE_UP:
+                self._events.give_up(str(one.target), one.verdict.reason)
+            elif one.decision is Decision.DONE and isinstance(one.target, WorkloadTarget):
+                self._restarts.cluster_of(one.target.owner).mark_ready(one.target.ref.uid)
+        self._raise_failures(awaited)
+        start_once()
+        self._restarts.await_endpoints()
+
+    def earlier_builds(self) -> Iterator[str]:
+        """Name the pods of operators and commands that run an earlier build."""
+        for key, cluster in self._prepared.desired_state.clusters.items():
+            if key in self._desired and not self._prepared.partial:
+                records = self._journal.state.resources
+                yield from NodeBuilds(
+                    self._lab, cluster.name, cluster, self._desired, records
+                ).earlier_builds(records)
+
+    def _wait(
+        self,
+        awaited: Sequence[Awaited],
+        timeout_s: float,
+        min_uptime_s: float,
+        on_look: Callable[[], None] = lambda: None,
+    ) -> None:
+        """Wait, and report under each owner why its first program is awaited."""
+        reported: dict[Key, str] = {}
+
+        def report() -> None:
+            reasons: dict[Key, str] = {}
+            for one in awaited:
+                if one.decision is not Decision.DONE and not one.is_bystander and one.verdict.reason:
+                    name = f"{one.target.ref}: " if isinstance(one.target, WorkloadTarget) else ""
+                    reasons.setdefault(one.target.owner, name + one.verdict.reason)
+            for owner in reported.keys() - reasons.keys():
+                self._events.emit(owner, ActionEventType.DONE, "")
+            for owner, reason in reasons.items():
+                if reason != reported.get(owner):
+                    self._events.emit(owner, ActionEventType.GATE, reason)
+            reported.clear()
+            reported.update(reasons)
+            on_look()
+
+        self.waits.wait(awaited, timeout_s, min_uptime_s, report)
+        failing = {one.target.owner for one in awaited if one.decision is Decision.FAIL}
+        for owner in reported.keys() - failing:
+            self._events.emit(owner, ActionEventType.DONE, f"not ready: {reported[owner]}")
+
+    def _raise_failures(self, awaited: Sequence[Awaited]) -> None:
+        errors: dict[Key, ForgeError] = {}
+        for one in awaited:
+            if one.decision is Decision.FAIL and not one.is_bystander and one.target.owner not in errors:
+                errors[one.target.owner] = one.target.failure(one.verdict)
+        for owner, error in errors.items():
+            self._events.fail(owner, error)
+        if errors:
+            raise next(iter(errors.values()))
+
+    def _expectation(self, *, is_changed: bool, is_required: bool = False) -> Expectation:
+        expected = Expectation(is_required=is_required or self._require_all)
+        return expected if is_changed else replace(expected, patience_s=SHORT_PATIENCE_S)
+
+    def _services(self, keys: Collection[Key]) -> Iterator[Awaited]:
+        """A restore has waited for its service already, and other faults may keep that from being healthy."""
+        records = self._journal.state.resources
+        faulted = {fault.key for fault in self._faults} if self._prepared.partial else set()
+        for key in keys:
+            desired = self._desired[key]
+            if key.kind != "service" or not desired.start or key in faulted or key not in records:
+                continue
+            if self._prepared.partial and records[key].pending:
+                continue
+            target = ServiceTarget(self._prepared.host, desired, Condition.HEALTHY, self._builds(desired))
+            target.reloaded_at = self._restarts.services.reloaded_at.get(key, 0.0)
+            is_changed = key in self._planned
+            expected = self._expectation(is_changed=is_changed, is_required=desired.gated)
+            if not expected.is_required:  # `healthGate: false` asks not to wait for its check
+                expected = replace(expected, patience_s=self.waits.min_uptime_s)
+            yield Awaited(target, expected, is_changed)
+
+    def _builds(self, service: Desired) -> Collection[str]:
+        """A partial run may start the image that ran before."""
+        for image in (need.key for need in service.needs if need.key.kind == "image"):
+            if not self._prepared.partial:
+                return build_ids(self._lab, self._desired[image], self._journal.state.resources.get(image))
+        return ()
+
+    def _workloads(self, keys: Collection[Key]) -> Iterator[Awaited]:
+        """A workload that several steps write belongs to the last."""
+        records = self._journal.state.resources
+        held = faulted_uids(self._journal.state.faults)
+        for cluster in self._prepared.desired_state.clusters.values():
+            steps = [
+                records[k] for k in keys if k.kind == "step" and k.cluster == cluster.name and k in records
+            ]
+            if not steps:
+                continue
+            kube, restarts = self._lab.kube(cluster.name), self._restarts.cluster_of(steps[0].key)
+            builds = NodeBuilds(self._lab, cluster.name, cluster, self._desired, records)
+            owners: dict[ObjectRef, Key] = {}
+            for step in steps:
+                owners |= dict.fromkeys(
+                    [*programs_of(kube, step), *self._made_by(step.key, restarts)], step.key
+                )
+            for ref, owner in owners.items():
+                if ref.uid in held:
+                    continue
+                is_required = restarts.must_become_ready(ref, is_whole=not self._prepared.partial)
+                is_changed = ref.uid in restarts.changed_at or ref.uid not in self._earlier_uids
+                expected = self._expectation(is_changed=is_changed, is_required=is_required)
+                # A part of a lab may lack what its new pods need.
+                is_awaited = is_required or not self._prepared.partial
+                expected = replace(expected, may_fail=is_awaited and awaits_readiness(self._desired[owner]))
+                target = WorkloadTarget(self._lab, owner, ref, builds, restarts.changed_at.get(ref.uid, 0.0))
+                yield Awaited(target, expected, is_changed)
+
+    def _made_by(self, step: Key, restarts: WorkloadRestarts) -> Collection[ObjectRef]:
+        return restarts.made.of(step) if runs_a_command(self._desired[step]) else ()
+
+    def _forwards(self, keys: Collection[Key]) -> Iterator[Awaited]:
+        for key in keys:
+            forward = self._desired[key].resource
+            if isinstance(forward, ForwardResource):
+                is_changed = key in self._planned
+                target = ForwardTarget(self._lab, key, forward)
+                yield Awaited(target, self._expectation(is_changed=is_changed), is_changed)
+
+    def _earlier_steps(self, step: Key) -> list[Key]:
+        """Return the steps that *step* comes after, in any cluster."""
+        reached: set[Key] = set()
+        queue = [step]
+        while queue:
+            needed = {need.key for need in self._desired[queue.pop()].needs} & self._desired.keys()
+            queue += needed - reached
+            reached |= needed
+        return [key for key in self._desired if key in reached and key.kind == "step"]

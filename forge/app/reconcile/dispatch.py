@@ -1,0 +1,58 @@
+"""Hand each action of a schedule to the part that performs it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+
+from forge.app.journal import Journal
+from forge.app.reconcile.awaiting import RunWaits
+from forge.app.reconcile.executor import Executor
+from forge.app.reconcile.link_sync import LinkSync
+from forge.app.restarts.tracker import RestartTracker
+from forge.plan.interfaces.progress import Progress
+from forge.plan.schedule import Task, subject_of, task_of
+from forge.plan.step_traits import runs_a_command
+from forge.plan.values import Action, Condition, Key
+
+
+@dataclass(frozen=True, slots=True)
+class Dispatcher:
+    """The scheduler's callbacks. on_applied: gets what was `reloaded` or `restarted`, once it runs."""
+
+    journal: Journal
+    executor: Executor
+    links: LinkSync
+    restarts: RestartTracker
+    awaiting: RunWaits
+    on_applied: Callable[[Mapping[str, str]], None]
+
+    def act(self, action: Action, progress: Progress) -> None:
+        key = action.change.key
+        match task_of(key):
+            case None:
+                desired = self.executor.desired.get(key)
+                with self.awaiting.waits.acting(runs_command=desired is not None and runs_a_command(desired)):
+                    self.executor.act(action, progress)
+                self.links.after(action.change)
+                self.restarts.note_applied(key, self.journal.state.resources.get(key))
+            case Task.RELOAD:
+                self.restarts.reload(subject_of(key), progress)
+            case Task.REPAIR:
+                self.restarts.repair(subject_of(key), progress)
+            case Task.RESTART:
+                self.restarts.restart(subject_of(key), self.journal.state.resources, progress)
+            case task:
+                raise ValueError(f"{task} is not an action")
+
+    def await_gate(self, key: Key, condition: Condition, progress: Progress) -> None:
+        match task_of(key):
+            case None:
+                self.awaiting.await_gate(key, condition, progress)
+            case Task.AWAIT_LAB:
+                self.awaiting.await_lab(self._report_applied)
+            case task:
+                self.awaiting.await_rollouts(task, subject_of(key))
+
+    def _report_applied(self) -> None:
+        self.on_applied(self.restarts.updated(self.journal.state.resources))

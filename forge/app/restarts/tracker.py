@@ -1,0 +1,242 @@
+"""Track the start-up inputs of a lab's services and workloads through one plan and its run."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from threading import Event
+
+from forge.app.observed import ObservedState
+from forge.app.restarts.live_updates import LiveUpdates
+from forge.app.restarts.reloads import copy_update
+from forge.app.restarts.services import ServiceInputs
+from forge.app.restarts.workloads import WorkloadRestarts
+from forge.errors import ForgeError
+from forge.host.clusters.input_digests import InputDigests
+from forge.plan.interfaces.containers import Container
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.resources import (
+    ClusterResource,
+    Driver,
+    ImageResource,
+    LoadResource,
+)
+from forge.plan.restarts import RestartTrigger
+from forge.plan.step_traits import runs_a_command
+from forge.plan.values import Action, Change, Desired, Key, Need, Observed, Phase, Recorded, Verb
+from forge.threads import in_background
+
+_PROXY_SYNC_S = 1.0
+"""kube-proxy rewrites its rules at most once in this time."""
+
+
+class RestartTracker:
+    """`triggers` serves `plan` and `status`. The tasks of a run then reload and restart what is outdated."""
+
+    def __init__(
+        self,
+        state_dir: Path,
+        live_state: ObservedState,
+        desired: Mapping[Key, Desired],
+        clusters: Mapping[Key, ClusterResource],
+        observed: Mapping[Key, Observed],
+    ) -> None:
+        self._live_state = live_state
+        self._desired = desired
+        self._observed = observed
+        self._planned: set[Key] = set()
+        self._copied: dict[Key, set[Container]] = {}
+        self._pending: set[Key] = set()
+        self._cancel: Cancel = Event()
+        self._began = 0.0
+        self._finished: set[str] = set()
+        self._built = dict(_built_images(self._desired))
+        self.live_updates = LiveUpdates(live_state.lab, desired, observed, live_state.recorded)
+        self.services = ServiceInputs(state_dir, self.live_updates, self._desired, observed)
+        built = [key.name for key in self._built]
+        self._clusters = {
+            k.name: WorkloadRestarts(InputDigests(state_dir, k.name), self.live_updates, built)
+            for k in clusters
+        }
+        self._kind_clusters: list[str] = []
+        for key, cluster in clusters.items():
+            if cluster.driver is Driver.KIND:
+                self._kind_clusters.append(key.name)
+            for reference, argv in cluster.images.items():
+                self._clusters[key.name].set_image(reference, repr(argv))  # embedded: the image is its argv
+        for key, load in desired.items():
+            if isinstance(load.resource, LoadResource) and load.resource.push:
+                self.cluster_of(key).set_pushed(load.name, load.resource.push)
+            if key.kind == "load" and (loaded := observed.get(key) or live_state.recorded.get(key)):
+                self.cluster_of(key).set_image(load.name, loaded.id)
+
+    def cluster_of(self, key: Key) -> WorkloadRestarts:
+        return self._clusters[str(key.cluster)]
+
+    def triggers(self) -> list[RestartTrigger]:
+        """Observe the inputs of everything that has been started. Changes nothing."""
+        found = [trigger for desired in self._desired.values() for trigger in self._of_service(desired)]
+        with ThreadPoolExecutor() as pool:
+            return found + [
+                trigger for part in pool.map(self._of_cluster, self._clusters) for trigger in part
+            ]
+
+    def hooked_steps(self, changes: Iterable[Change]) -> set[Key]:
+        """Return the steps with a Helm hook that has yet to run the newest version of an image."""
+        changing = []
+        for change in changes:
+            if change.key.kind == "load" and change.verb is not Verb.KEEP and change.key in self._desired:
+                changing.append(self._desired[change.key].name)
+        steps = set()
+        for key, record in self._live_state.recorded.items():
+            cluster = self._clusters.get(str(key.cluster))
+            if record.releases and cluster is not None and cluster.has_outdated_hook(record, changing):
+                steps.add(key)
+        return steps
+
+    def is_outdated(self, desired: Desired) -> bool:
+        """Whether a service's inputs differ, at this point of the run, from those it started with."""
+        return any(trigger.changed for trigger in self._of_service(desired))
+
+    def begin(self, actions: Iterable[Action], cancel: Cancel) -> None:
+        self._planned = {action.change.key for action in actions}
+        self._pending = set(self._planned)
+        self._cancel = cancel
+        self._began = time.time()
+        for cluster in self._clusters.values():
+            cluster.save_baseline()
+            cluster.pod_updates.on_terminating = self._cut_grace_period
+        for key in self._built.keys() & self._observed.keys():
+            self._live_state.lab.images.note_parents(self._built[key])
+        for found in self._observed.values():
+            self.services.record_mounts(found)
+
+    def _cut_grace_period(self, containers: list[Container]) -> None:
+        if containers:
+            in_background(partial(self._live_state.lab.containers.kill_if_ignoring_sigterm, containers))
+
+    def images_with_live_updates(self) -> list[Key]:
+        return [key for key in self._built if self.live_updates.is_pending(key.name)]
+
+    def reload(self, image: Key, progress: Progress) -> None:
+        """Copy an image's pending live update into the programs that reload. Call it before the build."""
+        targets = list(self.services.reload_targets(image))
+        for name, cluster in self._clusters.items():
+            if Key("cluster", name) not in self._planned:
+                targets += cluster.reload_targets(self._live_state.lab.kube(name), image.name)
+        self._copied[image] = copy_update(self._live_state, self._built[image], targets, progress)
+        for cluster in self._clusters.values():
+            cluster.pod_updates.copied |= self._copied[image]
+
+    def is_live_update(self, desired: Desired) -> bool:
+        return any(Need(image) in desired.needs for image in self.images_with_live_updates())
+
+    def updated(self, records: Mapping[Key, Recorded]) -> dict[str, str]:
+        """Return `reloaded` or `restarted` for each service and workload that this run has updated."""
+        found = dict.fromkeys(map(str, self.services.reloaded_at), "reloaded")
+        for key, before in self._observed.items():
+            if key.kind == "service" and key in records and records[key].id != before.id:
+                found[str(key)] = "restarted"
+        for cluster in self._clusters.values():
+            found |= cluster.updated
+        return found
+
+    def note_applied(self, key: Key, record: Recorded | None) -> None:
+        """Take note of the inputs that an action has written."""
+        self._pending.discard(key)
+        if record is None:
+            return
+        if key.kind in ("image", "load"):
+            self.live_updates.refresh(record.name)
+        if key.kind == "image":
+            self.services.set_image(key, record.id, self._copied.get(key, ()))
+        if key.kind == "load":
+            self.cluster_of(key).set_image(record.name, record.id)
+        if key in self._desired and self._desired[key].watched:
+            self.services.record_mounts(self._live_state.host.inspect_service(key, record.name))
+
+    def repair(self, step: Key, progress: Progress) -> None:
+        """Restart the broken workloads of a step that has yet to run."""
+        if record := self._live_state.recorded.get(step):
+            kube = self._live_state.lab.kube(str(step.cluster))
+            self.cluster_of(step).restart_changed(kube, [record], progress, self._cancel, only_broken=True)
+
+    def restart(self, key: Key, records: Mapping[Key, Recorded], progress: Progress) -> None:
+        """Restart the workloads that an action outdated. Those of later steps wait for their own turn."""
+        if key not in records:
+            return
+        lab, cluster = self._live_state.lab, self.cluster_of(key)
+        is_command = runs_a_command(self._desired[key])
+        steps = []
+        for one in dict.fromkeys([*cluster.readers_of(records[key], writes_anything=is_command), key]):
+            if one.kind == "step" and one in records and one in self._desired and one not in self._pending:
+                steps.append(records[one])
+        if steps:
+            cluster.restart_changed(lab.kube(str(key.cluster)), steps, progress, self._cancel)
+        if is_command and lab.clusters.driver(str(key.cluster)) is not Driver.EXISTING:
+            cluster.made.note(lab.kube(str(key.cluster)), key, records, since=self._began)
+
+    def finish_rollouts(self, *, is_used_next: bool) -> None:
+        """Make the new pods the only ones that answer, once they are ready.
+
+        A replaced pod that ignores SIGTERM would serve its open connections for its whole grace period.
+        """
+        lab = self._live_state.lab
+        changed = {uid for cluster in self._clusters.values() for uid in cluster.changed_at}
+        if changed <= self._finished:
+            return
+        self._finished = changed
+        containers = []
+        for name in self._kind_clusters:
+            with suppress(ForgeError):  # the kubelet ends them in any case
+                containers += self._clusters[name].outdated_containers(partial(lab.kube, name))
+        if containers:
+            lab.containers.kill_if_ignoring_sigterm(containers)
+        if is_used_next:
+            self._cancel.wait(_PROXY_SYNC_S)
+
+    def await_endpoints(self) -> None:
+        """Let pods that restarted in place rejoin their Services. In a rollout, the old pods cover that."""
+        if any(cluster.has_restarted_in_place for cluster in self._clusters.values()):
+            self._cancel.wait(_PROXY_SYNC_S)
+
+    def outdated(self, records: Mapping[Key, Recorded], planned: Iterable[Action] = ()) -> Iterator[str]:
+        """Describe what runs an earlier image and is not restarted, or will after the *planned* actions."""
+        changes = [action.change for action in planned]
+        changing = [change.key.name for change in changes if change.key in self._built]
+        replaced = {change.key for change in changes if change.verb is Verb.REPLACE}
+        staying = [records[key] for key in self._desired if key in records and key not in replaced]
+        for name, cluster in self._clusters.items():
+            yield from cluster.outdated([one for one in staying if one.key.cluster == name], changing)
+        for key, desired in self._desired.items():
+            found = self._observed.get(key)
+            if desired.start or found is None or found.phase is not Phase.RUNNING:
+                continue
+            is_same_container = key in records and records[key].id == found.id
+            for trigger in self.services.triggers(desired, found):
+                if trigger.changed and is_same_container:
+                    yield f"{key}: {trigger.drift}; run: praxis-forge service restart {key.name}"
+
+    def _of_cluster(self, name: str) -> list[RestartTrigger]:
+        cluster = self._observed.get(Key("cluster", name))
+        if cluster is None or cluster.phase is not Phase.RUNNING or cluster.owner != self._live_state.owner:
+            return []
+        recorded = self._live_state.recorded
+        leaving = [key for key in self._observed if key not in self._desired]
+        records = [recorded[k] for k in (*leaving, *self._desired) if k.cluster == name and k in recorded]
+        return self._clusters[name].observe(self._live_state.lab.kube(name), records) if records else []
+
+    def _of_service(self, desired: Desired) -> Iterator[RestartTrigger]:
+        found = self._observed.get(desired.key)
+        if desired.key.kind == "service" and found is not None and desired.start:
+            yield from self.services.triggers(desired, found)
+
+
+def _built_images(desired: Mapping[Key, Desired]) -> Iterator[tuple[Key, ImageResource]]:
+    for key, one in desired.items():
+        if isinstance(one.resource, ImageResource) and one.resource.build is not None:
+            yield key, one.resource

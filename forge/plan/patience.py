@@ -1,0 +1,83 @@
+"""Decide how long a run waits for a program that is not ready, and when its failure is certain."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from forge.plan.readiness import Cause, Verdict
+
+PATIENCE_S = 60.0
+"""The wait for a program that the run has changed. No back-off of Docker's is longer."""
+SHORT_PATIENCE_S = 10.0
+"""The wait for a program that the run has left alone."""
+
+
+@dataclass(frozen=True, slots=True)
+class Expectation:
+    """What a run expects of a program.
+
+    is_required: it must become ready, and has until the timeout. may_fail: otherwise it is only named.
+    """
+
+    patience_s: float = PATIENCE_S
+    is_required: bool = False
+    may_fail: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class Clock:
+    """Moments of a wait, in Unix seconds.
+
+    quiet_at: from then on, nothing new has come up that a crashing program may have lacked.
+    installed_at: likewise for a missing image or executable, which only a command can supply.
+    """
+
+    now: float
+    began: float
+    timeout_at: float
+    quiet_at: float = 0.0
+    installed_at: float = 0.0
+
+
+class Decision(Enum):
+    DONE = auto()
+    WAIT = auto()
+    GIVE_UP = auto()
+    FAIL_UNLESS_OTHERS_START = auto()
+    FAIL = auto()
+
+
+def decide(verdict: Verdict, expected: Expectation, clock: Clock) -> Decision:
+    if verdict.cause is Cause.NONE:
+        return Decision.DONE
+    if not expected.may_fail or verdict.cause is Cause.HELD:
+        return Decision.GIVE_UP
+    if verdict.cause is Cause.TOO_NEW:
+        return Decision.WAIT
+    if verdict.is_down:
+        return _decide_down(verdict, expected, clock)
+    patience_s = PATIENCE_S if expected.is_required else expected.patience_s
+    has_patience = clock.now < max(clock.began, verdict.started_at) + patience_s
+    has_all_the_time = expected.is_required and verdict.cause is not Cause.BLOCKED
+    if clock.now < clock.timeout_at and (has_patience or has_all_the_time):
+        return Decision.WAIT
+    return Decision.FAIL if expected.is_required else Decision.GIVE_UP
+
+
+def _decide_down(verdict: Verdict, expected: Expectation, clock: Clock) -> Decision:
+    if verdict.cause is Cause.ENDED or clock.now >= clock.timeout_at:
+        return Decision.FAIL
+    if verdict.cause is Cause.CANNOT_START:
+        return Decision.FAIL if clock.now >= clock.installed_at else Decision.WAIT
+    has_tried_again = verdict.started_at >= clock.quiet_at
+    # A kubelet's back-off grows to five minutes, which only a program that the run has changed is worth.
+    is_overdue = expected.patience_s < PATIENCE_S and clock.now > clock.quiet_at + PATIENCE_S
+    if verdict.cause is Cause.KEEPS_EXITING and (has_tried_again or is_overdue):
+        return Decision.FAIL_UNLESS_OTHERS_START
+    return Decision.WAIT
+
+
+def may_still_start(verdict: Verdict, decision: Decision) -> bool:
+    """Whether a program that crashes for lack of this one should be given more time."""
+    return decision is Decision.WAIT or (decision is Decision.GIVE_UP and verdict.cause is Cause.CREATING)

@@ -1,0 +1,171 @@
+"""Judge whether a service or workload is ready, from what was observed of its containers.
+
+This is the only place that decides it. A program is ready only on evidence: whatever is not known to have
+failed, and has not been seen to work, is not ready.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from enum import Enum, IntEnum, StrEnum, auto
+
+from forge.plan.values import Observed, Phase
+
+MIN_UPTIME_S = 4.0
+"""Enough for an interpreter to import an application, and for a kubelet to report its exit."""
+SETTLE_S = 0.4
+"""The uptime after which dependents may start. A program that cannot start exits much sooner."""
+MAX_RESTARTS = 3
+"""Restarts after which a service that is down again keeps exiting."""
+
+
+class State(StrEnum):
+    READY = "ready"
+    NOT_READY = "not ready"
+    FAILED = "failed"
+
+
+class Cause(IntEnum):
+    """What keeps a program from being ready. A later cause is worse, and hides the earlier ones."""
+
+    NONE = auto()
+    TOO_NEW = auto()  # it runs, but has not stayed up yet
+    STARTING = auto()  # it has not passed its probe, or its controller is not done
+    CREATING = auto()  # a container has yet to start, as while its image is pulled
+    HELD = auto()  # a setting of the workload keeps its old pods
+    BLOCKED = auto()  # it lacks something that somebody must supply, such as a Secret
+    CRASHED = auto()
+    KEEPS_EXITING = auto()
+    CANNOT_START = auto()
+    ENDED = auto()  # nothing will try again
+
+
+class Probe(Enum):
+    """The state of a container's readiness probe or health check."""
+
+    NONE = auto()
+    PENDING = auto()
+    PASSED = auto()
+    EXHAUSTED = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class ContainerState:
+    """One container of a pod, or a service.
+
+    phase: PRESENT until it first starts. detail: why it does not run, or why its probe fails.
+    started_at: of its current or last run, in Unix seconds. restarts: those that followed an exit of its own.
+    builds: the image ids that it may run, if the lab builds its image.
+    """
+
+    phase: Phase
+    pod: str = ""
+    detail: str = ""
+    is_blocked: bool = False
+    started_at: float = 0.0
+    restarts: int = 0
+    max_restarts: int = MAX_RESTARTS
+    exit_code: int | None = None
+    probe: Probe = Probe.NONE
+    image_id: str = ""
+    builds: Collection[str] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """pod, started_at: of the container that the reason is about."""
+
+    cause: Cause = Cause.NONE
+    reason: str = ""
+    pod: str = ""
+    started_at: float = 0.0
+
+    @property
+    def state(self) -> State:
+        if self.cause is Cause.NONE:
+            return State.READY
+        return State.FAILED if self.cause >= Cause.KEEPS_EXITING else State.NOT_READY
+
+    @property
+    def is_down(self) -> bool:
+        return self.cause >= Cause.CRASHED
+
+
+@dataclass(frozen=True, slots=True)
+class Program:
+    """A service or workload.
+
+    containers: those of its current revision. controller: what it still lacks as a whole, such as replicas.
+    reloaded_at: when its containers last got new files, in Unix seconds.
+    """
+
+    containers: Sequence[ContainerState] = ()
+    controller: Verdict = Verdict()
+    reloaded_at: float = 0.0
+
+
+def judge(program: Program, now: float = 0.0, min_uptime_s: float = 0.0) -> Verdict:
+    """Return the worst that holds of the program or one of its containers."""
+    verdicts = []
+    for container in program.containers:
+        uptime_s = now - max(container.started_at, program.reloaded_at)
+        cause, reason = _judge_container(container, uptime_s, min_uptime_s)
+        if reason and container.pod:
+            reason = f"pod {container.pod}: {reason}"
+        verdicts.append(Verdict(cause, reason, container.pod, container.started_at))
+    return max((*verdicts, program.controller), key=lambda verdict: verdict.cause)
+
+
+def _judge_container(container: ContainerState, uptime_s: float, min_uptime_s: float) -> tuple[Cause, str]:
+    code = container.exit_code
+    match container.phase:
+        case Phase.RUNNING:
+            return _judge_running(container, uptime_s, min_uptime_s)
+        case Phase.COMPLETED:
+            return Cause.NONE, ""
+        case Phase.PRESENT:
+            return Cause.BLOCKED if container.is_blocked else Cause.CREATING, container.detail
+        case Phase.STARTING if container.restarts < container.max_restarts:
+            return Cause.CRASHED, f"exited with {code}, and is to be restarted"
+        case Phase.STARTING:
+            return (
+                Cause.KEEPS_EXITING,
+                f"keeps exiting (last with {code}), restarted {container.restarts} times",
+            )
+        case Phase.BROKEN:
+            return Cause.CANNOT_START, container.detail or "it never started"
+        case Phase.STOPPED:
+            return Cause.ENDED, "it was stopped"
+        case Phase.FAILED:
+            return (
+                Cause.ENDED,
+                container.detail if code is None and container.detail else f"exited with {code}",
+            )
+
+
+def _judge_running(container: ContainerState, uptime_s: float, min_uptime_s: float) -> tuple[Cause, str]:
+    if container.builds and container.image_id not in container.builds:
+        return Cause.ENDED, f"it runs image {container.image_id}, which is not the lab's current build"
+    if container.probe is Probe.EXHAUSTED:
+        return Cause.ENDED, container.detail
+    if container.probe is Probe.PENDING:
+        return Cause.STARTING, container.detail or "starting"
+    is_new = min_uptime_s > 0 and uptime_s < min_uptime_s
+    if is_new and container.restarts:
+        return Cause.TOO_NEW, f"it was restarted after an exit, so it must stay up for {min_uptime_s:g} s"
+    if is_new and container.probe is Probe.NONE:
+        return Cause.TOO_NEW, f"it has no probe, so it must stay up for {min_uptime_s:g} s"
+    return Cause.NONE, ""
+
+
+def service_state(live: Observed) -> ContainerState:
+    """Describe a service, without its health check. Pass it through `with_exit_judged` first."""
+    return ContainerState(
+        live.phase,
+        detail=live.detail,
+        started_at=live.started_at or 0.0,
+        restarts=live.restarts,
+        exit_code=live.exit_code,
+        image_id=live.image_id,
+    )

@@ -1,0 +1,43 @@
+"""What a planned step does, as far as restarts and waits are concerned. Another resource does none of it."""
+
+from __future__ import annotations
+
+from forge.plan.resources import StepResource
+from forge.plan.values import PENDING, Desired, Observed, Phase
+from forge.spec.steps import StepType
+
+
+def only_waits(desired: Desired) -> bool:
+    leaves = _leaves(desired)
+    return bool(leaves) and all(leaf.ONLY_WAITS for leaf in leaves)
+
+
+def runs_a_command(desired: Desired) -> bool:
+    return any(leaf.RUNS_COMMAND for leaf in _leaves(desired))
+
+
+def uses_programs(desired: Desired) -> bool:
+    return any(leaf.USES_PROGRAMS for leaf in _leaves(desired))
+
+
+def waits_for_workloads(desired: Desired) -> bool:
+    return any(leaf.waits_for_workloads() for leaf in _leaves(desired))
+
+
+def awaits_readiness(desired: Desired) -> bool:
+    """Whether `up` waits for the step's workloads."""
+    resource = desired.resource
+    if not isinstance(resource, StepResource):
+        return False
+    return all(step.await_ready for step in (resource.step, *_leaves(desired)))
+
+
+def has_passed(desired: Desired, live: Observed | None) -> bool:
+    """Whether a step has once run to its end as it is now written."""
+    if live is None or live.fingerprint != desired.fingerprint:
+        return False
+    return live.phase is Phase.PRESENT or live.detail == PENDING
+
+
+def _leaves(desired: Desired) -> list[StepType]:
+    return desired.resource.step.leaves() if isinstance(desired.resource, StepResource) else []

@@ -1,0 +1,105 @@
+"""Describe the containers of a pod for `judge`, from what its kubelet reports."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+from datetime import datetime
+
+from forge.plan.objects import Object
+from forge.plan.readiness import ContainerState, Probe
+from forge.plan.values import Phase
+from forge.stack import in_place
+
+_BLOCKED = "CreateContainerConfigError"
+_CANNOT_START = frozenset(
+    {
+        *("ImagePullBackOff", "ErrImagePull", "ErrImageNeverPull", "InvalidImageName"),
+        *("CreateContainerError", "RunContainerError", "StartError"),
+    }
+)
+_TRANSIENT = re.compile(
+    r"failed to sync \w+ cache|context deadline exceeded|is reserved for|QPS exceeded|TLS handshake timeout"
+)
+"""A busy node reports these messages under the same reasons, and the kubelet's next attempt clears them."""
+_MAX_RESTARTS = 2
+"""Fewer than for a service, because each further one adds at least ten seconds of back-off."""
+
+
+def pod_states(pod: Object, builds: Mapping[str, Collection[str]] | None = None) -> list[ContainerState]:
+    """builds: by a container's name, the image ids that it may run."""
+    name, spec, status = pod["metadata"]["name"], pod.get("spec") or {}, pod.get("status") or {}
+    if reason := in_place.pending(pod):
+        return [ContainerState(Phase.PRESENT, name, reason)]
+    if status.get("phase") == "Failed" and (status.get("reason") or not status.get("containerStatuses")):
+        return [
+            ContainerState(Phase.FAILED, name, status.get("reason") or "it has failed")
+        ]  # such as Evicted
+    policy = spec.get("restartPolicy", "Always")
+    declared = {one["name"]: one for one in (*spec.get("initContainers", ()), *spec.get("containers", ()))}
+
+    def state_of(reported: Object, policy: str) -> ContainerState:
+        state = _container_state(pod, declared.get(reported["name"], {}), reported, policy)
+        return replace(state, builds=(builds or {}).get(reported["name"], ()))
+
+    states = []
+    for reported in status.get("initContainerStatuses") or ():
+        is_sidecar = declared.get(reported["name"], {}).get("restartPolicy") == "Always"
+        states.append(state_of(reported, "Always" if is_sidecar else policy.replace("Always", "OnFailure")))
+        if not is_sidecar and states[-1].phase is not Phase.COMPLETED:
+            return states  # the others only wait for it
+    states += [state_of(reported, policy) for reported in status.get("containerStatuses") or ()]
+    return states or [ContainerState(Phase.PRESENT, name, _why_not_created(status))]
+
+
+def has_probe(container: Object) -> bool:
+    return bool(container.get("readinessProbe") or container.get("startupProbe"))
+
+
+def _container_state(pod: Object, container: Object, reported: Object, policy: str) -> ContainerState:
+    state = reported.get("state") or {}
+    waiting = state.get("waiting") or {}
+    ended = state.get("terminated") or (reported.get("lastState") or {}).get("terminated") or {}
+    was_interrupted = "Unknown" in ended.get("reason", "")  # by a restart of its node
+    common = ContainerState(
+        Phase.PRESENT,
+        pod["metadata"]["name"],
+        waiting.get("reason", ""),
+        started_at=_seconds((state.get("running") or ended).get("startedAt")),
+        restarts=0 if was_interrupted else in_place.crashes(pod, reported),
+        max_restarts=_MAX_RESTARTS,
+        exit_code=ended.get("exitCode"),
+        image_id=reported.get("imageID", ""),
+    )
+    if "running" in state:
+        if not reported.get("ready"):
+            detail = f"container {reported['name']} is not ready"
+            return replace(common, phase=Phase.RUNNING, probe=Probe.PENDING, detail=detail)
+        return replace(
+            common, phase=Phase.RUNNING, probe=Probe.PASSED if has_probe(container) else Probe.NONE
+        )
+    is_down = "terminated" in state or waiting.get("reason") == "CrashLoopBackOff"
+    problem = ended if is_down else waiting
+    reason, message = problem.get("reason", ""), problem.get("message", "")
+    if reason in (*_CANNOT_START, _BLOCKED) and not _TRANSIENT.search(message):
+        phase = Phase.PRESENT if reason == _BLOCKED else Phase.BROKEN
+        detail = f"{reason}: {message}".rstrip(": ")
+        return replace(common, phase=phase, detail=detail, is_blocked=reason == _BLOCKED)
+    if not is_down or was_interrupted:
+        return replace(common, detail=common.detail or "starting")
+    if policy != "Always" and common.exit_code == 0:
+        return replace(common, phase=Phase.COMPLETED)
+    return replace(common, phase=Phase.FAILED if policy == "Never" else Phase.STARTING)
+
+
+def _why_not_created(status: Object) -> str:
+    for condition in status.get("conditions") or ():
+        if (condition.get("type"), condition.get("status")) == ("PodScheduled", "False"):
+            return f"it is not scheduled: {condition.get('message', '')}".rstrip(": ")
+    return "its containers have yet to be created"
+
+
+def _seconds(timestamp: str | None) -> float:
+    """Kubernetes cuts off the fraction of a second, so take the latest moment that it can mean."""
+    return datetime.fromisoformat(timestamp).timestamp() + 1 if timestamp else 0.0

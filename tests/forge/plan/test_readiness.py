@@ -1,0 +1,78 @@
+"""The one judgement of a service or workload, and how long a run waits for it."""
+
+from dataclasses import replace
+
+import pytest
+
+from forge.plan.patience import PATIENCE_S, SHORT_PATIENCE_S, Clock, Decision, Expectation, decide
+from forge.plan.readiness import Cause, ContainerState, Probe, Program, Verdict, judge
+from forge.plan.values import Phase
+
+NOW = 100.0
+OLD = ContainerState(Phase.RUNNING, started_at=NOW - 4)
+NEW = ContainerState(Phase.RUNNING, started_at=NOW - 3.9)
+DOWN = ContainerState(Phase.STARTING, exit_code=0)
+
+
+@pytest.mark.parametrize(
+    ("program", "state", "reason"),
+    [
+        pytest.param(Program([OLD]), "ready", "", id="has stayed up"),
+        pytest.param(Program([NEW]), "not ready", "must stay up for 4 s", id="has just started"),
+        pytest.param(Program([OLD], reloaded_at=NOW - 1), "not ready", "must stay up", id="has just reloaded"),
+        pytest.param(Program([replace(NEW, probe=Probe.PASSED)]), "ready", "", id="has passed its probe"),
+        pytest.param(Program([replace(NEW, probe=Probe.PASSED, restarts=1)]), "not ready", "after an exit", id="has passed it after a crash"),
+        pytest.param(Program([replace(OLD, probe=Probe.PENDING)]), "not ready", "starting", id="sealed"),
+        pytest.param(Program([replace(OLD, probe=Probe.EXHAUSTED, detail="refused")]), "failed", "refused", id="out of retries"),
+        pytest.param(Program([replace(OLD, image_id="a", builds={"a", "b"})]), "ready", "", id="runs the build"),
+        pytest.param(Program([replace(OLD, image_id="c", builds={"a"})]), "failed", "runs image c", id="runs another image"),
+        pytest.param(Program([ContainerState(Phase.COMPLETED)]), "ready", "", id="a job that is done"),
+        pytest.param(Program([ContainerState(Phase.FAILED, exit_code=0)]), "failed", "exited with 0", id="a server that is gone"),
+        pytest.param(Program([replace(DOWN, restarts=2)]), "not ready", "to be restarted", id="has crashed"),
+        pytest.param(Program([replace(DOWN, restarts=3)]), "failed", "keeps exiting (last with 0)", id="keeps exiting"),
+        pytest.param(Program([ContainerState(Phase.BROKEN, "p", "no image")]), "failed", "pod p: no image", id="cannot start"),
+        pytest.param(Program([ContainerState(Phase.PRESENT, "p", "no Secret", True)]), "not ready", "no Secret", id="lacks a Secret"),
+        pytest.param(Program([OLD], Verdict(Cause.STARTING, "1 of 2")), "not ready", "1 of 2", id="lacks a replica"),
+        pytest.param(Program([OLD, replace(DOWN, restarts=3), NEW]), "failed", "keeps exiting", id="the worst container counts"),
+    ],
+)  # fmt: skip
+def test_verdicts(program, state, reason):
+    verdict = judge(program, NOW, 4.0)
+    assert verdict.state == state
+    assert reason in verdict.reason
+    assert (verdict.reason == "") == (state == "ready")
+
+
+CHANGED, REQUIRED = Expectation(), Expectation(is_required=True)
+UNTOUCHED, OPTED_OUT = Expectation(SHORT_PATIENCE_S), Expectation(may_fail=False)
+LATER = PATIENCE_S + 21
+
+
+@pytest.mark.parametrize(
+    ("cause", "started_at", "expected", "now", "decision"),
+    [
+        (Cause.STARTING, 0, CHANGED, 59, Decision.WAIT),
+        (Cause.STARTING, 0, CHANGED, 60, Decision.GIVE_UP),
+        (Cause.STARTING, 30, CHANGED, 89, Decision.WAIT),
+        (Cause.STARTING, 0, UNTOUCHED, 10, Decision.GIVE_UP),
+        (Cause.STARTING, 0, REQUIRED, 599, Decision.WAIT),
+        (Cause.STARTING, 0, REQUIRED, 600, Decision.FAIL),
+        (Cause.BLOCKED, 0, CHANGED, 60, Decision.GIVE_UP),
+        (Cause.BLOCKED, 0, REQUIRED, 59, Decision.WAIT),
+        (Cause.BLOCKED, 0, REQUIRED, 60, Decision.FAIL),
+        (Cause.HELD, 0, REQUIRED, 0, Decision.GIVE_UP),
+        (Cause.TOO_NEW, 599, CHANGED, 601, Decision.WAIT),
+        (Cause.CRASHED, 30, CHANGED, 599, Decision.WAIT),
+        (Cause.CRASHED, 30, CHANGED, 600, Decision.FAIL),
+        (Cause.KEEPS_EXITING, 19, CHANGED, LATER, Decision.WAIT),
+        (Cause.KEEPS_EXITING, 19, UNTOUCHED, LATER, Decision.FAIL_UNLESS_OTHERS_START),
+        (Cause.KEEPS_EXITING, 20, CHANGED, 21, Decision.FAIL_UNLESS_OTHERS_START),
+        (Cause.CANNOT_START, 0, CHANGED, 9, Decision.WAIT),
+        (Cause.CANNOT_START, 0, CHANGED, 10, Decision.FAIL),
+        (Cause.ENDED, 0, UNTOUCHED, 0, Decision.FAIL),
+        (Cause.ENDED, 0, OPTED_OUT, 0, Decision.GIVE_UP),
+    ],
+)
+def test_decisions(cause, started_at, expected, now, decision):
+    clock = Clock(now, began=0, timeout_at=600, quiet_at=20, installed_at=10)
+    assert decide(Verdict(cause, started_at=started_at), expected, clock) is decision

@@ -1,0 +1,160 @@
+"""What `up` waits for, gives up on and forgives, with real processes on the embedded runtime."""
+
+import json
+
+import pytest
+
+from tests.kit.docker_engine import new_name
+from tests.kit.forked_forge import ForkedForge
+
+pytestmark = pytest.mark.slow
+
+
+class Lab(ForkedForge):
+    def write(self, *steps, **spec):
+        spec = {
+            "runtime": {"provider": "embedded"},
+            "images": [{"name": "sh", "process": ["sh", "-c"]}],
+            **spec,
+        }
+        if steps:
+            spec |= {"clusters": [{"name": "dev", "stacks": ["app"]}], "stacks": {"app": {"steps": steps}}}
+        head = {"apiVersion": "forge.praxis.dev/v1alpha1", "kind": "Environment"}
+        document = head | {"metadata": {"name": self.folder.name}, "spec": spec}
+        (self.folder / "forge.yaml").write_text(json.dumps(document))
+
+    def manifest(self, name, script, probe=None, **container):
+        """Write a Deployment whose script and probe run in the lab's folder, and return its step."""
+        container |= {"name": "app", "image": "sh", "args": [self.inside(script)]}
+        if probe:
+            container["readinessProbe"] = {
+                "exec": {"command": ["sh", "-c", self.inside(probe)]},
+                "periodSeconds": 1,
+            }
+        template = {"metadata": {"labels": {"app": name}}, "spec": {"containers": [container]}}
+        spec = {"selector": {"matchLabels": {"app": name}}, "template": template}
+        document = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": spec}
+        (self.folder / f"{name}.yaml").write_text(json.dumps(document))
+        return {"type": "manifest", "path": f"{name}.yaml"}
+
+    def service(self, name, script, check=None, **fields):
+        if check:
+            command = ["sh", "-c", self.inside(check)]
+            fields["healthCheck"] = {"type": "exec", "command": command, "interval": "100ms", "retries": 300}
+        return {"name": name, "image": "sh", "args": [self.inside(script)], **fields}
+
+    def inside(self, script):
+        return f"cd {self.folder}; {script}"
+
+
+STAY = "exec sleep 600"
+
+
+@pytest.fixture
+def lab(tmp_path):
+    lab = Lab(tmp_path / new_name(), {"XDG_STATE_HOME": str(tmp_path / "xdg")}, 120)
+    lab.folder.mkdir()
+    yield lab
+    lab("down")
+
+
+def test_what_never_gets_ready_is_named_last_and_is_an_error_only_on_request(lab):
+    sealed = lab.manifest("vault", STAY, probe="test -e unsealed")
+    lacking = lab.manifest("app", STAY, envFrom=[{"secretRef": {"name": "later"}}])
+    lab.write(sealed, lacking)
+    last = lab("up", "--timeout=3").stdout.splitlines()[-1]
+    assert last.startswith("not ready: Deployment default/vault in dev")
+    assert "Deployment default/app in dev" in last
+    assert set(lab.data("up", "--timeout=1")["outcome"]["notReady"]) == {
+        "Deployment default/vault in dev",
+        "Deployment default/app in dev",
+    }
+    assert "FG0767" in lab("up", "--wait", "--timeout=1", check=6).stderr
+    lab.write(sealed, wait=True)
+    lab("up", "--timeout=1", check=6)
+    (lab.folder / "unsealed").touch()
+    assert "not ready" not in lab("up").stdout
+
+
+def test_what_was_ready_must_become_so_again_also_in_the_next_run(lab):
+    lab.write(lab.manifest("app", STAY, probe="true"))
+    lab("up")
+    lab.manifest("app", STAY, probe="false")
+    for _ in range(2):
+        assert "not ready within 2 s" in lab("up", "--timeout=2", check=6).stderr
+    assert "Deployment default/app is not ready: " in lab("plan").stdout
+
+
+def test_a_crash_that_ends_once_a_dependency_is_up_is_no_failure(lab):
+    needy = "test -e db-up && " + STAY
+    database = lab.manifest("db", "sleep 5; touch db-up; " + STAY, probe="test -e db-up")
+    service = lab.service("worker", needy, check="true", restart="always")
+    lab.write(
+        lab.manifest("app", needy), database, services=[service, lab.service("cache", STAY, "test -e db-up")]
+    )
+    done = lab("up")
+    assert "keeps exiting" in done.stderr
+    assert "not ready" not in done.stdout
+
+
+def test_a_step_can_opt_out_and_a_second_up_does_not_pass_what_the_first_failed(lab):
+    crashing = lab.manifest("app", "echo BOOT FAILED")
+    lab.write(crashing)
+    for _ in range(2):
+        assert "BOOT FAILED" in lab("up", check=6).stderr
+    lab.write(crashing | {"awaitReady": False}, wait=True)
+    assert lab.data("plan")["changes"] == []
+    lab("up")
+
+
+@pytest.mark.needs("kubectl")
+def test_a_workload_that_a_command_creates_is_awaited_too(lab):
+    lab.manifest("app", "echo BOOT FAILED; exit 1")
+    lab.write({"type": "exec", "command": ["kubectl", "apply", "-f", "app.yaml"]})
+    for _ in range(2):
+        assert "BOOT FAILED" in lab("up", check=6).stderr
+
+
+@pytest.mark.parametrize("edit", ["ConfigMap", "manifest"])
+def test_a_later_command_sees_the_new_pod(lab, edit):
+    def write(word):
+        words = {"ConfigMap": "", "manifest": "", edit: word}
+        script = f"sleep 2; echo ${{WORD}}{words['manifest']} >said; touch ready-${{WORD}}{words['manifest']}; {STAY}"
+        probe = f"test -e ready-${{WORD}}{words['manifest']}"
+        lab.write(
+            {"type": "configmap", "name": "app", "data": {"WORD": words["ConfigMap"]}},
+            lab.manifest("app", script, probe, envFrom=[{"configMapRef": {"name": "app"}}]),
+            {"type": "exec", "command": ["sh", "-c", "cat said >seen || true"]},
+        )
+
+    write("old")
+    lab("up")
+    write("new")
+    actions = [one["action"] for one in lab.data("plan")["schedule"]]
+    assert actions.index("await-rollouts/step/dev/app/03-exec") < actions.index("step/dev/app/03-exec")
+    lab("up")
+    assert (lab.folder / "seen").read_text() == "new\n"
+
+
+def test_a_server_that_exits_with_0_has_failed_and_a_job_has_not(lab):
+    job = lab.service("job", "echo ran >>runs", restart="no")
+    lab.write(
+        services=[job, lab.service("server", "sleep 0.6; echo BOOT FAILED", check="false", restart="no")]
+    )
+    assert "BOOT FAILED" in lab("up", check=6).stderr
+    lab("service", "start", "job")
+    assert (lab.folder / "runs").read_text() == "ran\nran\n"
+
+
+def test_a_service_that_an_edit_of_another_ends_fails_that_run(lab):
+    client = lab.service("client", "until test -e broken; do sleep 0.05; done; exit 3", restart="no")
+    lab.write(services=[client, lab.service("db", STAY)])
+    lab("up")
+    lab.write(services=[client, lab.service("db", "touch broken; " + STAY)])
+    assert "service/client did not come up" in lab("up", check=6).stderr
+
+
+def test_a_service_without_a_health_gate_is_named_but_not_awaited(lab):
+    lab.write(services=[lab.service("vault", STAY, check="false", healthGate=False)])
+    assert lab("up").stdout.splitlines()[-1].startswith("not ready: service/vault")
+    lab("up", "--wait", "--timeout=1", check=6)
