@@ -32,10 +32,6 @@ def pod_states(pod: Object, builds: Mapping[str, Collection[str]] | None = None)
     name, spec, status = pod["metadata"]["name"], pod.get("spec") or {}, pod.get("status") or {}
     if reason := in_place.pending(pod):
         return [ContainerState(Phase.PRESENT, name, reason)]
-    if status.get("phase") == "Failed" and (status.get("reason") or not status.get("containerStatuses")):
-        return [
-            ContainerState(Phase.FAILED, name, status.get("reason") or "it has failed")
-        ]  # such as Evicted
     policy = spec.get("restartPolicy", "Always")
     declared = {one["name"]: one for one in (*spec.get("initContainers", ()), *spec.get("containers", ()))}
 
@@ -50,6 +46,10 @@ def pod_states(pod: Object, builds: Mapping[str, Collection[str]] | None = None)
         if not is_sidecar and states[-1].phase is not Phase.COMPLETED:
             return states  # the others only wait for it
     states += [state_of(reported, policy) for reported in status.get("containerStatuses") or ()]
+    if status.get("phase") == "Failed" and not any(state.phase is Phase.FAILED for state in states):
+        return [
+            ContainerState(Phase.FAILED, name, status.get("reason") or "it has failed")
+        ]  # such as Evicted
     return states or [ContainerState(Phase.PRESENT, name, _why_not_created(status))]
 
 

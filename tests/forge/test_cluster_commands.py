@@ -282,7 +282,7 @@ def test_a_whole_cluster_is_stopped_and_restored(settled: Forge) -> None:
     settled("fault", "stop", "west")
     found = {c["name"]: c["state"] for c in settled.data("cluster", "list")["clusters"]}
     assert found == {"east": "running", "west": "stopped"}
-    assert "can be stopped, not killed" in settled("fault", "kill", "east", check=2).stderr
+    assert "supports only services and workloads" in settled("fault", "kill", "east", check=2).stderr
     settled("fault", "restore", "cluster/west")
     assert {c["name"]: c["id"] for c in settled.data("cluster", "list")["clusters"]} == before
     eventually_state(settled, "west/Deployment", "ready")

@@ -25,6 +25,7 @@ spec:
     loadBalancer: {type: metallb, manifest: {url: "https://x/y", sha256: "@SHA@"}, poolSize: 10}
   inputs: [{name: TAG, default: dev, secret: false, description: what to run}]
   volumes: [{name: rows, keep: true, size: 1g, suffix: forge}]
+  wait: true
   sharedFolders: [./src]
   forwards: [{name: ui, cluster: east, namespace: n, service: web, port: http, localPort: 3000, bindAddress: "::1"}]
   secrets: [{name: key, bytes: 16, encoding: base64}]
@@ -136,7 +137,13 @@ def test_every_key_is_set_somewhere_in_the_example(environment: Environment) -> 
     tried = {
         f"{type(shape).__name__}.{name}" for shape in _shapes(environment) for name in shape.model_fields_set
     }
-    everywhere = {"retries", "timeout", "when", "ignore_differences"}  # inherited by the step types
+    everywhere = {
+        "retries",
+        "timeout",
+        "when",
+        "await_ready",
+        "ignore_differences",
+    }  # inherited by the step types
     assert {name for name in unset - tried if name.split(".")[1] not in everywhere} == {"PinnedManifest.path"}
 
 
