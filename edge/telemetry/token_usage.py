@@ -231,7 +231,7 @@ class UsageReader(BodyObserver):
                 cache_read, cache_write = cache_read + more[2], cache_write + more[3]
                 long_write += _long_cache_write(iteration)
         if prompt or output:  # servers that do not count send zeros
-            if self.tokens is None or output > self.tokens[1]:
+            if self.tokens is None or output > self.tokens[1] or not self.has_final_report:
                 if output:
                     self._text_bytes = self._text_events = 0
                 self.unreported = 0 if output else self.unreported or 0

@@ -92,7 +92,7 @@ class Vendor:
                     self.bill[line] -= (output - done) * PRICES["output_price"] * margin / 1e6
                 return
             if done >= reasoning:
-                await wire.send(_chunk(text.replace("Hi", " the" * _STEP_TOKENS)))
+                await wire.send(_chunk(text.replace("Hi", " the" * min(_STEP_TOKENS, output - done))))
         await wire.send(b"".join(map(_chunk, ending)) + b"0\r\n\r\n")
 
     def _charge(self, api, prompt, output):

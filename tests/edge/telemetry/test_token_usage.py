@@ -205,3 +205,9 @@ def test_no_cached_tokens_differs_from_no_report(usage, expected) -> None:
 def test_a_streams_text_is_rounded_once_and_each_event_is_a_token_at_least(word, tokens) -> None:
     event = sse({"choices": [{"delta": {"content": word}}]})
     assert read(event * 100, [], 4).unreported == tokens
+
+
+def test_a_final_report_covers_the_text_even_if_it_equals_the_opening_one() -> None:
+    start = {"type": "message_start", "message": {"usage": {"input_tokens": 10, "output_tokens": 1}}}
+    events = sse(start) + sse({"delta": {"text": "Hi"}}) + sse({"usage": {"output_tokens": 1}})
+    assert read(events, [], 4).unreported == 0
