@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 import time
 from collections.abc import Collection
@@ -12,6 +13,7 @@ from pathlib import Path
 
 from forge.api.lab import Lab
 from forge.api.runner import OnEvent
+from forge.app import stop
 from forge.app.faults import renewal
 from forge.app.logs.bundle import workload_logs
 from forge.errors import ForgeError
@@ -20,6 +22,7 @@ from forge.plan.renewal import OlderData
 from forge.plan.values import Phase
 
 _LOG_TAIL = 1000
+_STAY_UP_S = 0.5
 
 
 class Rounds:
@@ -45,7 +48,8 @@ class Rounds:
         self.older = self._find_older_data()
         if state is not None and state.runtime and not state.is_stopped:
             self._started_by_hand = self._running_without_auto_start()
-            self.renew((), on_event)
+            self._halt(())
+            self.start(on_event)
         else:
             lab.up(keep_data=True, on_event=on_event)
         if any(cluster.stacks for cluster in lab.spec().clusters):
@@ -66,22 +70,33 @@ class Rounds:
                 running.append(row.key.name)
         return running
 
-    def renew(self, workloads: Collection[FaultTarget], on_event: OnEvent | None = None) -> None:
-        """Start the services and the pods of these workloads anew, and wait until they are ready."""
+    def renew(self, workloads: Collection[FaultTarget]) -> None:
+        """Start the services and the pods of these workloads anew, and wait until they are ready.
+
+        The caller's requests show that a program without a probe works, so it need not stay up for long.
+        """
+        self._halt(workloads)
+        self.start(stay_up_s=_STAY_UP_S)
+        if workloads:
+            self.lab._runner.change(partial(renewal.await_workloads, self.lab._lab, workloads))
+
+    def _halt(self, workloads: Collection[FaultTarget]) -> None:
         lab = self.lab
         self.is_halted = True
         lab._timeline.forget_runs()
-        halted = lab._runner.change(partial(renewal.halt, lab._lab, self.older, workloads))
-        self.remaining = halted.remaining
-        self.start(on_event)
-        if workloads:
-            lab._runner.change(partial(renewal.await_workloads, lab._lab, workloads))
+        self.remaining = lab._runner.change(partial(renewal.halt, lab._lab, self.older, workloads)).remaining
 
-    def start(self, on_event: OnEvent | None = None) -> None:
+    def start(self, on_event: OnEvent | None = None, stay_up_s: float = math.inf) -> None:
         """Start what a renewal has ended."""
-        self.lab.up(keep_data=True, on_event=on_event)
+        lab = self.lab
+        lab._runner.apply(
+            lambda listener, cancel, options: stop.start(
+                lab._lab, listener, cancel, replace(options, stay_up_s=stay_up_s)
+            ),
+            on_event,
+        )
         if self._started_by_hand:
-            self.lab.start(*self._started_by_hand)
+            lab.start(*self._started_by_hand)
         self.is_halted = False
 
     def name_next_fault(self, name: str) -> None:

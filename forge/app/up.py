@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
@@ -55,6 +56,7 @@ class RunOptions:
     reload: copy live updates into the programs that reload them, instead of restarting those.
     known_state: if the state is still this, a live update is planned from its records.
     wait: a program that does not become ready is a failure, as with `spec.wait`.
+    stay_up_s: shortens the last wait for programs without a probe, for a caller that then tests them itself.
     """
 
     parallel: int = DEFAULT_PARALLEL
@@ -68,6 +70,7 @@ class RunOptions:
     reload: bool = False
     known_state: State | None = None
     wait: bool = False
+    stay_up_s: float = math.inf
 
     def factories(self, lab: Lab, owner: Owner) -> RuntimeFactories:
         """Return factories that open each runtime's host and adapters once."""
@@ -183,6 +186,7 @@ def up(
             parallel=request.parallel,
             timeout_s=request.timeout_s,
             require_all=request.wait or prepared.desired_state.spec.spec.wait,
+            stay_up_s=request.stay_up_s,
             on_applied=listener.applied,
         )
 

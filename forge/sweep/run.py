@@ -35,8 +35,6 @@ _BASELINE_S = 3.0
 _POLL_S = 0.3
 _LAST_REQUEST_S = 0.1
 """A rest is a little longer, so that it has its full number of requests at the first look."""
-_SECOND_TRY_FACTOR = 2
-"""Before a second try, the lab first runs without requests for this many times the first try's baseline."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,8 +50,13 @@ class Timing:
 
     @property
     def baseline_s(self) -> float:
-        """How much longer than rest_s they must succeed when a failover is possible, and at the start."""
+        """How much longer a lab runs before the first fault, and before one that allows a failover."""
         return min(_BASELINE_S, self.hold_s)
+
+    @property
+    def head_start_s(self) -> float:
+        """How much longer still it runs when a second try is needed."""
+        return 2 * (self.rest_s + self.baseline_s)
 
 
 class _NoFreshLab(Exception):
@@ -78,11 +81,16 @@ class Sweep:
         self._timing = timing
         self._progress = progress
         self._mask = self._lab.masker()
+        self._least_quiet_s = 0.0  # raised for good once a new lab has failed on requests that came too early
 
     def check_baseline(self) -> None:
         """Raises Unhealthy FG0940 unless the lab is healthy, and answers every request."""
         self._progress("checking the baseline")
-        problem = self._baseline_problem(self._timing.baseline_s)
+        recording, problem = self._await_recovery(time.time())
+        if not problem:
+            time.sleep(self._timing.baseline_s)
+            baseline = recording_since(self._traffic, recording.ended)
+            problem = verdicts.failures(baseline, None, lambda: self._mask) if baseline.requests else ""
         if problem:
             hint = "try the request by hand; a slow lab needs a longer --recovery or --request-timeout"
             if "CERTIFICATE_VERIFY_FAILED" in problem:
@@ -115,29 +123,31 @@ class Sweep:
     def _with_second_try(self, first: Row) -> Row:
         """Requests that succeed do not show that a replica has joined yet, so try an older lab too."""
         self._progress(f"confirming the outage under {first.experiment}")
-        quiet_s = _SECOND_TRY_FACTOR * (self._timing.rest_s + self._timing.baseline_s)
-        return of_both_tries(first, self._try(first.experiment, quiet_s), quiet_s)
+        head_start_s = self._timing.head_start_s
+        return of_both_tries(first, self._try(first.experiment, head_start_s), head_start_s)
 
-    def _try(self, experiment: Experiment, quiet_s: float = 0.0) -> Row:
-        """Raises _NoFreshLab. quiet_s: how long the new lab runs before it gets a request."""
+    def _try(self, experiment: Experiment, head_start_s: float = 0.0) -> Row:
+        """Raises _NoFreshLab. head_start_s: how much longer than usual the new lab runs first."""
         if self._fresh.is_used:
-            self._start_anew(self._timing.baseline_s if experiment.has_twin else 0.0, quiet_s)
+            self._start_anew(head_start_s + (self._timing.baseline_s if experiment.has_twin else 0.0))
         carried = self._fresh.carried_data()
         row = self._round(experiment)
         if row.requests:
             row = replace(row, carried_data=carried)
         if row.requests and row.outcome is not Outcome.UNAFFECTED:
-            self._rounds.keep_logs(f"{experiment}{' again' if quiet_s else ''}", experiment.target)
+            self._rounds.keep_logs(f"{experiment}{' again' if head_start_s else ''}", experiment.target)
         return row
 
-    def _start_anew(self, baseline_s: float, quiet_s: float) -> None:
+    def _start_anew(self, quiet_s: float) -> None:
+        """quiet_s: how long the new lab runs without requests. A proxy may remember a late server."""
         try:
-            with paused(self._traffic):
-                self._fresh.renew()
-                time.sleep(quiet_s)
-            problem = self._baseline_problem(baseline_s)
+            problem = self._renew(max(quiet_s, self._least_quiet_s))
             if problem and self._fresh.try_stacks():
-                problem = self._baseline_problem(baseline_s)
+                problem = self._await_recovery(time.time())[1]
+            if problem and max(quiet_s, self._least_quiet_s) < self._timing.head_start_s:
+                self._least_quiet_s = self._timing.head_start_s
+                self._fresh.is_used = True
+                problem = self._renew(self._least_quiet_s)
         except (Interrupted, LockHeld):
             raise
         except ForgeError as error:
@@ -145,13 +155,12 @@ class Sweep:
         if problem:
             raise _NoFreshLab(problem)
 
-    def _baseline_problem(self, baseline_s: float) -> str:
-        recording, problem = self._await_recovery(time.time())
-        if problem or not baseline_s:
-            return problem
-        time.sleep(max(0.0, recording.ended + baseline_s - time.time()))
-        baseline = recording_since(self._traffic, recording.ended)
-        return verdicts.failures(baseline, None, lambda: self._mask) if baseline.requests else ""
+    def _renew(self, quiet_s: float) -> str:
+        """Return what is wrong with the new lab."""
+        with paused(self._traffic):
+            self._fresh.renew()
+            time.sleep(quiet_s)
+        return self._await_recovery(time.time())[1]
 
     def _round(self, experiment: Experiment) -> Row:
         began = time.time()

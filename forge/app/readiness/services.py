@@ -32,6 +32,12 @@ _SHARED_PORTS = (
     "embedded services share this machine's ports, so a listener on 0.0.0.0 clashes with every other "
     "listener on its port, even a published one: make each service listen on $POD_IP, or use another port"
 )
+_UNKNOWN_NAME = re.compile(
+    "name or service not known|failure in name resolution|no such host|nxdomain|ENOTFOUND|UnknownHost"
+    "|(could not|cannot|can't|failed to) (resolve|translate) (instance )?host|host not found",
+    re.IGNORECASE,
+)
+_NO_NAMES = "embedded services have no DNS names, so reach a peer at {{ services.NAME.address }}"
 
 
 class ServiceTarget:
@@ -88,6 +94,8 @@ class ServiceTarget:
         hint = f"read its full log with: praxis-forge service logs {self.owner.name}"
         if traits_of(self._host.runtime).uses_loopback and any(map(_PORT_IN_USE.search, lines)):
             hint = f"{_SHARED_PORTS}; {hint}"
+        elif traits_of(self._host.runtime).uses_loopback and any(map(_UNKNOWN_NAME.search, lines)):
+            hint = f"{_NO_NAMES}; {hint}"
         what = f"{self.owner} did not come up"
         return Unhealthy("FG0402", what, why=verdict.reason, hint=hint, changed=True, detail=lines)
 

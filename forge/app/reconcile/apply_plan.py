@@ -56,6 +56,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
     parallel: int,
     timeout_s: float,
     require_all: bool,
+    stay_up_s: float,
     on_applied: Callable[[Mapping[str, str]], None],
 ) -> tuple[Plan, RunOutcome]:
     """Apply the plan; return it with late values resolved, and the outcome."""
@@ -95,7 +96,14 @@ def apply_plan(  # noqa: PLR0913 - independent options
     executor = Executor(tools, journal, desired_state.resources, prepared.observed, cancel, timeout_s)
     events = TaskEvents(on_event, masking)
     awaiting = RunWaits(
-        prepared, journal, executor.desired, waits, events, timeout_s=timeout_s, require_all=require_all
+        prepared,
+        journal,
+        executor.desired,
+        waits,
+        events,
+        timeout_s=timeout_s,
+        require_all=require_all,
+        stay_up_s=stay_up_s,
     )
     executor.begin(plan.actions)
     prepared.restarts.begin(plan.actions, cancel)

@@ -40,6 +40,7 @@ class RunWaits:
         *,
         timeout_s: float,
         require_all: bool,
+        stay_up_s: float,
     ) -> None:
         self._prepared = prepared
         self._restarts = prepared.restarts
@@ -49,6 +50,7 @@ class RunWaits:
         self.waits = waits
         self._events = events
         self._timeout_s = timeout_s
+        self._stay_up_s = min(stay_up_s, waits.min_uptime_s)
         self._require_all = require_all and not prepared.partial
         self._planned = {action.change.key for action in prepared.plan.actions}
         self._faults = journal.state.faults
@@ -108,7 +110,7 @@ class RunWaits:
             if all(one.verdict.cause <= Cause.TOO_NEW for one in awaited if one.is_changed):
                 start_once()
 
-        self._wait(awaited, self._timeout_s, self.waits.min_uptime_s, on_look)
+        self._wait(awaited, self._timeout_s, self._stay_up_s, on_look)
         for one in awaited:
             if one.decision is Decision.GIVE_UP and self._require_all and one.expected.may_fail:
                 one.decision = Decision.FAIL
