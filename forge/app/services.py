@@ -42,12 +42,18 @@ class LiveServices:
     live: Mapping[str, Observed]
 
 
-def observe_services(lab: Lab, open_host: labs.HostFactory = labs.open_host) -> LiveServices:
-    """Observe the lab's services. Raises UsageError FG0401 if the lab is not up."""
+def observe_services(
+    lab: Lab, open_host: labs.HostFactory = labs.open_host, *, is_quick: bool = False
+) -> LiveServices:
+    """Observe the lab's services. Raises UsageError FG0401 if the lab is not up.
+
+    is_quick: do not check whether their network is intact.
+    """
     state = lab.state()
     host = open_host(state.runtime, lab.state_dir)
     names = {key: record.name for key, record in state.resources.items() if key.kind == "service"}
-    observed = host.observe(state.owner, names)
+    observe = host.observe_services if is_quick else host.observe
+    observed = observe(state.owner, names)
     live = {k.name: o for k, o in observed.items() if k.kind == "service" and o.owner == state.owner}
     return LiveServices(state, host, live)
 
@@ -216,7 +222,7 @@ def service_runs(lab: Lab) -> dict[str, ServiceRun]:
     state = lab.store.read()
     if state is None or not any(key.kind == "service" for key in state.resources):
         return {}
-    found = observe_services(lab)
+    found = observe_services(lab, is_quick=True)
     held: set[Key] = set()
     full: set[Key] = set()
     for seen in (found.state, lab.store.read() or found.state):  # a fault or a run may begin or end meanwhile

@@ -133,6 +133,9 @@ class FakeHost:
                     seen[key] = Observed(key, None, None, Phase.PRESENT, id=self._image_id(reference))
         return seen
 
+    def observe_services(self, owner, wanted):
+        return {key: live for key, live in self.observe(owner, wanted).items() if key.kind == "service"}
+
     def unsupported(self, resource: object) -> ForgeError | None:
         return None
 

@@ -32,7 +32,7 @@ class LabView:
     def services(self) -> Mapping[Key, Observed]:
         state = self.state
         names = {key: record.name for key, record in state.resources.items() if key.kind == "service"}
-        observed = self.factories.host(state.runtime).observe(state.owner, names)
+        observed = self.factories.host(state.runtime).observe_services(state.owner, names)
         return {key: live for key, live in observed.items() if key in names and live.owner == state.owner}
 
     @property

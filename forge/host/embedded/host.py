@@ -107,6 +107,9 @@ class EmbeddedHost:
                 found[service.key] = service
         return found
 
+    def observe_services(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
+        return {key: live for key, live in self.observe(owner, wanted).items() if key.kind == "service"}
+
     def unsupported(self, resource: object) -> ForgeError | None:  # noqa: ARG002 - part of the interface
         return None
 

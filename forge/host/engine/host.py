@@ -83,6 +83,11 @@ class ContainerHost:
             found[volume.key] = replace(volume, size=None) if cannot_have_size else volume
         return found
 
+    def observe_services(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
+        listing = self._engine.containers(("label", f"{labels.ENVIRONMENT_ID}={owner.environment_id}"))
+        matched = match_keys("service", listing, owner, wanted)
+        return {key: self._observe_service(key, container) for key, container in matched.items()}
+
     def _with_current_image(
         self,
         container: ContainerInfo,

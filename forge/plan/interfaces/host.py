@@ -101,6 +101,10 @@ class Host(Protocol):
         """
         ...
 
+    def observe_services(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
+        """Like `observe`, but quicker: only for services, and without a look at their images and networks."""
+        ...
+
     def unsupported(self, resource: object) -> ForgeError | None:
         """Return the reason why this host cannot run the resource, so that `up` fails before any change."""
         ...
