@@ -99,6 +99,9 @@ class Rounds:
             lab.start(*self._started_by_hand)
         self.is_halted = False
 
+    def rerun_commands(self, clusters: Collection[str]) -> None:
+        self.lab._runner.apply(partial(renewal.rerun_commands, self.lab._lab, clusters))
+
     def name_next_fault(self, name: str) -> None:
         """Let the report call the faults from now on as the sweep's table does."""
         self.lab._timeline.fault_names.append((time.time(), name))

@@ -24,7 +24,7 @@ class FreshLab:
         self._workloads = workloads
         self._restarted = [workload.target for workload in workloads if not self._why_kept(workload)]
         self._first_fault_at: float | None = None
-        self._needs_stacks = False
+        self._needs_commands = False
         self.is_used = any(target.cluster in rounds.older.clusters for target in self._restarted)
 
     def _why_kept(self, workload: Workload) -> str:
@@ -43,28 +43,24 @@ class FreshLab:
         """Start the services and pods anew, unless nothing has happened to them. Raises ForgeError."""
         if self.is_used:
             self._rounds.renew(self._restarted)
-            if self._needs_stacks:
-                self._apply_stacks()
+            if self._needs_commands:
+                self._rounds.rerun_commands(self._new_clusters())
             self.is_used = False
 
-    def try_stacks(self) -> bool:
-        """Apply the stacks again, now and after each renewal, as a step may have set up what a pod forgot.
+    def try_commands(self) -> bool:
+        """Run the stacks' commands again, now and after each renewal: they may set up what a pod forgot.
 
         Returns False if that cannot help, or may change older data.
         """
-        if self._needs_stacks or self._first_fault_at is None or not self._new_clusters():
+        if self._needs_commands or self._first_fault_at is None or not self._new_clusters():
             return False
-        self._needs_stacks = True
-        self._apply_stacks()
+        self._needs_commands = True
+        self._rounds.rerun_commands(self._new_clusters())
         return True
 
     def _new_clusters(self) -> list[str]:
         own = dict.fromkeys(one.target.cluster for one in self._workloads if one.is_in_own_cluster)
         return [name for name in own if name not in self._rounds.older.clusters]
-
-    def _apply_stacks(self) -> None:
-        for cluster in self._new_clusters():
-            self._rounds.lab.apply(cluster)
 
     def carried_data(self) -> tuple[str, ...]:
         """Name the data that has outlived an earlier round's fault, and may have recorded a failover."""

@@ -142,7 +142,7 @@ class Sweep:
         """quiet_s: how long the new lab runs without requests. A proxy may remember a late server."""
         try:
             problem = self._renew(max(quiet_s, self._least_quiet_s))
-            if problem and self._fresh.try_stacks():
+            if problem and self._fresh.try_commands():
                 problem = self._await_recovery(time.time())[1]
             if problem and max(quiet_s, self._least_quiet_s) < self._timing.head_start_s:
                 self._least_quiet_s = self._timing.head_start_s

@@ -67,6 +67,13 @@ def test_one_service_does_not_pass_the_health_check_of_another(up, check):
     assert_names_the_clash(raised.value, "second")
 
 
+def test_a_service_that_fails_on_the_name_of_a_peer_is_told_of_its_address(up):
+    script = "echo 'could not translate host name \"db\" to address'; exit 1"
+    with pytest.raises(ForgeError) as raised:
+        up(service("web", script, free_port()))
+    assert "{{ services.NAME.address }}" in raised.value.hint
+
+
 def test_a_server_of_this_machine_does_not_pass_a_services_health_check(up):
     port = free_port()
     with socket.create_server(("0.0.0.0", port)), pytest.raises(ForgeError) as raised:

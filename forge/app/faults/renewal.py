@@ -14,7 +14,7 @@ from forge.app.faults import workloads
 from forge.app.faults.inject import locked_context
 from forge.app.faults.targets import FaultContext
 from forge.app.lab import Lab
-from forge.app.up import RunListener, RunOptions, plan
+from forge.app.up import RunListener, RunOptions, plan, up
 from forge.app.user_folders import folder_in_use
 from forge.host.written_files import is_scratch
 from forge.plan.data import is_named_volume
@@ -23,7 +23,9 @@ from forge.plan.faults import API_VERSION, FaultTarget
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.renewal import OlderData, Renewal, plan_renewal
-from forge.plan.values import PAUSED, Key, Observed, Phase
+from forge.plan.reports.run import RunOutcome
+from forge.plan.step_traits import runs_a_command
+from forge.plan.values import PAUSED, Key, Observed, Phase, Plan
 from forge.retry import Deadline
 from forge.spec.services import Service
 from forge.threads import parallel_map
@@ -123,6 +125,17 @@ def _delete_pods(target: FaultTarget, context: ApplyContext) -> None:
             keeps_data |= "persistentVolumeClaim" in volume or "hostPath" in volume
     refs = [workloads.pod_ref(pod) for pod in pods]
     delete.pods(refs, kube, context, grace_s=None if keeps_data else _POD_GRACE_S)
+
+
+def rerun_commands(
+    lab: Lab, clusters: Collection[str], listener: RunListener, cancel: Cancel, request: RunOptions
+) -> tuple[Plan, RunOutcome] | None:
+    """Run the steps of these clusters that run a command again, if there are any."""
+    desired = plan(lab, lambda _: None, request).desired_state.resources
+    steps = [str(key) for key, one in desired.items() if key.cluster in clusters and runs_a_command(one)]
+    if not steps:
+        return None
+    return up(lab, listener, cancel, replace(request, replace=tuple(steps)), "fault sweep")
 
 
 def await_workloads(

@@ -1,5 +1,6 @@
 """Each round starts from newly started services, and discards only what the sweep itself has created."""
 
+import json
 import time
 
 import httpx
@@ -143,3 +144,30 @@ def test_a_folder_has_changed_if_anything_below_it_has_or_if_that_is_unknown(tmp
     assert may_have_changed(tmp_path, (tmp_path / "below/file").stat().st_ctime)
     assert not may_have_changed(tmp_path, time.time() + 60)
     assert may_have_changed(tmp_path / "on-another-machine", time.time() + 60)
+
+
+@pytest.mark.long
+def test_a_proxy_that_remembers_a_late_server_gets_a_start_without_requests(tmp_path):
+    with proxy_lab(tmp_path) as forge:
+        config = json.loads((tmp_path / "forge.yaml").read_text())
+        for late in config["spec"]["services"][:2]:
+            del late["healthCheck"]
+            late["args"] = ["sh", "-c", "sleep 2; exec python3 /app/server.py /data"]
+        (tmp_path / "forge.yaml").write_text(json.dumps(config))
+        forge.env["FORGE_MIN_UPTIME"] = "6"
+        rows, _ = sweep_rows(forge, "--url=http://proxy/", "--hold=2s", "--recovery=1s", "kill:[ab]")
+    assert [row["outcome"] for row in rows.values()] == ["unaffected"] * 2
+
+
+@pytest.mark.long
+def test_a_service_with_older_data_in_a_tmpfs_is_not_restarted(tmp_path):
+    with proxy_lab(tmp_path) as forge:
+        config = json.loads((tmp_path / "forge.yaml").read_text())
+        config["spec"]["services"][0]["tmpfs"] = ["/rows"]
+        (tmp_path / "forge.yaml").write_text(json.dumps(config))
+        forge("up")
+        with open_lab(tmp_path, runtime="embedded") as lab:
+            lab.mark_services()
+            rows, _ = sweep_rows(forge, *QUICK, "pause:b", "kill:b")
+            assert {change.service for change in lab.changed_services()} == {"b", "proxy"}
+    assert "service a, which is not restarted" in rows["kill:b"]["notes"][-1]
