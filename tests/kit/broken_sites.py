@@ -9,6 +9,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 from tests.kit.host_sites import edit_yaml, status, wait_for
+from tests.kit.ports import dead_port
 
 
 class ModelServer(ThreadingHTTPServer):
@@ -76,6 +77,7 @@ class Breakage:
 
 
 _OTHER_SECRET = {"bearerTokenSecretRef": {"namespace": "grid-system", "name": "other"}}
+_UNPROBED = {"endpoint": f"http://127.0.0.1:{dead_port()}", "healthCheck": None, "metricsConfig": None}
 _LONG = pytest.mark.long
 BREAKAGES = [
     pytest.param(Breakage("status 401; the server refuses", {"key": "k"}), id="the server wants a key"),
@@ -84,6 +86,7 @@ BREAKAGES = [
     pytest.param(Breakage("failed: status 429", {"status": 429}), id="the server sheds all", marks=_LONG),
     pytest.param(Breakage("failed: status 404", {"path": "/other"}), id="a wrong path", marks=_LONG),
     pytest.param(Breakage("m east down Unavailable", {"is_up": False}), id="the server is dead", marks=_LONG),
+    pytest.param(Breakage("cannot reach the server", spec=_UNPROBED), id="no probe notices"),
     pytest.param(Breakage("gateway", stopped="provider"), id="the provider gateway is dead", marks=_LONG),
     pytest.param(
         Breakage("endpoint is not an http", spec={"endpoint": "127.0.0.1:1"}),

@@ -80,6 +80,9 @@ class OutlierDetector:
             result = Result.SHED
         elif self.awaits_proof(exchange, fault):
             result = Result.CIRCUIT_OPEN
+        elif fault.cause is Cause.UNSENT and exchange.is_unjudged and exchange.candidate is not None:
+            # The server's own site judges its health, but the request has failed there all the same.
+            self._note_no_answer(exchange.candidate, Result.UNREACHABLE, fault.cause.value, is_doubted=False)
         self._record(exchange, result, fault.cause.value)
 
     def awaits_proof(self, exchange: Exchange, fault: RemoteFault) -> bool:
@@ -190,16 +193,18 @@ class OutlierDetector:
         )
         server.observe(report, self._now())
         server.listed_at = self._overlays.listed_at.get(key, 0.0)
-        listed_at = self._overlays.listed_at.get(stable_id, 0.0)
-        is_doubted = server.is_troubled and server.state is not State.BUSY
-        self._memory.outcomes.note_no_answer(
-            stable_id, result, cause, self._wall(), listed_at, is_troubled=is_doubted
-        )
+        is_doubted = server.state is State.FAILING or server.suspicion is not None or bool(server.unconfirmed)
+        self._note_no_answer(stable_id, result, cause, is_doubted=is_doubted)
         exchange.was_shed = result is Result.UNAVAILABLE and server.state is State.BUSY
         self.registry.publish(key, server)
         chain = exchange.configuration
         if path and isinstance(chain, Chain):
             self._probe(key, ProbeTarget(chain, key, cluster, model, path))
+
+    def _note_no_answer(self, stable_id: str, result: Result, cause: str, *, is_doubted: bool) -> None:
+        listed_at = self._overlays.listed_at.get(stable_id, 0.0)
+        outcomes = self._memory.outcomes
+        outcomes.note_no_answer(stable_id, result, cause, self._wall(), listed_at, is_troubled=is_doubted)
 
     def _has_other_requests(self, exchange: Exchange) -> bool:
         """Return whether other requests are known to be open at the attempt's server."""

@@ -13,7 +13,12 @@ from grid.crd.gateway_report import MAX_FAILURES, CandidateOutcome
 
 _UNTRIED = "untried"
 _EXCLUDED = Verdict("excluded", "an access policy, residency or externalEgress keeps this site from using it")
-_REFUSED_KEY = "; the server refuses the provider's key: set or correct its `auth`"
+_MEANINGS = {
+    "status 401": "the server refuses the provider's key: set or correct its `auth`",
+    "unsent": "its site's gateway cannot reach the server, or lacks its token",
+    "rejected": "its site's gateway does not admit this edge, has no route for it, or is at a limit",
+    "connect_failed": "the edge cannot connect to its site's gateway",
+}
 
 
 def model_rows(snapshot: Snapshot, sites: Mapping[str, Verdict]) -> Iterator[ModelRow]:
@@ -135,5 +140,5 @@ def _describe_failures(outcome: CandidateOutcome) -> str:
         requests = f"{outcome.failures} requests"
     else:
         requests = f"{MAX_FAILURES} or more requests"
-    advice = _REFUSED_KEY if outcome.cause == "status 401" else ""
-    return f"its latest {requests} failed: {outcome.cause}{advice}"
+    failed = f"its latest {requests} failed: {outcome.cause}"
+    return f"{failed}; {_MEANINGS[outcome.cause]}" if outcome.cause in _MEANINGS else failed

@@ -34,8 +34,8 @@ SCRAPE_ERRORS: Final[Mapping[str, str]] = {
     UNTRUSTED: NO_TLS,
     NO_ANSWER: "the metrics endpoint is unreachable or timed out",
     ScrapeReason.REFUSED: (
-        "the metrics endpoint returned a redirect or an error: check the path, or put the server's key "
-        "in the Secret grid-probe-credentials and name that in bearerTokenSecretRef"
+        "the metrics endpoint returned a redirect or an error: check the path and bearerTokenSecretRef, "
+        "whose Secret must be grid-probe-credentials; Ollama has no metrics"
     ),
     ScrapeReason.CREDENTIAL_UNUSABLE: "a Secret key that metricsConfig references is missing or invalid",
     ScrapeReason.OVERSIZED: "the metrics response exceeds 1 MiB",

@@ -4,8 +4,10 @@ import os
 from contextlib import contextmanager
 
 import pytest
+import yaml
 
 from tests.kit.broken_sites import BREAKAGES, check_breakage, model_server, quicken
+from tests.kit.guides import blocks
 from tests.kit.host_sites import HostSite, await_status, edit_yaml, status, wait_for
 from tests.kit.sites import admin
 
@@ -82,3 +84,23 @@ def test_every_model_of_another_site_has_a_row(east, server):
         wait_for(lambda: east.ask("far")[:3], "503")
         change(trafficPolicy={"drain": "all"})
         await_status([*flags, "--probe"], 0, "far west drained Unavailable all")
+
+
+@pytest.mark.long
+def test_the_guides_server_with_a_key_is_served_and_discovered(tmp_path):
+    _, secret, fields = blocks("docs/guides/grid/without-kubernetes.md", "yaml")
+    with model_server() as server:
+        server.key = "THE-SERVERS-KEY"
+        admin(tmp_path, f"init home --host {BLOCK}.3 --model m={server.url}")
+        (tmp_path / "home/secrets/servers.yaml").write_text(secret)
+        spec = yaml.safe_load(fields) | {"models": [], "modelDiscovery": {}}
+        edit_yaml(tmp_path / "home/resources/providers.yaml", lambda one: one["spec"].update(spec))
+        with running(tmp_path / "home", f"{BLOCK}.3") as home:
+            await_status(["--dir", home.folder, "--probe"], 0, "m home ok Available none\n")
+            for file in ("secrets/servers.yaml", "resources/providers.yaml"):  # a Secret of any other name
+                path = home.folder / file
+                path.write_text(path.read_text().replace("grid-probe-credentials", "servers"))
+            server.models = ["m", "new"]
+            await_status(["--dir", home.folder, "--probe"], 0, "new home ok", "metricsConfig is ignored")
+            server.key = "changed"
+            await_status(["--dir", home.folder], 1, "cannot read the model list", "status 401")
