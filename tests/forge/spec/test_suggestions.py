@@ -26,6 +26,7 @@ def test_known_keys_are_found_through_lists_mappings_and_step_types() -> None:
     assert "dependsOn" in keys_at(("spec", "services", 3))
     assert keys_at(("spec", "services", 0, "dependsOn", 0)) == ["condition", "name"]
     assert keys_at(("spec", "stacks", "any", "steps", 0, "steps", 1), "manifest") == [
+        "awaitReady",
         "ignoreDifferences",
         "path",
         "retries",
