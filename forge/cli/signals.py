@@ -9,14 +9,16 @@ from __future__ import annotations
 import _thread
 import os
 import signal
+import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from types import FrameType
 
 import psutil
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+_RESEND_S = 0.05
 
 
 class SignalCancel(threading.Event):
@@ -62,7 +64,8 @@ class SignalInterrupt(KeyboardInterrupt):
         self.number = number
 
 
-def raise_on_signal(note: Callable[[str], None]) -> AbstractContextManager[None]:
+@contextmanager
+def raise_on_signal(note: Callable[[str], None]) -> Iterator[None]:
     """Raise SignalInterrupt in the main thread, for a command that is built on forge.api."""
     received: list[int] = []
 
@@ -74,7 +77,22 @@ def raise_on_signal(note: Callable[[str], None]) -> AbstractContextManager[None]
         note("\nstopping: restoring the lab; interrupt again to kill")
         raise SignalInterrupt(number)
 
-    return _handled_by(handle)
+    def on_unraisable(lost: sys.UnraisableHookArgs) -> None:
+        """Python drops an exception that interrupts a finalizer, so send the signal again."""
+        if not isinstance(lost.exc_value, SignalInterrupt):
+            earlier_hook(lost)
+            return
+        received.clear()
+        target = (threading.main_thread().ident, lost.exc_value.number)
+        threading.Timer(_RESEND_S, signal.pthread_kill, target).start()
+
+    earlier_hook = sys.unraisablehook
+    sys.unraisablehook = on_unraisable
+    try:
+        with _handled_by(handle):
+            yield
+    finally:
+        sys.unraisablehook = earlier_hook
 
 
 @contextmanager

@@ -176,7 +176,7 @@ class Sweep:
         failed_restore = ""
         try:
             with injection:
-                time.sleep(self._timing.hold_s)
+                _hold(self._timing.hold_s)
         except AssertionError as error:
             lapse = str(error)
         except (Unhealthy, OperationFailed) as error:
@@ -232,3 +232,10 @@ class Sweep:
 def _deserves_second_try(row: Row) -> bool:
     """An outage is a surprise if something could have taken over, and `--expect` does not name it."""
     return row.outcome is Outcome.DOWN and row.experiment.has_twin and not row.experiment.is_outage_expected
+
+
+def _hold(seconds: float) -> None:
+    """Sleep in short turns, because a signal that another thread receives does not end a sleep."""
+    end = time.monotonic() + seconds
+    while (left := end - time.monotonic()) > 0:
+        time.sleep(min(left, _POLL_S))
