@@ -11,6 +11,7 @@ from tests.kit import web_app
 from tests.kit.docker_engine import new_name
 from tests.kit.forked_forge import ForkedForge
 from tests.kit.ports import free_port
+from tests.kit.processes import eventually
 
 SOURCE = """\
 import http.server, os, signal, time
@@ -239,3 +240,32 @@ def test_a_service_on_docker(docker_service, place, has_probe):
 @rows(CLUES, in_ci=[("source", False), ("command", True)])
 def test_a_workload_on_kind(kind_workload, place, has_probe):
     check_row(kind_workload, place, has_probe)
+
+
+@pytest.mark.kind
+@pytest.mark.long
+def test_the_node_says_which_build_a_pod_runs(kind_workload):
+    lab = kind_workload
+
+    def kubectl(*arguments):
+        return lab.forge("cluster", "kubectl", "dev", "--", *arguments)
+
+    def edit(mark):
+        lab.put("app/src/main.py", SOURCE.replace("MISTAKE", f"# {mark}"))
+
+    lab.row += 1
+    lab.write("source", is_wrong=False, has_probe=True)
+    lab.forge("up")
+    sleep = ("--", "python3", "-c", "import time; time.sleep(9999)")
+    kubectl("create", "deployment", "operated", f"--image={lab.name}/app:dev", *sleep)
+    kubectl("rollout", "status", "deployment/operated")
+    assert "earlier build" not in lab.forge("up").stderr
+    edit("second")
+    for command in ("up", "status"):
+        assert "Deployment default/operated in dev runs an earlier build" in lab.forge(command).stderr
+
+    operated = json.loads(kubectl("get", "pods", "--selector=app=operated", "-ojson").stdout)["items"][0]
+    earlier = operated["status"]["containerStatuses"][0]["imageID"]
+    kubectl("set", "image", "pods", f"--selector=app=app{lab.row}", f"app={earlier}")
+    eventually(lambda: lab.forge("status", check=None).stdout, lambda text: "current build" in text)
+    assert "not the lab's current build" in lab.forge("up", check=6).stderr
