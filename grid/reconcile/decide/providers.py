@@ -226,7 +226,7 @@ _BY_METRICS = {
     ProviderPhase.DEGRADED: (
         ProviderPhase.DEGRADED,
         "HealthCheckError",
-        "no healthCheck is set, and the metrics are unusable or report a failure",
+        "no healthCheck is set, and the metrics endpoint reports a failure",
     ),
     ProviderPhase.UNAVAILABLE: (
         ProviderPhase.UNAVAILABLE,

@@ -52,6 +52,10 @@ _FAILURE_THRESHOLD = 3
 _CONNECTION_ERRORS = (aiohttp.ClientError, TimeoutError, OSError, ValueError)
 
 
+class _ServerError(ScrapeRejected):
+    """A status from 500 up. Not 501, with which llama.cpp says that it was started without metrics."""
+
+
 @dataclass(frozen=True, slots=True)
 class ProviderProbe:
     """The settings of one periodic health check or scrape.
@@ -274,7 +278,9 @@ class ProviderScraper:
             pages = pages or {"": await self._read(probe, config)}
         except ScrapeRejected as refused:
             self._record_failure(name, refused.reason)
-            self._update_health(name, ProbeResult.ERROR, probe)
+            # Any other refusal, or a page without metrics, points at the settings and not at the server.
+            is_broken = isinstance(refused, _ServerError)
+            self._update_health(name, ProbeResult.ERROR if is_broken else ProbeResult.OK, probe)
             return
         except _CONNECTION_ERRORS as error:
             verdict = _verdict(error)
@@ -334,6 +340,11 @@ class ProviderScraper:
 
     async def _read(self, probe: ProviderProbe, config: MetricsConfig, address: str = "") -> ScrapeResult:
         async with asyncio.timeout(probe.timeout_s), self._get(probe, address) as response:
+            if (
+                response.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+                and response.status != HTTPStatus.NOT_IMPLEMENTED
+            ):
+                raise _ServerError(ScrapeReason.REFUSED)
             if response.status >= _REDIRECTS:
                 raise ScrapeRejected(ScrapeReason.REFUSED)
             body = bytearray()

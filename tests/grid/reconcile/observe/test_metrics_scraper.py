@@ -166,11 +166,14 @@ async def test_a_closed_port_or_bad_address_is_unreachable() -> None:
             said("200 OK", b"praxis_sim_error_ratio 1\n"), ProviderPhase.DEGRADED, Signals(), id="all fail"
         ),
         pytest.param(
-            said("200 OK", b"x" * (MAX_BYTES + 1)), ProviderPhase.DEGRADED, None, id="over the bound"
+            said("200 OK", b"x" * (MAX_BYTES + 1)), ProviderPhase.AVAILABLE, None, id="over the bound"
         ),
-        pytest.param(flood, ProviderPhase.DEGRADED, None, id="a flood"),
-        pytest.param(said("404 Not Found"), ProviderPhase.DEGRADED, None, id="no metrics"),
-        pytest.param(said("200 OK", b"\xff"), ProviderPhase.DEGRADED, None, id="no text"),
+        pytest.param(flood, ProviderPhase.AVAILABLE, None, id="a flood"),
+        pytest.param(said("404 Not Found"), ProviderPhase.AVAILABLE, None, id="no metrics"),
+        pytest.param(said("200 OK", b"\xff"), ProviderPhase.AVAILABLE, None, id="no text"),
+        pytest.param(said("401 Unauthorized"), ProviderPhase.AVAILABLE, None, id="guarded"),
+        pytest.param(said("501 Not Implemented"), ProviderPhase.AVAILABLE, None, id="turned off"),
+        pytest.param(said("503 Service Unavailable"), ProviderPhase.DEGRADED, None, id="a broken server"),
         pytest.param(hang, ProviderPhase.UNAVAILABLE, None, id="no answer in time"),
     ],
 )
