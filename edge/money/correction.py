@@ -53,7 +53,11 @@ def reprice(file: Path, day: str, model: str, prices: Mapping[Payee, PriceList])
         if len(payees) != 1 or key.basis is Basis.SHARE:
             why = f"the configuration does not say which prices {model!r} had on {day}"
             raise UsageFileError(f"nothing was changed, because {why}: give its total with --usd")
-        return charge.usd_at(prices[payees[0]].price(0, noon))
+        price = prices[payees[0]].price(0, noon)
+        if price != prices[payees[0]].price(charge.input_tokens, noon):
+            why = f"long prompts cost more at {model!r}, and the file does not say which were long"
+            raise UsageFileError(f"nothing was changed, because {why}: give its total with --usd")
+        return charge.usd_at(price)
 
     return _correct(file, day, model, lambda charges: {key: new_usd(key, charges[key]) for key in charges})
 

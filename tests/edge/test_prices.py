@@ -57,7 +57,7 @@ def test_a_typed_price_wins_in_every_tier():
 
 
 @in_virtual_time
-async def test_a_long_prompt_is_booked_at_its_tier(tmp_path):
+async def test_a_long_prompt_is_booked_at_its_tier_and_not_repriced_below_it(tmp_path, capfd):
     body = json.dumps({"usage": {"input_tokens": 300_000, "output_tokens": 1000}}).encode()
     async with backend(response(200, body=body)) as api, Office(tmp_path) as office:
         server = {"url": f"http://127.0.0.1:{api.port}", "model": "claude-sonnet-4-5"}
@@ -65,6 +65,10 @@ async def test_a_long_prompt_is_booked_at_its_tier(tmp_path):
         await office.start()
         await office.ask(path=b"/v1/messages")
     assert usd_by_tenant(tmp_path) == {"alice": pytest.approx(0.3 * 6 + 0.001 * 22.5)}
+    booked = usd_by_tenant(tmp_path)
+    assert reprice(tmp_path) == 1
+    assert "long prompts cost more" in capfd.readouterr().err
+    assert usd_by_tenant(tmp_path) == booked
 
 
 def check(folder, capfd, server, top=""):
