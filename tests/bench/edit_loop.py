@@ -1,4 +1,4 @@
-"""From a save until uvicorn serves it on real KIND, beside a tar through `kubectl exec` and release 0.4.0.
+"""From a save until uvicorn serves it on real KIND, beside a tar through `kubectl exec` and release 0.5.0.
 
     make real-tools
     tests/real/isolated .venv/bin/python -m tests.bench edit_loop
@@ -25,7 +25,7 @@ from tests.kit import docker_engine, release, web_app
 from tests.kit.web_app import WebApp
 
 ROUNDS = 5
-GOALS = [("reload", "tar", 3.0), ("restart", "0.4.0: restart", 0.75)]
+GOALS = [("reload", "tar", 1.5), ("restart", "0.5.0: restart", 1.0)]
 PORTS = {"restart": 30001, "reload": 30002, "tar": 30003}
 REST_S = 8
 """Between two edits, so that the run for the first has ended."""
@@ -54,7 +54,7 @@ def measure(engine, folder: Path, labs: ExitStack) -> dict[str, list[float]]:
     node = fixtures.node_for_releases(engine)
     old = write_lab(folder / "old", node, ["restart"])
     new = write_lab(folder / "new", node, list(PORTS))
-    labs.enter_context(watched(old, release.unpack(folder / "release", "0.4.0")))
+    labs.enter_context(watched(old, release.unpack(folder / "release", "0.5.0")))
     labs.enter_context(watched(new, release.ROOT))
     kubeconfig = folder / "kubeconfig"
     export = [
@@ -68,7 +68,7 @@ def measure(engine, folder: Path, labs: ExitStack) -> dict[str, list[float]]:
     arms = {
         "tar": (new, "tar", partial(copy_with_tar, folder, kubeconfig)),
         "reload": (new, "reload", partial(new.put, "app/src/reload/main.py")),
-        "0.4.0: restart": (old, "restart", partial(old.put, "app/src/restart/main.py")),
+        "0.5.0: restart": (old, "restart", partial(old.put, "app/src/restart/main.py")),
         "restart": (new, "restart", partial(new.put, "app/src/restart/main.py")),
     }
     times = defaultdict(list)

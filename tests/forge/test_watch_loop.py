@@ -41,7 +41,8 @@ class Lab(WebApp):
     def __init__(self, parent, engine, env):
         super().__init__(parent / new_name())
         self.engine = engine
-        self.forge = ForkedForge(self.folder, {"XDG_STATE_HOME": str(parent / "xdg"), **env}, 400)
+        env = {"XDG_STATE_HOME": str(parent / "xdg"), **env, "FORGE_MIN_UPTIME": ""}
+        self.forge = ForkedForge(self.folder, env, 400)
         self._log = parent / "watch.log"
         self._seen = 0
 
