@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     import sqlite3
 
 _NOON_S: Final = 12 * 3600
+_ESTIMATED: Final = (Basis.ESTIMATE, Basis.RUNNING)
 _CHARGES: Final = "SELECT * FROM charges WHERE day = ? AND model = ?"
 _ROWS: Final = """
     SELECT tenant, key, is_paid, input_tokens, output_tokens, cache_read_tokens, cache_write_tokens, usd
@@ -63,16 +64,26 @@ def reprice(file: Path, day: str, model: str, prices: Mapping[Payee, PriceList])
 
 
 def set_total(file: Path, day: str, model: str, usd: float) -> Correction:
-    """Share *usd* among the keys as their charges were shared, or by their tokens if those were 0."""
+    """Make the day's charges add up to *usd*. If lowering the estimates does that, the rest stays."""
 
-    def share(charges: Charges) -> dict[ChargeKey, float]:
-        weights = {key: charge.usd for key, charge in charges.items()}
-        if sum(weights.values()) <= ROUNDING_USD:
-            weights = {key: _tokens(charge) for key, charge in charges.items()}
-        whole = sum(weights.values())
-        return {key: usd * weight / whole for key, weight in weights.items()}
+    def new_usd(charges: Charges) -> dict[ChargeKey, float]:
+        booked = {key: charge.usd for key, charge in charges.items()}
+        estimates = {key: charge for key, charge in charges.items() if key.basis in _ESTIMATED}
+        reported = sum(amount for key, amount in booked.items() if key not in estimates)
+        if reported - ROUNDING_USD <= usd <= sum(booked.values()):
+            return booked | _share(max(usd - reported, 0), estimates)
+        return _share(usd, charges)
 
-    return _correct(file, day, model, share)
+    return _correct(file, day, model, new_usd)
+
+
+def _share(usd: float, charges: Charges) -> dict[ChargeKey, float]:
+    """*usd* in proportion to the charges, or to their tokens if they were 0."""
+    weights = {key: charge.usd for key, charge in charges.items()}
+    if sum(weights.values()) <= ROUNDING_USD:
+        weights = {key: _tokens(charge) for key, charge in charges.items()}
+    whole = sum(weights.values())
+    return {key: usd * weight / whole for key, weight in weights.items()}
 
 
 def _correct(

@@ -13,10 +13,11 @@ import pytest
 from edge.config.spending import Spending
 from edge.key_store import create_key
 from edge.main import main
-from edge.money.charges import Charge
+from edge.money.charges import Basis, Charge, ChargeKey, Entries, book, create_tables
+from edge.money.correction import set_total
 from edge.money.periods import day_of
 from edge.money.price_list import find_prices
-from edge.money.usage_file import read_totals
+from edge.money.usage_file import UsageKey, read_totals, writing
 from tests.kit.backends import backend
 from tests.kit.edges import write
 from tests.kit.offices import Office, in_virtual_time
@@ -163,6 +164,22 @@ async def test_a_mistyped_price_is_corrected_while_the_gateway_runs(tmp_path, ca
     assert statuses == [200, 200, 429, 200]
     assert "14.2200 USD are now 0.5000" in capfd.readouterr().out
     assert usd_by_tenant(tmp_path) == pytest.approx({"alice": 0.5, "bob": 0.25})
+
+
+@pytest.mark.parametrize(
+    ("bill", "alice", "bob"),
+    [(4.01, 4, 0.01), (5, 4, 1), (10, 4, 6), (2, 0.8, 1.2), (20, 8, 12)],
+)
+def test_a_lower_bill_is_taken_from_the_estimates_first(tmp_path, bill, alice, bob):
+    entries = Entries()
+    for tenant, basis, usd in [("alice", Basis.TOKENS, 4), ("bob", Basis.ESTIMATE, 6)]:
+        usage = UsageKey("2027-01-15", tenant, "key", "llama", True)
+        entries.charge(ChargeKey(usage, "api", "", basis), Charge(10, 10, usd=usd))
+    with writing(tmp_path / "praxis.usage.db") as database:
+        create_tables(database)
+        book(database, entries)
+    set_total(tmp_path / "praxis.usage.db", "2027-01-15", "llama", bill)
+    assert usd_by_tenant(tmp_path) == pytest.approx({"alice": alice, "bob": bob})
 
 
 @in_virtual_time

@@ -208,7 +208,8 @@ class Usage(_FilterMetadata):
         is_budget = refusal.status == 429
         if not is_budget and claim.tariff.payee not in self.journal.capped:
             self.journal.capped.add(claim.tariff.payee)
-            log.warning("spending cap reached", extra={"cluster": exchange.cluster, "model": exchange.model})
+            where = {"cluster": exchange.cluster, "model": exchange.model, "account": claim.tariff.account}
+            log.warning("spending cap reached", extra=where)
         return exchange.skip_paid_api(Cause.SPENDING_CAP, refusal)
 
     def on_end(self, exchange: Exchange) -> None:
