@@ -143,9 +143,8 @@ PROBED = {"healthCheck": {"type": "exec", "command": ["sh", "-c", ":"], "interva
 
 @pytest.fixture
 def app(docker, tmp_path):
-    app = Application(
-        tmp_path / new_name(), {"XDG_STATE_HOME": str(tmp_path / "xdg"), **docker.environ()}, 400
-    )
+    environ = {"XDG_STATE_HOME": str(tmp_path / "xdg"), "FORGE_MIN_UPTIME": "", **docker.environ()}
+    app = Application(tmp_path / new_name(), environ, 400)
     yield app
     app("down")
 
