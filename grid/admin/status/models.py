@@ -15,6 +15,7 @@ _UNTRIED = "untried"
 _EXCLUDED = Verdict("excluded", "an access policy, residency or externalEgress keeps this site from using it")
 _MEANINGS = {
     "status 401": "the server refuses the provider's key: set or correct its `auth`",
+    "status 404": "the server may have no model of this name",
     "unsent": "its site's gateway cannot reach the server, or lacks its token",
     "rejected": "its site's gateway does not admit this edge, has no route for it, or is at a limit",
     "connect_failed": "the edge cannot connect to its site's gateway",
@@ -141,4 +142,4 @@ def _describe_failures(outcome: CandidateOutcome) -> str:
     else:
         requests = f"{MAX_FAILURES} or more requests"
     failed = f"its latest {requests} failed: {outcome.cause}"
-    return f"{failed}; {_MEANINGS[outcome.cause]}" if outcome.cause in _MEANINGS else failed
+    return "; ".join(filter(None, (failed, _MEANINGS.get(outcome.cause), "after a repair, run --probe")))
