@@ -13,9 +13,12 @@ from collections import deque
 from forge.embedded.process.peer_connection import PeerConnection, Side
 from forge.embedded.process.relay import Address, open_listener
 from forge.embedded.process.shapers import DIRECT, Route
+from forge.embedded.process.socket_inodes import has_listener
 
 _BACKLOG = 4096
 _ACCEPT_PAUSE_S = 0.1
+_LISTENER_POLL_S = 0.2
+_LAST_SYN_S = 130.0  # Linux has given up on a connection by then
 _IP_BIND_ADDRESS_NO_PORT = 24
 
 
@@ -24,6 +27,7 @@ class PeerRelay:
 
     It listens on the endpoint's address, so a client sees only another port. While its route is cut or the
     server is down, its backlog is full, so the kernel ignores new connections as a broken network would.
+    It stays full until a restarted server listens, or a connection that waited would seem to have reached it.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, source: str, endpoint: Address) -> None:
@@ -37,6 +41,7 @@ class PeerRelay:
         self._dialed: deque[socket.socket] = deque()
         self._connections: set[PeerConnection] = set()
         self._is_server_down = False
+        self._listener_poll: asyncio.TimerHandle | None = None  # while the server runs, but does not listen
         loop.add_reader(self._listener, self._accept)
 
     @property
@@ -45,6 +50,10 @@ class PeerRelay:
 
     def connect(self, client: socket.socket) -> int:
         """Begin to connect another process's socket, and return the error number of its `connect`."""
+        if self._listener_poll is not None and not self._route.stalls_streams:
+            if not has_listener(self._endpoint):
+                return errno.ECONNREFUSED
+            self._set_server(is_down=False)
         if self._plug is None:
             server = self._dial()
             if server is None:
@@ -83,26 +92,39 @@ class PeerRelay:
     def on_exit(self, side: Side) -> None:
         """Note that the service at one end has exited."""
         if side is Side.SERVER:
-            self._is_server_down = True
-            self.follow(self._route)
+            self._set_server(is_down=True)
         for connection in tuple(self._connections):
             connection.on_exit(side)
 
     def on_start(self, side: Side) -> None:
         """Note that the service at one end runs again."""
-        if side is Side.SERVER:
-            self._is_server_down = False
-            self.follow(self._route)
+        if side is Side.SERVER and self._listener_poll is None:
+            self._await_listener(self._loop.time() + _LAST_SYN_S)
         for connection in self._connections:
             connection.on_start()
 
     def close(self) -> None:
+        if self._listener_poll is not None:
+            self._listener_poll.cancel()
         self._loop.remove_reader(self._listener)
         for one in (self._listener, self._plug, *self._dialed):
             if one is not None:
                 one.close()
         for connection in tuple(self._connections):
             connection.reset()
+
+    def _await_listener(self, deadline: float) -> None:
+        if self._loop.time() >= deadline or has_listener(self._endpoint):
+            self._set_server(is_down=False)
+        else:
+            self._listener_poll = self._loop.call_later(_LISTENER_POLL_S, self._await_listener, deadline)
+
+    def _set_server(self, *, is_down: bool) -> None:
+        if self._listener_poll is not None:
+            self._listener_poll.cancel()
+            self._listener_poll = None
+        self._is_server_down = is_down
+        self.follow(self._route)
 
     def _dial(self) -> socket.socket | None:
         """Connect to the endpoint, unless it refuses. On loopback, that is known at once."""

@@ -83,6 +83,13 @@ def wildcard_listeners(address: Address) -> set[int]:
     return found
 
 
+def has_listener(address: Address) -> bool:
+    """Whether a TCP socket takes the connections to *address*."""
+    own_host = _hex(address)[:8]
+    hosts = (host for host, port, _ in _tcp_listeners() if port == address[1])
+    return any(host.endswith(own_host) or int(host, 16) == 0 for host in hosts)
+
+
 def _tcp_listeners() -> Iterator[tuple[str, int, int]]:
     """Yield the host, in the hexadecimal form of /proc/net, the port and the inode of each."""
     for name in ("tcp", "tcp6"):
