@@ -1,5 +1,6 @@
 """Forwards, `stop` and `start` on the embedded runtime. tests/forge/test_two_clusters_kind.py covers KIND."""
 
+import json
 import os
 import secrets
 import shutil
@@ -109,6 +110,18 @@ def test_a_forward_carries_data_on_loopback_and_outlives_pods(lab):
     lab("fault", "restore", "--all")
     assert ask(address) == b"cba"
     assert lab.data("plan")["changes"] == []
+
+
+def test_status_fails_while_the_ready_pod_refuses_the_forward(lab):
+    def aim_at(port):
+        patch = json.dumps({"spec": {"ports": [{"name": "http", "port": 80, "targetPort": port}]}})
+        lab("cluster", "kubectl", "east", "--", "patch", "service", "web", "--type=merge", "-p", patch)
+
+    aim_at(8081)
+    try:
+        assert "8081" in row(lab, check=6)["healthDetail"]
+    finally:
+        aim_at("inner")
 
 
 @pytest.mark.parametrize("loss", ["process", "files"])

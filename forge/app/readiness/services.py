@@ -33,7 +33,7 @@ _SHARED_PORTS = (
     "listener on its port, even a published one: make each service listen on $POD_IP, or use another port"
 )
 _UNKNOWN_NAME = re.compile(
-    "name or service not known|failure in name resolution|no such host|nxdomain|ENOTFOUND|UnknownHost"
+    r"name or service not known|failure in name resolution|no such host|nxdomain|\bENOTFOUND|UnknownHost"
     "|(could not|cannot|can't|failed to) (resolve|translate) (instance )?host|host not found",
     re.IGNORECASE,
 )

@@ -128,10 +128,12 @@ class ForwardProcesses:
     def probe(self, wanted: ForwardResource, access: ClusterAccess) -> ProbeResult:
         try:
             with _relay(wanted, access) as relay:
-                found = relay.find_pod()
+                if not relay.find_pod():
+                    return ProbeResult(ok=False, detail=f"{wanted.target} has no ready pod")
+            reason = self.try_connection(wanted, access)
         except ForgeError as error:
-            return ProbeResult(ok=False, detail=error.why or error.what)
-        return ProbeResult(found, "" if found else f"{wanted.target} has no ready pod")
+            reason = error.why or error.what
+        return ProbeResult(ok=not reason, detail=reason)
 
     def stop(self, name: str) -> None:
         path = self._folder / name / LOCK

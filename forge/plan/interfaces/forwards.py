@@ -36,7 +36,7 @@ class Forwards(Protocol):
         ...
 
     def probe(self, wanted: ForwardResource, access: ClusterAccess) -> ProbeResult:
-        """Whether the Service has a ready pod."""
+        """Whether a ready pod of the Service accepts a connection."""
         ...
 
     def stop(self, name: str) -> None:
