@@ -44,8 +44,8 @@ def lab(docker: DockerApi, kind, tmp_path_factory: pytest.TempPathFactory) -> It
     mark = secrets.token_hex(3)
     port = two_clusters.copied(folder, f"two-{mark}")
     use_test_node(folder / "forge.yaml", announce_delay_s=10)
-    registry = f"spec:\n  registry: {{local: true, image: '{registry_image(docker)}'}}\n  runtime:"
-    two_clusters.replaced(folder / "forge.yaml", "spec:\n  runtime:", registry)
+    registry = f"\nspec:\n  registry: {{local: true, image: '{registry_image(docker)}'}}\n"
+    two_clusters.replaced(folder / "forge.yaml", "\nspec:\n", registry)
     state = folder / "xdg"
     env = {**kind.env, "ECHO_BASE": BASE, "XDG_STATE_HOME": str(state), "FORGE_RUNTIME": "docker"}
     forge = ForkedForge(folder, env, timeout_s=500)

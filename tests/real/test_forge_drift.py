@@ -96,7 +96,7 @@ def test_ignored_fields_are_not_drift_but_their_neighbours_are(lab, step, path):
     pointers = "[/spec/replicas, /spec/template/spec/containers/0/image]"
     rules = f"[{{kind: Deployment, jsonPointers: {pointers}}}, {{name: other, jsonPointers: [/spec]}}]"
     lab.write(path, DEPLOYMENT % 1)
-    lab.up(f"{step}, ignoreDifferences: {rules}")
+    lab.up(f"{step}, awaitReady: false, ignoreDifferences: {rules}")
     lab.run("kubectl scale deployment/d --replicas=0")
     lab.run("kubectl set image deployment/d c=two")
     assert not is_drifted(lab)

@@ -67,7 +67,7 @@ class Release:
 
     def up(self, **values):
         self.configure(**values)
-        self.forge("up")
+        self.with_kubelet("up")
 
     def kubectl(self, *words):
         return self.cluster.run("kubectl", "-n", self.namespace, *words)
@@ -100,7 +100,11 @@ def release(control_plane, tmp_path, helm):
         tmp_path, control_plane.env | {"XDG_STATE_HOME": str(tmp_path / "xdg")}, timeout_s=180
     )
     release = Release(forge, control_plane, f"helm-{secrets.token_hex(3)}")
-    release.up()
+    release.configure()
+    config = tmp_path / "forge.yaml"
+    config.write_text(config.read_text().replace("type: helm", "type: helm, awaitReady: false"))
+    forge("up")  # its pod has no kubelet
+    release.configure()
     yield release
     forge("down")
 

@@ -14,6 +14,7 @@ NAMES = ("a", "b", "c", "d")
 NAMESPACE = (None, None, None, "LAB", "LAB-x")
 CAPTURED = "{{ captures.east.k }}"
 COMMON = {"retries": (None, 1), "timeout": (None, "120s"), "when": (None, None, None, "a == a", "a == b")}
+FIXED = {"awaitReady": False}  # the cluster has no kubelet
 DATA = {
     "name": NAMES,
     "namespace": NAMESPACE,
@@ -219,6 +220,7 @@ def files(steps):
         manifest = "".join(_manifest(*item) for item in step["objects"].items()) or "---\n"
         digest = hashlib.sha256(manifest.encode()).hexdigest()
         fields = {name: step[name] for name in ("type", *COMMON, *FIELDS[step["type"]]) if step[name]}
+        fields |= FIXED
         if "path" in fields:
             fields.pop("resource", None)
         if "repo" in fields:  # a published version never changes

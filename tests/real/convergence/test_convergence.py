@@ -23,7 +23,7 @@ def test_the_model_has_every_field_of_every_step_type():
         for cls in get_args(get_args(Step)[0])
     }
     listed = {kind: {*fields, *model.NOT_VARIED.get(kind, ())} for kind, fields in model.FIELDS.items()}
-    assert {kind: {"type", *model.COMMON, *fields} for kind, fields in listed.items()} == schema
+    assert {kind: {"type", *model.COMMON, *model.FIXED, *fields} for kind, fields in listed.items()} == schema
 
 
 @pytest.mark.apiserver
