@@ -70,7 +70,8 @@ def _decide_down(verdict: Verdict, expected: Expectation, clock: Clock) -> Decis
         return Decision.FAIL
     if verdict.cause is Cause.CANNOT_START:
         return Decision.FAIL if clock.now >= clock.installed_at else Decision.WAIT
-    has_tried_again = verdict.started_at >= clock.quiet_at
+    is_start_unknown = bool(verdict.pod) and not verdict.started_at  # its node has dropped the last run
+    has_tried_again = is_start_unknown or verdict.started_at >= clock.quiet_at
     # A kubelet's back-off grows to five minutes, which only a program that the run has changed is worth.
     is_overdue = expected.patience_s < PATIENCE_S and clock.now > clock.quiet_at + PATIENCE_S
     if verdict.cause is Cause.KEEPS_EXITING and (has_tried_again or is_overdue):

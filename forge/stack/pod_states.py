@@ -50,7 +50,7 @@ def pod_states(pod: Object, builds: Mapping[str, Collection[str]] | None = None)
         return [
             ContainerState(Phase.FAILED, name, status.get("reason") or "it has failed")
         ]  # such as Evicted
-    return states or [ContainerState(Phase.PRESENT, name, _why_not_created(status))]
+    return states or [_without_containers(name, status)]
 
 
 def has_probe(container: Object) -> bool:
@@ -93,11 +93,15 @@ def _container_state(pod: Object, container: Object, reported: Object, policy: s
     return replace(common, phase=Phase.FAILED if policy == "Never" else Phase.STARTING)
 
 
-def _why_not_created(status: Object) -> str:
+def _without_containers(name: str, status: Object) -> ContainerState:
+    """Describe a pod that lists no containers, by its conditions. A virtual node may report only those."""
     for condition in status.get("conditions") or ():
+        if (condition.get("type"), condition.get("status")) == ("Ready", "True"):
+            return ContainerState(Phase.RUNNING, name, probe=Probe.PASSED)
         if (condition.get("type"), condition.get("status")) == ("PodScheduled", "False"):
-            return f"it is not scheduled: {condition.get('message', '')}".rstrip(": ")
-    return "its containers have yet to be created"
+            reason = f"it is not scheduled: {condition.get('message', '')}".rstrip(": ")
+            return ContainerState(Phase.PRESENT, name, reason)
+    return ContainerState(Phase.PRESENT, name, "its containers have yet to be created")
 
 
 def _seconds(timestamp: str | None) -> float:
