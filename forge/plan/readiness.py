@@ -129,9 +129,11 @@ def _judge_container(container: ContainerState, uptime_s: float, min_uptime_s: f
         case Phase.STARTING if container.restarts < container.max_restarts:
             return Cause.CRASHED, f"exited with {code}, and is to be restarted"
         case Phase.STARTING:
+            last = "" if code is None else f" (last with {code})"
+            kubelet_says = f" ({container.detail})" if container.pod and container.detail else ""
             return (
                 Cause.KEEPS_EXITING,
-                f"keeps exiting (last with {code}), restarted {container.restarts} times",
+                f"keeps exiting{last}, restarted {container.restarts} times{kubelet_says}",
             )
         case Phase.BROKEN:
             return Cause.CANNOT_START, container.detail or "it never started"

@@ -212,7 +212,7 @@ def _check_pod(pod: Object) -> WaitResult:
     if verdict.cause is Cause.KEEPS_EXITING:
         # The kubelet may take a minute to report the back-off. In a new lab, that lets dependencies start.
         if _is_backing_off(status) or in_place.was_restarted(pod):
-            return WaitResult(WaitState.FAILED, f"{verdict.reason} (CrashLoopBackOff)", name)
+            return WaitResult(WaitState.FAILED, verdict.reason, name)
         has_failed = False
     return WaitResult(WaitState.FAILED if has_failed else WaitState.WAITING, verdict.reason, name)
 

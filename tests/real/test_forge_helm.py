@@ -154,7 +154,7 @@ def test_a_release_rolls_only_when_its_environment_changes_and_up_awaits_that(re
     assert "CrashLoopBackOff" in release.with_kubelet("up", status=CRASHING, check=6)
     restarted = release.spec()["template"]
     assert restarted != template
-    assert "has not become available since its restart" in release.forge("plan").stdout
+    assert f"Deployment {release.namespace}/web is not ready" in release.forge("plan").stdout
     release.configure(mode="b", replicas=2)
     release.with_kubelet("up", status=READY | {"containerStatuses": None})
     assert release.spec()["template"] == restarted
