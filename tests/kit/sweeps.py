@@ -1,6 +1,7 @@
 """Run `fault sweep`, and get its reference: the same fault alone on a newly started lab."""
 
 import json
+import secrets
 import time
 from contextlib import contextmanager
 
@@ -15,7 +16,9 @@ HEAD = {"apiVersion": "forge.praxis.dev/v1alpha1", "kind": "Environment", "metad
 
 @contextmanager
 def embedded_lab(folder, spec, files):
-    write_files(folder, {"forge.yaml": json.dumps(HEAD | {"spec": spec}), **files})
+    # Labs of one name try the same automatic ports, and so race for them when they start together.
+    config = HEAD | {"metadata": {"name": f"swept-{secrets.token_hex(3)}"}, "spec": spec}
+    write_files(folder, {"forge.yaml": json.dumps(config), **files})
     forge = ForkedForge(folder, {"FORGE_RUNTIME": "embedded", "XDG_STATE_HOME": str(folder / "xdg")}, 1200)
     try:
         yield forge
