@@ -8,7 +8,6 @@ import errno
 import os
 import select
 import socket
-from collections import deque
 
 from forge.embedded.process.peer_connection import PeerConnection, Side
 from forge.embedded.process.relay import Address, open_listener
@@ -17,6 +16,7 @@ from forge.embedded.process.socket_inodes import has_listener
 
 _BACKLOG = 4096
 _ACCEPT_PAUSE_S = 0.1
+_HANDSHAKE_S = 1.0  # a client that takes longer has given up, as HAProxy's health check does
 _LISTENER_POLL_S = 0.2
 _LAST_SYN_S = 130.0  # Linux has given up on a connection by then
 _IP_BIND_ADDRESS_NO_PORT = 24
@@ -38,7 +38,7 @@ class PeerRelay:
         self._listener = open_listener(endpoint[0], 0)
         self._listener.listen(_BACKLOG)
         self._plug: socket.socket | None = None
-        self._dialed: deque[socket.socket] = deque()
+        self._dialed: dict[int, socket.socket] = {}  # by the port of the client that has yet to be accepted
         self._connections: set[PeerConnection] = set()
         self._is_server_down = False
         self._listener_poll: asyncio.TimerHandle | None = None  # while the server runs, but does not listen
@@ -54,19 +54,21 @@ class PeerRelay:
             if not has_listener(self._endpoint):
                 return errno.ECONNREFUSED
             self._set_server(is_down=False)
+        server = None
         if self._plug is None:
             server = self._dial()
             if server is None:
                 return errno.ECONNREFUSED
-            self._dialed.append(server)
         was_blocking = os.get_blocking(client.fileno())
         os.set_blocking(client.fileno(), False)  # its owner is waiting for us, and cannot notice
         try:
             code = client.connect_ex(in_family(client, self._listener.getsockname()))
         finally:
             os.set_blocking(client.fileno(), was_blocking)
-        if self._plug is None and code not in (0, errno.EINPROGRESS):
-            self._dialed.pop().close()
+        if server is not None and code in (0, errno.EINPROGRESS):
+            self._keep_for(client.getsockname()[1], server)
+        elif server is not None:
+            server.close()
         return code
 
     def follow(self, route: Route) -> None:
@@ -107,11 +109,23 @@ class PeerRelay:
         if self._listener_poll is not None:
             self._listener_poll.cancel()
         self._loop.remove_reader(self._listener)
-        for one in (self._listener, self._plug, *self._dialed):
+        for one in (self._listener, self._plug, *self._dialed.values()):
             if one is not None:
                 one.close()
         for connection in tuple(self._connections):
             connection.reset()
+
+    def _keep_for(self, client_port: int, server: socket.socket) -> None:
+        """Keep a connection to the server until its client is accepted, or has given up."""
+
+        def expire() -> None:
+            if self._dialed.get(client_port) is server:
+                self._dialed.pop(client_port).close()
+
+        if client_port in self._dialed:
+            self._dialed[client_port].close()
+        self._dialed[client_port] = server
+        self._loop.call_later(_HANDSHAKE_S, expire)
 
     def _await_listener(self, deadline: float) -> None:
         if self._loop.time() >= deadline or has_listener(self._endpoint):
@@ -157,7 +171,7 @@ class PeerRelay:
                 client.close()
                 continue
             try:
-                server = self._dialed.popleft() if self._dialed else self._new_socket()
+                server = self._dialed.pop(peer[1], None) or self._new_socket()
             except OSError:
                 client.close()
                 continue

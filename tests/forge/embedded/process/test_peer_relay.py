@@ -1,9 +1,11 @@
-"""A relay between two services lets no connection through before the server listens."""
+"""A relay between two services connects a client only to a server that is there for it."""
 
 import asyncio
 import errno
 import select
 import socket
+import struct
+from contextlib import suppress
 
 from forge.embedded.process.peer_connection import Side
 from forge.embedded.process.peer_relay import PeerRelay
@@ -31,5 +33,28 @@ async def test_a_connection_that_waited_for_a_dead_server_opens_only_once_it_lis
                 with accepted:
                     waiting.sendall(b"x")
                     assert await loop.sock_recv(accepted, 1) == b"x"
+        finally:
+            relay.close()
+
+
+async def test_a_check_that_gives_up_in_the_handshake_leaves_nothing_to_the_next_client():
+    loop = asyncio.get_running_loop()
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as client:
+        server.setblocking(False)
+        relay = PeerRelay(loop, "127.0.0.1", server.getsockname())
+        try:
+            async with asyncio.timeout(60):
+                with socket.socket() as check:  # as HAProxy's, which resets instead of the last ACK
+                    check.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 0)
+                    check.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                    relay.connect(check)
+                of_check, _ = await loop.sock_accept(server)
+                relay.connect(client)
+                client.sendall(b"x")
+                of_client, _ = await loop.sock_accept(server)
+                with of_check, of_client:
+                    assert await loop.sock_recv(of_client, 1) == b"x"
+                    with suppress(ConnectionResetError):
+                        assert await loop.sock_recv(of_check, 1) == b""
         finally:
             relay.close()
