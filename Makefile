@@ -160,7 +160,7 @@ bench-edge: compiled ## run the gateway's benchmark against nginx and others, in
 	EDGE_BENCH_COMPILED=$(CURDIR)/.native/python $(BIN)/python -m tests.bench edge
 
 oracle: $(TOOLS) ## replay recorded Kubernetes API responses and print the match rate by topic
-	$(BIN)/python -m tests.kit.oracle
+	$(BIN)/python -m tests.forge.embedded.oracle
 
 clean: ## remove the virtual environment and the caches
 	rm -rf $(VENV) .native .site .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache

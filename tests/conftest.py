@@ -12,10 +12,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 pytest.register_assert_rewrite(
-    "tests.kit.clusters_contract",
-    "tests.kit.engine_contract",
-    "tests.kit.host_contract",
-    "tests.kit.material_contract",
+    "tests.forge.kit.clusters_contract",
+    "tests.forge.host.engine_contract",
+    "tests.forge.kit.host_contract",
+    "tests.forge.kit.material_contract",
 )
 
 # These come after the registration, because they import the modules that it names.
@@ -28,7 +28,7 @@ from tests.real.llama_cpp import llama_cpp  # noqa: E402
 if TYPE_CHECKING:
     from xdist.remote import Producer
 
-    from tests.kit.spread import Spread
+    from tests.plugins.spread import Spread
 
 __all__ = ["control_plane", "docker", "kind", "llama_cpp", "podman"]
 
@@ -44,7 +44,7 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Spread 
     """Use the slowest-first scheduler for `--dist loadscope`."""
     if config.getvalue("dist") != "loadscope":
         return None
-    from tests.kit.spread import Spread
+    from tests.plugins.spread import Spread
 
     return Spread(config, log)
 

@@ -37,7 +37,7 @@ from grid.reconcile.metrics import OperatorMetrics
 from grid.sync.main import main as sync_main
 from grid.sync.metrics import SyncMetrics
 from grid.telemetry.metrics import Metrics
-from tests.kit.command_tree import commands_of
+from tests.forge.kit.command_tree import commands_of
 
 ROOT = Path(__file__).parents[1]
 FIELDS = ("Field", "Type", "Default", "Description")

@@ -28,7 +28,7 @@ def main(arguments: list[str]) -> int:
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     for folder in filter(os.path.isdir, SOURCES):
         compileall.compile_dir(folder, quiet=1, workers=0)
-    command = [sys.executable, "-m", "pytest", "-p", "tests.kit.retryable", *arguments]
+    command = [sys.executable, "-m", "pytest", "-p", "tests.plugins.retryable", *arguments]
     with tempfile.TemporaryDirectory() as folder:
         record = Path(folder, "failed.json")
         code = subprocess.run([*command, f"--record-retryable={record}"], check=False).returncode

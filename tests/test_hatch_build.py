@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.edge.kit.in_process_gateway import write
 from tests.edge.test_edge_main import TEXT, next_line, started
-from tests.kit.edges import write
 
 ROOT = Path(__file__).parents[1]
 

@@ -35,7 +35,7 @@ def run(folder, tests, *arguments, **env):
     # In the shared folder, each run would delete what earlier test runs have left.
     inherited["PYTEST_DEBUG_TEMPROOT"] = str(folder)
     done = subprocess.run(
-        [sys.executable, "-m", "tests.run", "-p", "tests.kit.skips", "-rfE", *arguments],
+        [sys.executable, "-m", "tests.run", "-p", "tests.plugins.skips", "-rfE", *arguments],
         cwd=folder,
         env=inherited | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", **env},
         capture_output=True,
@@ -117,12 +117,12 @@ def test_a_misspelt_corpus_is_refused(tmp_path):
 )
 def test_replaying_no_recordings_fails(corpus, message):
     env = os.environ | {"PRAXIS_TEST_CORPUS": corpus}
-    argv = [sys.executable, "-m", "tests.kit.oracle"]
+    argv = [sys.executable, "-m", "tests.forge.embedded.oracle"]
     done = subprocess.run(argv, cwd=ROOT, env=env, capture_output=True, text=True, check=False)
     assert (done.returncode, message in done.stdout) == (1, True)
 
 
-MARKED = ("-p", "tests.kit.marked_modules", "-o", "markers=kind")
+MARKED = ("-p", "tests.plugins.marked_modules", "-o", "markers=kind")
 
 
 @pytest.mark.slow

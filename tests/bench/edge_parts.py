@@ -21,7 +21,7 @@ from typing import cast
 
 import uvloop
 
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 
 _ORDER = re.compile(rb"chunks=([0-9]+)&gap=([0-9]+)")
 _EVENT = (
@@ -148,7 +148,7 @@ async def delays(port: int, key: str, streams: int, seconds: float) -> None:
     Delays are in milliseconds. Each stream carries one event per second.
     """
     drains = await _open(port, key, streams, "/sse?chunks=100000&gap=1000")
-    await eventually(lambda: all(drain.events for drain in drains), "every stream has begun", 60)
+    await soon(lambda: all(drain.events for drain in drains), "every stream has begun", 60)
     print("ready", flush=True)
     for drain in drains:
         drain.keeps = True

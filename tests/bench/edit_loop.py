@@ -20,9 +20,10 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
+from tests.forge.kit import web_app
+from tests.forge.kit.web_app import WebApp
 from tests.kind import fixtures, image
-from tests.kit import docker_engine, release, web_app
-from tests.kit.web_app import WebApp
+from tests.kit import docker_engine, release
 
 ROUNDS = 5
 GOALS = [("reload", "tar", 1.5), ("restart", "0.5.0: restart", 1.0)]

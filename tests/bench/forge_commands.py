@@ -18,7 +18,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit import grid_labs, release
+from tests.e2e.kit import grid_labs
+from tests.kit import release
 from tests.kit.backends import free_port
 
 ROUNDS = 11

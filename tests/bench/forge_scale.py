@@ -9,7 +9,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.kit.praxis_forge import Forge
+from tests.forge.kit.praxis_forge import Forge
 
 ROUNDS = 3
 RUNS = ("first up", "no change", "a step inserted at the top")

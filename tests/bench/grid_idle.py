@@ -28,13 +28,13 @@ import psutil
 from grid.kube.api import GRID_NETWORK, GRID_SITE, SECRET
 from tests.bench.grid_operator import api, deployed, put, resident
 from tests.bench.grid_peers import Crowd, gateways, gossiping
+from tests.grid.kit.embedded_api import SYSTEM, EmbeddedApi
+from tests.grid.kit.operators import identity
+from tests.grid.kit.resources import gateway, network, site
+from tests.grid.mesh.loopback_nodes import KEY, NETWORK
 from tests.kit import release
 from tests.kit.certs import Authority, Leaf
-from tests.kit.embedded_api import SYSTEM, EmbeddedApi
-from tests.kit.meshes import KEY, NETWORK
-from tests.kit.operators import identity
 from tests.kit.ports import free_port
-from tests.kit.resources import gateway, network, site
 
 HOME, MODELS_PER_SITE = "home", 5
 

@@ -27,19 +27,19 @@ from grid.contract.parse import parse
 from grid.kube.api import CONFIG_MAP, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, KubeError, ResourceKind
 from grid.kube.client import KubeClient, connect
 from grid.sync import file
+from tests.forge.kit.embedded_cluster import EmbeddedCluster
+from tests.grid.kit.embedded_api import SYSTEM, EmbeddedApi, prepare
+from tests.grid.kit.operators import Operator, identity, operator
+from tests.grid.kit.resources import gateway, network, provider, site
 from tests.kit.certs import Authority
-from tests.kit.embedded_api import SYSTEM, EmbeddedApi, prepare
-from tests.kit.embedded_cluster import EmbeddedCluster
-from tests.kit.operators import Operator, identity, operator
 from tests.kit.overlays import candidate, document, encoded
-from tests.kit.resources import gateway, network, provider, site
 
 SITES, PROVIDERS, MODELS, GATEWAYS, CHANGES = 1_000, 500, 10, 10, 200
 HERE = "edge-0"
 DEPLOYMENT = Path(__file__).parents[2] / "grid" / "deploy" / "workload" / "deployment.yaml"
 
 
-async def eventually(look: Callable[[], Awaitable[bool]], within_s: float = 300.0) -> None:
+async def poll_api(look: Callable[[], Awaitable[bool]], within_s: float = 300.0) -> None:
     until = time.monotonic() + within_s
     while not await look():
         assert time.monotonic() < until, "it does not come to be"
@@ -108,7 +108,7 @@ async def at_size() -> None:
         await put(cluster.client, GRID_NETWORK, [network("production", *refs)])
         began = time.perf_counter()
         async with operator(cluster, tls, HERE, GRID_PROBE_EVERY_S="60", **deployed("MALLOC_")) as running:
-            await eventually(lambda: full(cluster.client))
+            await poll_api(lambda: full(cluster.client))
             print(f"{'first overlays':>22}: {time.perf_counter() - began:6.2f} s after the start")
             await settled(cluster.client)
             pid = running.process.pid
@@ -138,7 +138,7 @@ async def settled(client: KubeClient) -> None:
         statuses = [item.get("status") for kind in kinds for item in (await client.list(kind)).items]
         return all(statuses)
 
-    await eventually(written)
+    await poll_api(written)
 
 
 async def quiet(running: Operator, pid: int) -> None:
@@ -161,7 +161,7 @@ async def changed(client: KubeClient) -> None:
             overlay = parse((await stored(client, "edge-3")).encode())
             return all(each.cluster != f"gateway-{number}" for each in overlay.candidates)
 
-        await eventually(gone)
+        await poll_api(gone)
         found.append(time.perf_counter() - began)
     print(
         f"{'drained to overlay':>22}: median {statistics.median(found):.2f} s, worst {max(found):.2f} s, API included"
@@ -185,7 +185,7 @@ async def followed() -> None:
                 began = time.perf_counter()
                 if process is None:
                     process = await follower(cluster, output)
-                await eventually(lambda data=data: holds(output, data))  # type: ignore[misc]
+                await poll_api(lambda data=data: holds(output, data))  # type: ignore[misc]
                 found.append((time.perf_counter() - began) * 1000)
         finally:
             if process is not None:

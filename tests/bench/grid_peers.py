@@ -23,9 +23,9 @@ from grid.swim.facts import digest_of
 from grid.swim.members import MemberUpdate
 from grid.swim.messages import Fact, Message, MessageKind
 from grid.swim.tuning import DEFAULT, MAX_INLINE, fanout
+from tests.grid.kit.observed_states import capacity
+from tests.grid.mesh.loopback_nodes import NETWORK, keyring
 from tests.kit.certs import Authority, Leaf
-from tests.kit.meshes import NETWORK, keyring
-from tests.kit.worlds import capacity
 
 STATE_BYTES = 400
 

@@ -11,7 +11,7 @@ from grid.mesh.gossip import REFRESH_S
 from grid.mesh.model import FRESH_FOR_S
 from grid.swim.messages import Lane
 from grid.swim.tuning import DEFAULT
-from tests.kit.sim_network import SimNetwork
+from tests.grid.kit.sim_network import SimNetwork
 
 STATE_BYTES = 300  # one provider with one model
 ROUNDS = 4

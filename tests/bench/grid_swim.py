@@ -25,11 +25,11 @@ from grid.swim.members import MemberState
 from grid.swim.messages import FactReceived, Lane
 from grid.swim.tuning import detection_bound, dissemination_rounds, tuned
 from tests.bench.swim_plot import Point, draw
-from tests.kit.eventually import eventually
-from tests.kit.mesh_crowd import TUNING as CROWD_TUNING
-from tests.kit.meshes import opened
-from tests.kit.sim_network import NetworkConditions, SimHost, SimNetwork
-from tests.kit.worlds import NOW, capacity
+from tests.grid.kit.observed_states import NOW, capacity
+from tests.grid.kit.sim_network import NetworkConditions, SimHost, SimNetwork
+from tests.grid.mesh.loopback_nodes import opened
+from tests.grid.mesh.mesh_crowd import TUNING as CROWD_TUNING
+from tests.kit.eventually import soon
 
 TUNING = tuned(1.0, 5.0)
 SIZES = (8, 16, 32, 64, 128, 256, 512, 1024)
@@ -148,10 +148,10 @@ def _state_of(revision: int) -> FactReceived:
 async def _one_of_many() -> None:
     """Measure one node on real sockets, with 99 peers in another process that publish state every 10 s."""
     async with opened("watched", tuning=CROWD_TUNING) as site:
-        argv = ("-m", "tests.kit.mesh_crowd", str(CROWD - 1), site.address)
+        argv = ("-m", "tests.grid.mesh.mesh_crowd", str(CROWD - 1), site.address)
         crowd = await asyncio.create_subprocess_exec(sys.executable, *argv, stdin=PIPE)
         try:
-            await eventually(lambda: len(site.living()) == CROWD - 1, "the crowd is there", within_s=120)
+            await soon(lambda: len(site.living()) == CROWD - 1, "the crowd is there", within_s=120)
             await asyncio.sleep(15)  # let the join gossip die down
             began, counted = time.process_time(), site.mesh.counts.copy()
             await asyncio.sleep(WATCHED_S)

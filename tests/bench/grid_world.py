@@ -20,8 +20,8 @@ from grid.reconcile.decide.pipeline import ReconcileState, decide
 from grid.reconcile.observed_state import IdentityCheck, ObservedState, SiteProbe, TlsResult
 from grid.scoring.health import HealthState, ProviderPhase
 from grid.scoring.signals import BackendKind, Signals
-from tests.kit.resources import gateway, network, site
-from tests.kit.worlds import NOW, apply_actions
+from tests.grid.kit.observed_states import NOW, apply_actions
+from tests.grid.kit.resources import gateway, network, site
 
 SITES, PROVIDERS, MODELS, GATEWAYS = 1_000, 5_000, 500, 10
 

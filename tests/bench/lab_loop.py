@@ -27,8 +27,9 @@ from pathlib import Path
 
 from e2e.lab.grid_lab import GridLab
 from forge.host.engine import Engine
+from tests.e2e.kit import grid_labs
 from tests.kind import fixtures, image, official
-from tests.kit import docker_engine, grid_labs, praxis_image, release, wheelhouse
+from tests.kit import docker_engine, praxis_image, release, wheelhouse
 
 ROUNDS = int(os.environ.get("LAB_LOOP_ROUNDS", "3"))
 GOALS = [

@@ -6,7 +6,7 @@ import time
 from dataclasses import replace
 
 from forge.api import Read, check_linearizable
-from tests.kit.histories import history
+from tests.forge.api.register_histories import history
 
 SHAPES = {
     "5 clients, values all different": {},

@@ -27,8 +27,8 @@ import uvloop
 
 from tests.bench.edge_peers import NotHere, tool, wheel
 from tests.bench.router_traffic import MODEL, HttpServer, Outcome, play, wait_until_serving
+from tests.edge.routing.prefill_scenes import TRAFFIC, Scene
 from tests.kit.ports import free_port
-from tests.kit.prefill_scenes import TRAFFIC, Scene
 
 GATEWAY = "gateway"
 # The peers' other policies ignore both load and prompt, or need a session header or a server's cache events.

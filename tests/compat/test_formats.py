@@ -7,8 +7,8 @@ import msgspec
 import pytest
 
 from grid.contract.topology import parse_topology, write_topology
+from tests.grid.kit.gossiped_providers import announce
 from tests.kit import release
-from tests.kit.capabilities import announce
 
 READ_OVERLAY = """
 import sys

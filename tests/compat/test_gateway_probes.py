@@ -7,11 +7,11 @@ import time
 import pytest
 
 from grid.reconcile.observe.tls_hello import presented_chain
+from tests.edge.kit.gateway_process import gateway_process
+from tests.edge.kit.in_process_gateway import write
 from tests.kit import release
 from tests.kit.certs import Authority
-from tests.kit.edges import write
 from tests.kit.ports import free_port
-from tests.kit.workers import gateway_process
 
 
 @pytest.mark.slow

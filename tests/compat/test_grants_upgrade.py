@@ -7,9 +7,9 @@ import sys
 import pytest
 
 from grid.contract.topology import write_topology
+from tests.grid.kit.chart_sites import admin
+from tests.grid.kit.joined_sites import JoinedSite, converge
 from tests.kit import release
-from tests.kit.joined_sites import JoinedSite, converge
-from tests.kit.sites import admin
 
 JOIN = """
 from grid.admin.main import main

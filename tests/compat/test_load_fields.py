@@ -10,10 +10,10 @@ from grid.scoring.signals import Signals
 from grid.seal.signature import load_signing_key
 from grid.swim.messages import Lane
 from tests.compat.test_formats import READ_OVERLAY, run
+from tests.grid.kit.gossiped_providers import SITE, receive
+from tests.grid.kit.observed_states import NOW, capacity, lab, settle
+from tests.grid.mesh.signing import self_signed
 from tests.kit import release
-from tests.kit.capabilities import SITE, receive
-from tests.kit.signing import self_signed
-from tests.kit.worlds import NOW, capacity, lab, settle
 
 BUSY = capacity(signals=Signals(0.9, 0.9), max_concurrency=8, learned_concurrency=4, waiting=500, running=4)
 CODECS = {

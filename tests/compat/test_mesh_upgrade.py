@@ -4,9 +4,9 @@ from functools import partial
 
 import pytest
 
+from tests.grid.kit.three_cluster_grid import EAST, WEST, grid
 from tests.grid.test_three_clusters import soon
 from tests.kit import release
-from tests.kit.grids import EAST, WEST, grid
 
 OLDEST, *BETWEEN, NEWEST = release.COMMITS
 

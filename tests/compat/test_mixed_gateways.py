@@ -6,14 +6,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from tests.edge.kit.gateway_process import gateway_process
+from tests.edge.kit.in_process_gateway import write
+from tests.edge.kit.two_hops import TwoHops
 from tests.kit import release
 from tests.kit.backends import OK
-from tests.kit.edges import write
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 from tests.kit.overlays import candidate
 from tests.kit.ports import free_port
-from tests.kit.two_hops import TwoHops
-from tests.kit.workers import gateway_process
 
 
 class MixedHops(TwoHops):
@@ -54,9 +54,9 @@ async def test_a_burst_over_the_ceiling_is_served(tmp_path, version, old, spread
         listed = candidate("site-0", cluster="site-0", max_concurrency=1, load_percent=50)
         await hops.start_edge(candidates=[listed], route={"spread": spread})
         tasks = [group.create_task(hops.post()) for _ in range(3)]
-        await eventually(lambda: len(server.received) == at_once, "the backend is busy")
+        await soon(lambda: len(server.received) == at_once, "the backend is busy")
         if old != "edge":
-            await eventually(lambda: hops.edge.process.metrics.queued.value == 2, "the others wait")
+            await soon(lambda: hops.edge.process.metrics.queued.value == 2, "the others wait")
         gate.set()
         assert [(await task).status for task in tasks] == [200] * 3
     assert not [name for each in server.received for name in each.fields if b"x-ai-routing" in name]

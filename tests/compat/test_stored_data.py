@@ -9,8 +9,8 @@ from contextlib import contextmanager, suppress
 import httpx
 import pytest
 
+from tests.grid.kit.host_sites import HostSite, await_status, wait_for
 from tests.kit import release
-from tests.kit.host_sites import HostSite, await_status, wait_for
 from tests.kit.ports import dead_port, free_port
 
 pytestmark = pytest.mark.slow

@@ -15,8 +15,9 @@ import pytest
 import yaml
 from kubernetes import client, config
 
+from tests.forge.kit import two_clusters
 from tests.kind.fixtures import node_for_releases, use_test_node
-from tests.kit import release, two_clusters
+from tests.kit import release
 from tests.kit.backends import free_port
 from tests.kit.images import python_image
 

@@ -6,9 +6,9 @@ from functools import partial
 import pytest
 
 from grid.kube.api import GRID_NETWORK, GRID_SITE
+from tests.grid.kit.three_cluster_grid import EAST, REGIONS, WEST, declare, grid
 from tests.grid.test_three_clusters import soon
 from tests.kit import release
-from tests.kit.grids import EAST, REGIONS, WEST, declare, grid
 
 # The default suspicion timeout, which a change of leader must fit in.
 SWIM = {"probeInterval": "300ms", "suspicionTimeout": "10s"}

@@ -16,8 +16,8 @@ from e2e.runner.scenario import Step
 from e2e.runner.verdict import FLEET_TRAFFIC, TIMES
 from e2e.soak import memory
 from e2e.steps import actions, fleet
-from tests.kit.fleet_labs import copied, needs_programs
-from tests.kit.grid_labs import brought_up, run_one, substitute, transcript
+from tests.e2e.kit.fleet_labs import copied, needs_programs
+from tests.e2e.kit.grid_labs import brought_up, run_one, substitute, transcript
 
 CONFIG, HAPROXY = "configs/praxis-edge.yaml", "configs/haproxy/haproxy.cfg"
 # Name -> scenario, start of the title of the check that must fail, its reason, and the edit before `up`.

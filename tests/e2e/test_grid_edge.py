@@ -20,9 +20,9 @@ from e2e.main import SCENARIOS
 from e2e.scenarios import loss
 from e2e.steps import temporary
 from e2e.steps.isolation.pods import LABEL
-from tests.kit.eventually import eventually
-from tests.kit.grid_labs import add_from_readme, brought_up, copied, run_one, transcript
-from tests.kit.praxis_forge import processes_with
+from tests.e2e.kit.grid_labs import add_from_readme, brought_up, copied, run_one, transcript
+from tests.forge.kit.praxis_forge import processes_with
+from tests.kit.eventually import soon
 
 pytestmark = pytest.mark.slow
 
@@ -129,7 +129,7 @@ async def test_the_readmes_entries_add_a_region_and_an_edge_to_the_running_lab(l
     for edge in (US, EU, "us-south"):
         client = grown.client(edge)
         with closing(client.connection):
-            await eventually(lambda c=client: c.chat().status == 200, f"the south answers at {edge}", 60)
+            await soon(lambda c=client: c.chat().status == 200, f"the south answers at {edge}", 60)
 
 
 @pytest.mark.long

@@ -12,9 +12,9 @@ import yaml
 
 from e2e.lab.grid_lab import CLUSTERS
 from e2e.scenarios import failover
+from tests.e2e.kit.grid_labs import brought_up, copied, run_one, transcript
 from tests.kind import metallb
 from tests.kind.fixtures import require_built_node
-from tests.kit.grid_labs import brought_up, copied, run_one, transcript
 from tests.kit.guides import shell
 from tests.kit.praxis_image import prepared
 

@@ -15,10 +15,10 @@ import pytest
 from e2e.lab.grid_lab import EAST, GATEWAY_PORT
 from forge.host.clusters.kind import nodes
 from forge.host.clusters.kind.address_probe import AddressProbe
+from tests.e2e.kit.grid_labs import shorten_expiry, substitute
+from tests.forge.kit.desktop import block_host_to_bridge, without_linux_calls
 from tests.kind.fixtures import left_over, use_test_node, with_buildx
 from tests.kit import praxis_image
-from tests.kit.desktop import block_host_to_bridge, without_linux_calls
-from tests.kit.grid_labs import shorten_expiry, substitute
 from tests.kit.guides import first_lab, shell
 from tests.kit.installed import DAEMON, User, installed
 

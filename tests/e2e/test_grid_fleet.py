@@ -15,9 +15,9 @@ import yaml
 from e2e.catalog import FLEET_SCENARIOS
 from e2e.lab import fleet
 from e2e.scenarios import partition
-from tests.kit.fleet_labs import FLEET, RULES, copied, needs_programs
-from tests.kit.grid_labs import brought_up, run_one, transcript
-from tests.kit.praxis_forge import processes_with
+from tests.e2e.kit.fleet_labs import FLEET, RULES, copied, needs_programs
+from tests.e2e.kit.grid_labs import brought_up, run_one, transcript
+from tests.forge.kit.praxis_forge import processes_with
 
 pytestmark = [pytest.mark.slow, needs_programs]
 

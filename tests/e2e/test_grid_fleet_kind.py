@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from e2e.catalog import FLEET_SCENARIOS
+from tests.e2e.kit.fleet_labs import copied, local_images, needs_programs
+from tests.e2e.kit.grid_labs import brought_up, run_one, substitute, transcript
+from tests.forge.kit.desktop import block_host_to_bridge
 from tests.kind.fixtures import left_over, use_test_node
-from tests.kit.desktop import block_host_to_bridge
-from tests.kit.fleet_labs import copied, local_images, needs_programs
-from tests.kit.grid_labs import brought_up, run_one, substitute, transcript
 from tests.kit.praxis_image import prepared
 
 pytestmark = [pytest.mark.kind, pytest.mark.long, needs_programs]

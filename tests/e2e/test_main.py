@@ -14,7 +14,7 @@ from typer.testing import CliRunner
 from e2e.lab.grid_lab import GridLab
 from e2e.main import DEFAULT_SCENARIOS, FAILED, NO_LAB, SCENARIOS, USAGE, main, write
 from e2e.report.json_junit import RunReport
-from tests.kit.records import BEGUN, record
+from tests.e2e.kit.records import BEGUN, record
 
 ROOT = Path(__file__).parents[2]
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.kit.grid_labs import ROOT, brought_up, copied
 from tests.kind import fetch
-from tests.kit.grid_labs import ROOT, brought_up, copied
 from tests.kit.ports import free_port
 
 pytestmark = [pytest.mark.llama, pytest.mark.long]

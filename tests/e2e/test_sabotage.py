@@ -16,7 +16,7 @@ from e2e.runner.recorder import run_scenarios
 from e2e.runner.scenario import Action, eventually
 from e2e.runner.verdict import TIMES, TRAFFIC
 from e2e.steps import actions, checks
-from tests.kit.grid_labs import brought_up, copied, substitute, transcript
+from tests.e2e.kit.grid_labs import brought_up, copied, substitute, transcript
 
 EDGE_CONFIG, PROVIDER_CONFIG = "configs/praxis-edge.yaml", "configs/praxis-provider.yaml"
 NO_AFFINITY = (EDGE_CONFIG, r"( +)algorithm: rendezvous", r"\1enabled: false")

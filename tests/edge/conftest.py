@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.kit.two_hops import TwoHops
+from tests.edge.kit.two_hops import TwoHops
 
 
 @pytest.fixture

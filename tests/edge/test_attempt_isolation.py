@@ -10,10 +10,10 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from tests.kit import raw_http
+from tests.edge.kit import raw_http
+from tests.edge.kit.in_process_gateway import edge
 from tests.kit.backends import OK, backend, closed_ports
 from tests.kit.certs import Authority, server_context
-from tests.kit.edges import edge
 from tests.kit.overlays import candidate, document, encoded
 
 UNSENT = b"HTTP/1.1 503 Unavailable\r\nx-ai-provider-unsent: 1\r\ncontent-length: 0\r\n\r\n"

@@ -12,13 +12,13 @@ import pytest
 from edge.config.problems import ConfigRejected
 from edge.key_store import create_key
 from edge.money.periods import end_of_day, end_of_month
+from tests.edge.kit.gateway_process import gateway_process
+from tests.edge.kit.in_process_gateway import built, write
+from tests.edge.kit.model_servers import USAGE
+from tests.edge.kit.short_form_gateway import Office, in_virtual_time, is_midnight, prompts
+from tests.edge.kit.two_hops import response
 from tests.kit.backends import backend
-from tests.kit.edges import built, write
-from tests.kit.model_servers import USAGE
-from tests.kit.offices import Office, in_virtual_time, is_midnight, prompts
 from tests.kit.ports import free_port
-from tests.kit.two_hops import response
-from tests.kit.workers import gateway_process
 
 # An answer has 11 input and 7 output tokens, and so costs 0.25 USD.
 PRICE = {"input_price": 10_000, "output_price": 20_000}

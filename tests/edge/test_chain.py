@@ -10,7 +10,7 @@ from edge.chain import Chain, Exchange, Reply, Response, Step, Traits, refuse
 from edge.wire.faults import Cause, End, LocalFault, RemoteFault
 from edge.wire.load_balancing import KeyFrom
 from edge.wire.pool import Cluster, Endpoint
-from tests.kit.exchanges import exchange, request
+from tests.edge.kit.exchanges import exchange, request
 
 
 class Recording:

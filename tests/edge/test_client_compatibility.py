@@ -16,10 +16,10 @@ import pytest
 from edge.wire.dns import connect_first
 from edge.wire.limits import Limits
 from edge.wire.request_parser import RequestParser
-from tests.kit import raw_http
+from tests.edge.kit import raw_http
+from tests.edge.kit.two_hops import BODY, CHAT, response
 from tests.kit.backends import closed_ports
-from tests.kit.eventually import eventually
-from tests.kit.two_hops import BODY, CHAT, response
+from tests.kit.eventually import soon
 
 FORM = b"Content-Type: multipart/form-data; boundary=cut"
 GZIP = b"Content-Encoding: gzip"
@@ -187,7 +187,7 @@ async def test_health_checks_send_the_cluster_host(hops):
     async with hops:
         server = await hops.add_backend(host="llm.test", health_check={"type": "http"})
         await hops.start_edge()
-        await eventually(lambda: server.received, "a probe")
+        await soon(lambda: server.received, "a probe")
     assert server.received[0].fields[b"host"] == b"llm.test"
 
 

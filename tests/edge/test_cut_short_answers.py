@@ -9,12 +9,12 @@ import pytest
 
 from edge.key_store import create_key
 from edge.money.usage_file import Amounts, read_totals
+from tests.edge.kit.in_process_gateway import edge
+from tests.edge.kit.model_servers import STREAM_END, STREAM_HEAD, USAGE, chunk, now
+from tests.edge.kit.short_form_gateway import Office, in_virtual_time
+from tests.edge.kit.two_hops import response
+from tests.edge.kit.vendor import PRICES, Vendor
 from tests.kit.backends import backend
-from tests.kit.edges import edge
-from tests.kit.model_servers import STREAM_END, STREAM_HEAD, USAGE, chunk, now
-from tests.kit.offices import Office, in_virtual_time
-from tests.kit.two_hops import response
-from tests.kit.vendor import PRICES, Vendor
 
 CENT_A_TOKEN = {"input_price": 0, "output_price": 10_000}
 CAP = 1

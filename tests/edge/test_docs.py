@@ -12,7 +12,7 @@ from pydantic import BaseModel
 from edge.config.model import FilterEntry, Gateway
 from edge.filters.registry import FILTERS
 from edge.simulator.faults import KINDS
-from tests.kit.edges import built, write
+from tests.edge.kit.in_process_gateway import built, write
 
 DOCS = Path(__file__).parents[2] / "docs" / "reference"
 

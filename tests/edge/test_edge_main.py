@@ -22,7 +22,7 @@ import pytest
 import yaml
 
 from edge.wire import active_request
-from tests.kit.edges import write
+from tests.edge.kit.in_process_gateway import write
 
 TEXT = """
 listeners:

@@ -12,7 +12,7 @@ import pytest
 from edge.filters.api_key_auth.options import MAX_FILE_BYTES
 from edge.key_store import KeysUnchanged, create_key, expiry_time
 from edge.main import main
-from tests.kit.edges import write
+from tests.edge.kit.in_process_gateway import write
 
 SHORT = "keys_file: keys.json\nmodels:\n  - name: m\n    servers: [{url: 'http://127.0.0.1:1', api_key_env: LATER}]\n"
 

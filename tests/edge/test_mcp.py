@@ -12,11 +12,11 @@ from mcp.client.streamable_http import streamable_http_client
 
 from edge.filters.grid_route import mcp_catalog
 from edge.routing.mcp_response import MAX_BYTES, ResponseReader
-from tests.kit.capabilities import announce
-from tests.kit.mcp_servers import JSON, calculator, scripted, tool
+from tests.edge.kit.mcp_servers import JSON, calculator, scripted, tool
+from tests.edge.kit.two_hops import TwoHops, response
+from tests.grid.kit.gossiped_providers import announce
 from tests.kit.overlays import candidate
 from tests.kit.ports import dead_port
-from tests.kit.two_hops import TwoHops, response
 
 MCP = [{"filter": "mcp"}]
 GRANTS = [{"filter": "model_authorization", "default": ["*"], "tools": {"acme": ["a*", "shared-model"]}}]

@@ -14,9 +14,9 @@ import pytest
 
 from edge.overlay_reload import OverlayFile, read, watch_overlay, watch_overlays
 from edge.routing.overlay_store import OverlayStore, ReloadOutcome
-from tests.kit.eventually import eventually
+from tests.edge.kit.routing import Everywhere
+from tests.kit.eventually import soon
 from tests.kit.overlays import GENERATED_AT_S, candidate, document, encoded
-from tests.kit.routing import Everywhere
 
 
 def overlay(site: str, revision: int) -> bytes:
@@ -35,7 +35,7 @@ class Followed:
         self.told[outcome] += 1
 
     async def serves(self, site: str) -> None:
-        await eventually(lambda: self.site() == site, f"routes to {site}, not {self.site()}")
+        await soon(lambda: self.site() == site, f"routes to {site}, not {self.site()}")
 
     def site(self) -> str | None:
         found = self.view.snapshot
@@ -96,7 +96,7 @@ async def test_a_projected_volume_that_swaps_its_link(tmp_path: Path) -> None:
 
 async def test_a_file_that_is_absent_and_then_there(tmp_path: Path) -> None:
     async with following(tmp_path / "grid-config.json") as edge:
-        await eventually(lambda: edge.told[ReloadOutcome.REJECTED] == 1, "its absence is noticed")
+        await soon(lambda: edge.told[ReloadOutcome.REJECTED] == 1, "its absence is noticed")
         replace(tmp_path / "grid-config.json", overlay("a", 1))
         await edge.serves("a")
 
@@ -105,7 +105,7 @@ async def test_a_file_that_is_absent_and_then_there(tmp_path: Path) -> None:
 async def test_a_folder_that_is_absent_and_then_there(tmp_path: Path) -> None:
     path = tmp_path / "later" / "grid-config.json"
     async with following(path) as edge:
-        await eventually(lambda: edge.told.total() >= 1, "it has looked")
+        await soon(lambda: edge.told.total() >= 1, "it has looked")
         path.parent.mkdir()
         replace(path, overlay("a", 1))
         await edge.serves("a")
@@ -122,7 +122,7 @@ async def test_a_bad_file_changes_nothing_and_the_next_good_one_does(tmp_path: P
     async with following(path) as edge:
         await edge.serves("a")
         replace(path, bad)
-        await eventually(lambda: edge.told[ReloadOutcome.REJECTED] == 1, "it is refused")
+        await soon(lambda: edge.told[ReloadOutcome.REJECTED] == 1, "it is refused")
         assert edge.site() == "a"
         replace(path, overlay("b", 2))
         await edge.serves("b")
@@ -144,7 +144,7 @@ async def test_an_internal_error_does_not_stop_the_watcher(
         task = group.create_task(watch_overlay(made.file, lambda: GENERATED_AT_S + 1, hear))
         await made.serves("a")
         replace(path, b"{")
-        await eventually(lambda: "looking at the overlay failed" in caplog.text, "the bug is logged")
+        await soon(lambda: "looking at the overlay failed" in caplog.text, "the bug is logged")
         replace(path, overlay("b", 2))
         await made.serves("b")
         task.cancel()
@@ -162,11 +162,11 @@ async def test_debouncing_waits_for_a_quiet_period_but_not_indefinitely(tmp_path
 
     async with asyncio.TaskGroup() as group:
         task = group.create_task(watch_overlay(file, lambda: GENERATED_AT_S + 1, hear, 2_000))
-        await eventually(lambda: accepted == [1], "the first is taken at once")
+        await soon(lambda: accepted == [1], "the first is taken at once")
         for revision in range(2, 7):
             replace(path, overlay("b", revision))
             await asyncio.sleep(0.05)
-        await eventually(lambda: 6 in accepted, "the last one is taken")
+        await soon(lambda: 6 in accepted, "the last one is taken")
         assert len(accepted) < 4, "each was taken as it came"
         task.cancel()
 
@@ -191,7 +191,7 @@ async def test_the_files_of_the_configuration_in_use_are_followed(tmp_path: Path
         replace(one.file.path, overlay("c", 2))
         replace(other.file.path, overlay("d", 2))
         await other.serves("d")
-        await eventually(lambda: told[ReloadOutcome.ACCEPTED] == 3, "all three are told")
+        await soon(lambda: told[ReloadOutcome.ACCEPTED] == 3, "all three are told")
         task.cancel()
     assert one.site() == "a"
 

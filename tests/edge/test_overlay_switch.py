@@ -10,9 +10,9 @@ from pathlib import Path
 import httpx
 import pytest
 
+from tests.edge.kit.in_process_gateway import write
 from tests.edge.test_edge_main import next_line, serving
 from tests.kit.backends import always, backend
-from tests.kit.edges import write
 from tests.kit.overlays import candidate, document, encoded
 
 pytestmark = pytest.mark.slow

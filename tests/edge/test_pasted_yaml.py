@@ -3,7 +3,7 @@
 import pytest
 
 from edge.config.problems import ConfigRejected
-from tests.kit.edges import built
+from tests.edge.kit.in_process_gateway import built
 
 SOUND = "listen: 127.0.0.1:0\nmodels:\n  - name: chat\n    servers:\n      - http://127.0.0.1:1\n"
 

@@ -18,10 +18,10 @@ from edge.money.correction import set_total
 from edge.money.periods import day_of
 from edge.money.price_list import find_prices
 from edge.money.usage_file import UsageKey, read_totals, writing
+from tests.edge.kit.in_process_gateway import write
+from tests.edge.kit.short_form_gateway import Office, in_virtual_time
+from tests.edge.kit.two_hops import response
 from tests.kit.backends import backend
-from tests.kit.edges import write
-from tests.kit.offices import Office, in_virtual_time
-from tests.kit.two_hops import response
 
 # An answer has 11 input and 7 output tokens, and so costs 0.25 USD.
 PRICE = {"input_price": 10_000, "output_price": 20_000}

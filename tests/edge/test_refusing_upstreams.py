@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from edge.key_store import create_key
+from tests.edge.kit.model_servers import STREAM_END, STREAM_HEAD, chunk
+from tests.edge.kit.short_form_gateway import Office, in_virtual_time, prompts
+from tests.edge.kit.two_hops import response
 from tests.kit.backends import OK, backend
-from tests.kit.model_servers import STREAM_END, STREAM_HEAD, chunk
-from tests.kit.offices import Office, in_virtual_time, prompts
-from tests.kit.two_hops import response
 
 REFUSALS = {
     "a bad key": response(401, body=b'{"error": {"code": "invalid_api_key"}}'),

@@ -13,11 +13,11 @@ from edge.routing.select import RouteQuery, select
 from edge.routing.snapshot import index
 from grid.contract.overlay import Tier
 from grid.contract.parse import parse
+from tests.edge.kit.two_hops import TwoHops
 from tests.edge.test_stored_responses import PATH, cancel, create, store
-from tests.kit.capabilities import announce
+from tests.grid.kit.gossiped_providers import announce
 from tests.kit.overlays import GENERATED_AT_S, candidate, document, encoded
 from tests.kit.ports import dead_port
-from tests.kit.two_hops import TwoHops
 
 EU_ONLY = {"tenant_regions": {"acme": ["eu"]}}
 CHAT = {"logical_models": {"chat": {"models": ["big", "small"]}}}

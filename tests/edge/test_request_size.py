@@ -4,8 +4,8 @@ import asyncio
 import http.client
 from contextlib import closing
 
+from tests.edge.kit.short_form_gateway import Office
 from tests.kit.backends import backend
-from tests.kit.offices import Office
 
 PHOTOS = b'{"model": "llama", "input": "%b"}' % (b"A" * 12_000_000)
 

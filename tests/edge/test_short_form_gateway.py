@@ -8,15 +8,15 @@ from contextlib import AsyncExitStack
 import pytest
 
 from edge.key_store import create_key, revoke_keys
+from tests.edge.kit import raw_http
+from tests.edge.kit.in_process_gateway import edge
+from tests.edge.kit.model_servers import STREAM_END, STREAM_HEAD
+from tests.edge.kit.two_hops import CHAT, response
 from tests.edge.test_spill_and_queue import Held
-from tests.kit import raw_http
 from tests.kit.backends import OK, backend
 from tests.kit.certs import Authority, server_context
-from tests.kit.edges import edge
-from tests.kit.eventually import eventually
-from tests.kit.model_servers import STREAM_END, STREAM_HEAD
+from tests.kit.eventually import soon
 from tests.kit.ports import dead_port
-from tests.kit.two_hops import CHAT, response
 
 
 class Team(AsyncExitStack):
@@ -75,7 +75,7 @@ async def test_the_least_busy_server_gets_the_request_with_its_own_key_or_none(t
         tasks = []
         for count in range(1, 7):
             tasks.append(asyncio.create_task(team.ask(b"x-api-key: " + team.key.encode())))
-            await eventually(lambda count=count: sum(len(s.received) for s in servers) == count, "it arrives")
+            await soon(lambda count=count: sum(len(s.received) for s in servers) == count, "it arrives")
             assert abs(len(servers[0].received) - len(servers[1].received)) <= 1
         held.release(6)
         assert [(await task).status for task in tasks] == [200] * 6
@@ -145,7 +145,7 @@ async def test_a_full_server_queues_unless_load_may_spill(team, spills):
         await team.start(fallback_when_busy=spills)
         tasks = [asyncio.create_task(team.ask()) for _ in range(2)]
         queued = team.edge.process.metrics.queued
-        await eventually(lambda: team.paid.received or queued.value, "the second request is placed")
+        await soon(lambda: team.paid.received or queued.value, "the second request is placed")
         held.release(2)
         assert [(await task).status for task in tasks] == [200, 200]
     assert (len(server.received), len(team.paid.received)) == (2 - spills, spills)
@@ -224,7 +224,7 @@ async def test_a_running_gateway_follows_its_key_files(team):
 
         async def after(change):
             before, result = team.edge.server.config, change()
-            await eventually(lambda: team.edge.server.config is not before, "the reload")
+            await soon(lambda: team.edge.server.config is not before, "the reload")
             return result
 
         bob = await after(lambda: create_key(team.folder / "keys.json", "bob"))

@@ -13,9 +13,9 @@ from edge.config.problems import ConfigRejected
 from edge.key_store import create_key
 from edge.server.jwks_refresh import jwt_filters
 from tests.edge.filters.test_jwt_auth import KEYS, key_set
+from tests.edge.kit.in_process_gateway import built, edge, write
 from tests.edge.test_upstream_settings import proxy
 from tests.kit.certs import Authority, server_context
-from tests.kit.edges import built, edge, write
 
 ISSUER = {"issuer": "https://login.invalid", "audiences": ["praxis"]}
 MODELS = [{"name": "m", "servers": ["http://127.0.0.1:1"]}]

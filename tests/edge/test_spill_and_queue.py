@@ -7,11 +7,11 @@ import re
 
 import pytest
 
+from tests.edge.kit.two_hops import BODY, TwoHops
 from tests.kit.backends import OK
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 from tests.kit.overlays import candidate, current, put
 from tests.kit.ports import dead_port
-from tests.kit.two_hops import BODY, TwoHops
 
 LOG = {"filter": "access_log"}
 BREAKER = {
@@ -57,14 +57,14 @@ async def occupy(hops, server, *headers, **options):
     """Send a request, and return its task once *server* has it."""
     before = len(server.received)
     task = asyncio.create_task(hops.post(*headers, **options))
-    await eventually(lambda: len(server.received) > before, "the backend has the request")
+    await soon(lambda: len(server.received) > before, "the backend has the request")
     return task
 
 
 async def enqueue(hops, *headers, **options):
     queued = hops.edge.process.metrics.queued
     before, task = queued.value, asyncio.create_task(hops.post(*headers, **options))
-    await eventually(lambda: queued.value > before, "the request is queued")
+    await soon(lambda: queued.value > before, "the request is queued")
     return task
 
 
@@ -110,7 +110,7 @@ async def test_a_request_waits_for_a_slot_that_another_edge_holds(hops):
     await start(hops, site(0, max_concurrency=1))
     second = await enqueue(hops)
     refusals = hops.providers[0].process.metrics.refusals
-    await eventually(lambda: refusals.value("backend_full") > 20, "more refusals than a request has attempts")
+    await soon(lambda: refusals.value("backend_full") > 20, "more refusals than a request has attempts")
     scraped = hops.edge.process.metrics.metrics.scrape()
     assert re.findall(rb"(?m)^praxis_upstream_connect_seconds_count.* (.*)$", scraped) == [b"1.0"]
     held.release(2)
@@ -155,7 +155,7 @@ async def test_a_client_that_leaves_frees_its_place_and_its_slot(hops):
     await start(hops, site(0, max_concurrency=1))
     running, waiting = await occupy(hops, server), await enqueue(hops)
     waiting.cancel()
-    await eventually(lambda: hops.edge.process.metrics.queued.value == 0, "the queue is empty")
+    await soon(lambda: hops.edge.process.metrics.queued.value == 0, "the queue is empty")
     assert (await hops.access_log(1))[0].keys() >= {"queued_ms"}
     running.cancel()
     last = await occupy(hops, server)
@@ -238,6 +238,6 @@ async def test_open_streams_are_counted(hops):
     server = await hops.add_backend(stream)
     streams = (await start(hops, site(0))).process.metrics.streams
     task = await occupy(hops, server)
-    await eventually(lambda: streams.value == 1, "the stream is open")
+    await soon(lambda: streams.value == 1, "the stream is open")
     task.cancel()
-    await eventually(lambda: streams.value == 0, "the stream has ended")
+    await soon(lambda: streams.value == 0, "the stream has ended")

@@ -11,8 +11,8 @@ from edge.filters.grid_route.response_id_rewriter import MAX_BUFFERED_BYTES, Res
 from edge.routing.affinity import AffinitySecret
 from edge.routing.response_ids import PREFIX, ResponseIdCodec, StoredResponse
 from edge.wire.messages import Reply
+from tests.edge.kit.two_hops import TwoHops, response
 from tests.kit.overlays import candidate
-from tests.kit.two_hops import TwoHops, response
 
 PATH = b"/v1/responses"
 CODEC = ResponseIdCodec([AffinitySecret(bytes(32))])

@@ -5,11 +5,11 @@ import json
 
 import pytest
 
-from tests.kit import raw_http
+from tests.edge.kit import raw_http
+from tests.edge.kit.in_process_gateway import edge
+from tests.edge.kit.model_servers import STREAM_END, STREAM_HEAD, chunk, now
+from tests.edge.kit.short_form_gateway import Office, in_virtual_time
 from tests.kit.backends import backend
-from tests.kit.edges import edge
-from tests.kit.model_servers import STREAM_END, STREAM_HEAD, chunk, now
-from tests.kit.offices import Office, in_virtual_time
 
 COMMENT = b": keep-alive\n\n"
 

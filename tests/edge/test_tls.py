@@ -23,7 +23,7 @@ from edge.tls import (
     peer_identity,
 )
 from tests.kit.certs import Authority, Leaf, client_context
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 
 
 @asynccontextmanager
@@ -131,7 +131,7 @@ async def test_client_certificates(
         else:
             with pytest.raises(REFUSED):
                 await _shown(port, context, "localhost")
-            await eventually(lambda: told == ["untrusted"], "it is told that a client was not trusted")
+            await soon(lambda: told == ["untrusted"], "it is told that a client was not trusted")
 
 
 async def test_tls_1_2_is_refused_where_1_3_is_the_minimum(tmp_path: Path) -> None:

@@ -7,11 +7,11 @@ from contextlib import asynccontextmanager
 import pytest
 
 from edge.config.proxy_url import choose_proxy
+from tests.edge.kit.in_process_gateway import built, write
+from tests.edge.kit.short_form_gateway import Office, in_virtual_time
+from tests.edge.kit.two_hops import response
 from tests.edge.test_short_form_gateway import Team
 from tests.kit.backends import backend
-from tests.kit.edges import built, write
-from tests.kit.offices import Office, in_virtual_time
-from tests.kit.two_hops import response
 
 
 @in_virtual_time

@@ -20,11 +20,11 @@ from edge.money.price_list import PriceList
 from edge.money.tariffs import Payee, Tariff
 from edge.money.transaction import Batch, commit
 from edge.money.usage_file import Amounts, UsageKey, add_usage, read_totals
+from tests.edge.kit.in_process_gateway import built, write
+from tests.edge.kit.model_servers import ModelServer
+from tests.edge.kit.short_form_gateway import Office, in_virtual_time, is_midnight, prompts
+from tests.edge.kit.two_hops import response
 from tests.kit.backends import backend
-from tests.kit.edges import built, write
-from tests.kit.model_servers import ModelServer
-from tests.kit.offices import Office, in_virtual_time, is_midnight, prompts
-from tests.kit.two_hops import response
 
 # An answer has 11 input and 7 output tokens, and so costs 0.25 USD.
 PRICE = {"input_price": 10_000, "output_price": 20_000}

@@ -9,11 +9,11 @@ import openai
 import pytest
 
 from edge.money.usage_file import read_totals
+from tests.edge.kit.gateway_process import gateway_process
+from tests.edge.kit.in_process_gateway import write
+from tests.edge.kit.vendor import DOCUMENT, PRICES, Vendor
 from tests.kit.backends import backend
-from tests.kit.edges import write
 from tests.kit.ports import free_port
-from tests.kit.vendor import DOCUMENT, PRICES, Vendor
-from tests.kit.workers import gateway_process
 
 CAP = 8
 CLIENTS = 12

@@ -12,9 +12,9 @@ from forge.app.lab import LabOptions, find
 from forge.host.files import LabFiles
 from forge.spec.load import load
 from forge.stack.template import render_file
+from tests.e2e.kit.grid_labs import ROOT, add_from_readme, copied
+from tests.forge.kit.fake_host import FakeHost, Machine
 from tests.kit import release
-from tests.kit.fake_host import FakeHost, Machine
-from tests.kit.grid_labs import ROOT, add_from_readme, copied
 
 
 def planned(config, state):

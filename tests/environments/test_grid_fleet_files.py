@@ -7,9 +7,9 @@ import subprocess
 import pytest
 import yaml
 
+from tests.e2e.kit.fleet_labs import FLEET, PROGRAMS, RULES
+from tests.forge.kit.praxis_forge import Forge
 from tests.kind.fixtures import expanded
-from tests.kit.fleet_labs import FLEET, PROGRAMS, RULES
-from tests.kit.praxis_forge import Forge
 
 EDGE = FLEET.parent / "grid-edge"
 

@@ -5,11 +5,11 @@ import shutil
 import pytest
 
 from forge.spec.load import load
+from tests.forge.kit.praxis_forge import Forge
+from tests.forge.kit.two_clusters import ROOT, replaced, said
 from tests.kind.fixtures import left_over
 from tests.kit.backends import free_port
 from tests.kit.images import python_image
-from tests.kit.praxis_forge import Forge
-from tests.kit.two_clusters import ROOT, replaced, said
 
 EXAMPLE = ROOT / "environments/helm-chart"
 IMAGE = "praxis.test/web:dev"

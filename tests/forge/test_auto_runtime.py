@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from forge.host.clusters.kind.preflight import default_node_image
-from tests.kit.praxis_forge import Forge
-from tests.kit.registry import registry
+from tests.forge.kit.praxis_forge import Forge
+from tests.forge.kit.small_registry import registry
 
 CONFIG = """\
 apiVersion: forge.praxis.dev/v1alpha1

@@ -15,9 +15,9 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.kit.forked_forge import ForkedForge
-from tests.kit.host_contract import eventually
-from tests.kit.praxis_forge import Forge, processes_with
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.praxis_forge import Forge, processes_with
+from tests.kit.eventually import eventually
 
 pytestmark = pytest.mark.slow
 

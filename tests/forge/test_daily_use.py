@@ -10,9 +10,9 @@ from contextlib import suppress
 
 import pytest
 
-from tests.kit.forked_forge import ForkedForge
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.praxis_forge import read_until, watching
 from tests.kit.images import python_image
-from tests.kit.praxis_forge import read_until, watching
 
 FILE = """
 apiVersion: forge.praxis.dev/v1alpha1

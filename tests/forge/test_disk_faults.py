@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.disks import needs_loop_devices, require_ext4
-from tests.kit.forked_forge import ForkedForge, UserForge
+from tests.forge.kit.disks import needs_loop_devices, require_ext4
+from tests.forge.kit.forked_forge import ForkedForge, UserForge
+from tests.forge.kit.user_pytest import run_pytest
+from tests.kit.eventually import eventually
 from tests.kit.images import import_tree, python_image, python_tree
 from tests.kit.podman_engine import podman  # noqa: F401 - a fixture
-from tests.kit.processes import eventually
-from tests.kit.user_pytest import run_pytest
 
 LAB = """
 apiVersion: forge.praxis.dev/v1alpha1

@@ -14,11 +14,11 @@ from typing import Any
 
 import pytest
 
+from tests.forge.kit.forked_forge import UserForge
+from tests.forge.kit.praxis_forge import Forge, processes_with
 from tests.kit.docker_api import DockerApi
-from tests.kit.forked_forge import UserForge
 from tests.kit.images import python_image
 from tests.kit.ports import free_port
-from tests.kit.praxis_forge import Forge, processes_with
 
 pytestmark = pytest.mark.docker
 

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.praxis_forge import read_until, watching
 from tests.kind import image as node
 from tests.kit import images
 from tests.kit.docker_engine import new_name
-from tests.kit.forked_forge import ForkedForge
-from tests.kit.praxis_forge import read_until, watching
 
 pytestmark = pytest.mark.needs("busybox")
 

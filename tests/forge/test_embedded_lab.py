@@ -8,16 +8,16 @@ import re
 import signal
 import socket
 import subprocess
-import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.kit.forked_forge import ForkedForge
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.praxis_forge import Forge, processes_left, processes_with
+from tests.kit.eventually import eventually
 from tests.kit.ports import free_port
-from tests.kit.praxis_forge import Forge, processes_left, processes_with
 
 pytestmark = pytest.mark.slow
 
@@ -94,13 +94,6 @@ def fetch(lab: Forge) -> str:
 
 def pids(lab: Forge) -> dict[str, int]:
     return {s["name"]: s["live"]["pid"] for s in lab.data("service", "list")["services"] if s["live"]}
-
-
-def eventually(check: Callable[[], bool], within: float = 20.0) -> None:
-    deadline = time.monotonic() + within
-    while not check():
-        assert time.monotonic() < deadline, "it did not become so"
-        time.sleep(0.02)  # polling interval
 
 
 def edit(lab: Forge, old: str, new: str) -> None:

@@ -8,9 +8,9 @@ import sys
 
 import pytest
 
-from tests.kit.compose import BOX, HEAD, box_image, write_files
+from tests.forge.kit.compose import BOX, HEAD, box_image, write_files
+from tests.forge.kit.forked_forge import UserForge
 from tests.kit.docker_engine import USER, new_name
-from tests.kit.forked_forge import UserForge
 from tests.kit.guides import ROOT
 from tests.kit.images import python_image
 

@@ -9,14 +9,14 @@ from functools import partial
 
 import pytest
 
+from tests.forge.kit.desktop import block_host_to_bridge
+from tests.forge.kit.praxis_forge import Forge
+from tests.forge.kit.user_pytest import failure, run_pytest
 from tests.kind import fetch
 from tests.kind.flat import booted, on_node, planned
-from tests.kit.desktop import block_host_to_bridge
+from tests.kit.eventually import eventually
 from tests.kit.guides import ROOT
-from tests.kit.host_contract import eventually
 from tests.kit.images import import_tree, tar
-from tests.kit.praxis_forge import Forge
-from tests.kit.user_pytest import failure, run_pytest
 
 pytestmark = [pytest.mark.kind, pytest.mark.long]
 

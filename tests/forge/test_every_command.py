@@ -5,11 +5,11 @@ import sys
 import httpx
 import pytest
 
-from tests.kit.forked_forge import ForkedForge
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.praxis_forge import processes_left
+from tests.forge.kit.runtime_labs import write_lab
+from tests.kit.eventually import eventually
 from tests.kit.ports import free_port
-from tests.kit.praxis_forge import processes_left
-from tests.kit.processes import eventually
-from tests.kit.runtime_labs import write_lab
 
 
 @pytest.fixture(scope="module")

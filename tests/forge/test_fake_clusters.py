@@ -11,9 +11,9 @@ import pytest
 from forge.errors import OperationFailed
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Phase
-from tests.kit.clusters_contract import EAST, ClustersContract, Make
-from tests.kit.fake_clusters import FakeClusters, Fleet
-from tests.kit.fake_host import Killed
+from tests.forge.kit.clusters_contract import EAST, ClustersContract, Make
+from tests.forge.kit.fake_clusters import FakeClusters, Fleet
+from tests.forge.kit.fake_host import Killed
 
 
 class TestFakeClusters(ClustersContract):

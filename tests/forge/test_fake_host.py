@@ -7,8 +7,8 @@ import pytest
 from forge.plan.interfaces.host import Host
 from forge.plan.resources import ImageResource, NetworkResource, ServiceResource
 from forge.plan.values import Owner
-from tests.kit.fake_host import FakeHost, Machine
-from tests.kit.host_contract import HostContract, MakeService, Programs, lab, other_owner
+from tests.forge.kit.fake_host import FakeHost, Machine
+from tests.forge.kit.host_contract import HostContract, MakeService, Programs, lab, other_owner
 
 __all__ = ["lab", "other_owner"]
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.kit.fake_kube_api import FakeCluster, FakeKube
-from tests.kit.kube_contract import KubeContract
+from tests.forge.kit.fake_kube_api import FakeCluster, FakeKube
+from tests.forge.kit.kube_contract import KubeContract
 
 
 class TestFakeKube(KubeContract):

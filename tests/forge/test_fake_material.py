@@ -9,8 +9,8 @@ import pytest
 from forge.plan.interfaces.key_material import KeyMaterial
 from forge.plan.resources import AuthorityResource, LeafResource, SecretResource
 from forge.plan.values import Key, Owner
-from tests.kit.fake_material import FakeMaterial, Shelf
-from tests.kit.material_contract import DAY, MaterialContract
+from tests.forge.kit.fake_material import FakeMaterial, Shelf
+from tests.forge.kit.material_contract import DAY, MaterialContract
 
 
 @dataclass

@@ -11,7 +11,7 @@ import yaml
 from tests.kind.fixtures import require_built_node
 from tests.kind.flat import booted, on_node, planned
 from tests.kind.image import TOOLBOX
-from tests.kit.host_contract import eventually
+from tests.kit.eventually import eventually
 
 pytestmark = [pytest.mark.kind, pytest.mark.long]
 

@@ -14,9 +14,9 @@ import yaml
 from forge.host.clusters.drivers import open_clusters
 from forge.host.forwards.relay import forwarding
 from forge.plan.resources import ServiceTarget
-from tests.kit.forked_forge import ForkedForge
-from tests.kit.praxis_forge import processes_left, processes_with
-from tests.kit.processes import eventually
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.praxis_forge import processes_left, processes_with
+from tests.kit.eventually import eventually
 
 pytestmark = pytest.mark.slow
 

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.forge.kit.forked_forge import ForkedForge
 from tests.kind import fetch
 from tests.kind.fixtures import left_over
-from tests.kit.forked_forge import ForkedForge
 from tests.kit.guides import ROOT
 from tests.kit.images import import_tree, library_files, tar
 

@@ -5,9 +5,9 @@ import stat
 
 import pytest
 
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.released_forge import released_up
 from tests.kit import docker_engine
-from tests.kit.forked_forge import ForkedForge
-from tests.kit.released_forge import released_up
 
 pytestmark = pytest.mark.docker
 

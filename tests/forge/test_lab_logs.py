@@ -6,9 +6,9 @@ from contextlib import contextmanager
 
 import pytest
 
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.praxis_forge import read_until
 from tests.kit.docker_engine import new_name
-from tests.kit.forked_forge import ForkedForge
-from tests.kit.praxis_forge import read_until
 
 pytestmark = pytest.mark.slow
 

@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 
-from tests.kit.forked_forge import ForkedForge
+from tests.forge.kit.forked_forge import ForkedForge
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("kubectl")]
 

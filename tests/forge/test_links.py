@@ -8,9 +8,9 @@ import time
 import psutil
 import pytest
 
+from tests.forge.kit.two_clusters import replaced, said
 from tests.forge.test_two_clusters import WHOLE, new_lab, planned
-from tests.kit.host_contract import eventually
-from tests.kit.two_clusters import replaced, said
+from tests.kit.eventually import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 

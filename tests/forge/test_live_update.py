@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
+from tests.forge.kit.forked_forge import ForkedForge
 from tests.kit.docker_engine import installed_docker, new_name
-from tests.kit.forked_forge import ForkedForge
 from tests.kit.images import python_image
 
 __all__ = ["installed_docker"]

@@ -12,12 +12,12 @@ from forge.host.engine import labels
 from forge.host.images import caches, node_image
 from forge.host.images.loader import open_images
 from forge.plan.resources import ClusterResource, Driver
+from tests.forge.kit.clusters_contract import silent
+from tests.forge.kit.forked_forge import ForkedForge
 from tests.kind import image as node
 from tests.kind.fixtures import left_over
-from tests.kit.clusters_contract import silent
 from tests.kit.docker_engine import new_name
-from tests.kit.forked_forge import ForkedForge
-from tests.kit.host_contract import eventually
+from tests.kit.eventually import eventually
 from tests.kit.images import import_tree, python_image, tar
 
 pytestmark = pytest.mark.kind

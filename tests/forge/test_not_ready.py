@@ -4,8 +4,8 @@ import json
 
 import pytest
 
+from tests.forge.kit.forked_forge import ForkedForge
 from tests.kit.docker_engine import new_name
-from tests.kit.forked_forge import ForkedForge
 
 pytestmark = pytest.mark.slow
 

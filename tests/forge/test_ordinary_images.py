@@ -10,13 +10,13 @@ import httpx
 import pytest
 
 from forge.host.engine import Engine
+from tests.forge.kit.forked_forge import UserForge
+from tests.forge.kit.server_images import nginx_image, postgres_image
 from tests.kind import fetch
 from tests.kit.docker_engine import USER, new_name
-from tests.kit.forked_forge import UserForge
+from tests.kit.eventually import eventually
 from tests.kit.images import import_tree, library_files, tar
 from tests.kit.ports import free_port
-from tests.kit.processes import eventually
-from tests.kit.server_images import nginx_image, postgres_image
 
 pytestmark = pytest.mark.docker
 

@@ -8,11 +8,11 @@ import urllib.request
 
 import pytest
 
+from tests.forge.kit.praxis_forge import Forge, processes_with
+from tests.forge.kit.two_clusters import copied, replaced
 from tests.kind.fixtures import left_over, use_test_node
-from tests.kit.host_contract import eventually
+from tests.kit.eventually import eventually
 from tests.kit.images import python_image
-from tests.kit.praxis_forge import Forge, processes_with
-from tests.kit.two_clusters import copied, replaced
 
 WHOLE = "door > west > east"
 BASE = "praxis.test/echo-base:dev"

@@ -9,12 +9,12 @@ import pytest
 import yaml
 
 from forge.spec.images import qualify
+from tests.forge.kit.desktop import block_host_to_bridge, without_linux_calls
+from tests.forge.kit.host_contract import PythonPrograms, free_port
+from tests.forge.kit.praxis_forge import Forge
 from tests.kind.fixtures import import_node
 from tests.kit import docker_engine
-from tests.kit.desktop import block_host_to_bridge, without_linux_calls
-from tests.kit.host_contract import PythonPrograms, free_port
 from tests.kit.images import python_image
-from tests.kit.praxis_forge import Forge
 
 __all__ = ["free_port"]
 

@@ -6,12 +6,12 @@ from dataclasses import dataclass
 
 import pytest
 
+from tests.forge.kit import web_app
+from tests.forge.kit.forked_forge import ForkedForge
 from tests.kind import fetch
-from tests.kit import web_app
 from tests.kit.docker_engine import new_name
-from tests.kit.forked_forge import ForkedForge
+from tests.kit.eventually import eventually
 from tests.kit.ports import free_port
-from tests.kit.processes import eventually
 
 SOURCE = """\
 import http.server, os, signal, time

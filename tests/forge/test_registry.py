@@ -13,13 +13,13 @@ import pytest
 
 from forge.errors import OperationFailed
 from forge.host.images.push import push_image
+from tests.forge.kit.clusters_contract import silent
+from tests.forge.kit.distribution import distribution, downloads, pull, registry_image
+from tests.forge.kit.forked_forge import ForkedForge
 from tests.kind import image as node
 from tests.kind.fixtures import left_over
-from tests.kit.clusters_contract import silent
-from tests.kit.distribution import distribution, downloads, pull, registry_image
 from tests.kit.docker_engine import new_name
-from tests.kit.forked_forge import ForkedForge
-from tests.kit.host_contract import eventually
+from tests.kit.eventually import eventually
 from tests.kit.images import import_tree, python_image, tar
 
 HOST = "upstream.test"

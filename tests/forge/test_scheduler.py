@@ -14,7 +14,7 @@ from forge.plan.order import order
 from forge.plan.reports.run import ActionEvent, ActionEventType, RunOutcome
 from forge.plan.values import Action, Change, Condition, Desired, Key, Verb
 from forge.scheduler import SchedulerCallbacks, apply
-from tests.kit.plans import need, service, svc
+from tests.forge.kit.plans import need, service, svc
 
 
 class Recording:

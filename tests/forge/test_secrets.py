@@ -17,11 +17,11 @@ import yaml
 from forge.api import open_lab
 from forge.spec.load import load_text
 from forge.spec.problems import ConfigErrors
-from tests.kit import leaks
-from tests.kit.forked_forge import ForkedForge
-from tests.kit.labs import file
-from tests.kit.processes import eventually
-from tests.kit.released_forge import released_up
+from tests.forge.kit import leaking_program
+from tests.forge.kit.fake_lab import file
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.released_forge import released_up
+from tests.kit.eventually import eventually
 
 EVERY_FIELD = """
 apiVersion: forge.praxis.dev/v1alpha1
@@ -50,12 +50,12 @@ spec:
         - {type: configmap, name: settings, data: {a: "${env:MAPPED}", b: "${env:COLOR}"}}
         - {type: manifest, path: pod.yaml}
         - {type: wait, resource: pod/web, condition: Ready, timeout: 60s}
-        - {type: exec, command: [python3, -S, app/leaks.py, "${env:EXECUTED}"], env: {LEAK_A: <exec>}}
+        - {type: exec, command: [python3, -S, app/leaking_program.py, "${env:EXECUTED}"], env: {LEAK_A: <exec>}}
         - {type: exec, command: [cat, .forge/secrets/own/value]}
   services:
     - name: api
       image: "leaky:${env:TAG}"
-      args: [/app/leaks.py, "${env:ARGUMENT}", --stay, --token, <flag>]
+      args: [/app/leaking_program.py, "${env:ARGUMENT}", --stay, --token, <flag>]
       volumes: [{source: app, target: /app}]
       envFile: app.env
       secrets: {LEAK_OWN: own}
@@ -130,7 +130,7 @@ class Planter(dict):
 
     def found_in(self, text):
         """Name the places of the secrets that have a part in the text, as it is or once decoded."""
-        views = "\n".join(leaks.decodings(text))
+        views = "\n".join(leaking_program.decodings(text))
         return {place for word, place in self.words.items() if word in views}
 
 
@@ -140,7 +140,7 @@ def test_planted_secrets_reach_no_output(forge, seed, monkeypatch):
     planted, folder = Planter(seed), forge.folder
     (folder / "app").mkdir()
     (folder / "app/Containerfile").write_text("FROM scratch\n")
-    planted["program"] = shutil.copy(leaks.__file__, folder / "app")
+    planted["program"] = shutil.copy(leaking_program.__file__, folder / "app")
     (folder / "forge.yaml").write_text(planted.fill(EVERY_FIELD))
     (folder / "pod.yaml").write_text(planted.fill(POD))
     (folder / "app.env").write_text(planted.fill("LEAK_FILE=<file>\n"))

@@ -11,12 +11,12 @@ import pytest
 
 from forge.api import open_lab
 from forge.errors import ToolMissing, Unhealthy
-from tests.kit.praxis_forge import processes_left
-from tests.kit.runtime_labs import running_lab, write_lab
+from tests.forge.kit.praxis_forge import processes_left
+from tests.forge.kit.runtime_labs import running_lab, write_lab
 
 pytestmark = pytest.mark.slow
 
-AGENT = [sys.executable, "-IS", str(Path(__file__).parents[1] / "kit" / "peer_agent.py")]
+AGENT = [sys.executable, "-IS", str(Path(__file__).parent / "kit" / "peer_agent.py")]
 SERVICE = {
     "image": "app",
     "network": "environment",

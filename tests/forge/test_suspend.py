@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from forge.state.store import StateStore
-from tests.kit.forked_forge import ForkedForge
-from tests.kit.praxis_forge import processes_left, processes_with
-from tests.kit.processes import eventually
-from tests.kit.two_clusters import copied, said
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.praxis_forge import processes_left, processes_with
+from tests.forge.kit.two_clusters import copied, said
+from tests.kit.eventually import eventually
 
 pytestmark = pytest.mark.slow
 

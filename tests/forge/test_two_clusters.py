@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 
-from tests.kit.forked_forge import ForkedForge
-from tests.kit.praxis_forge import Forge, processes_left, processes_with
-from tests.kit.two_clusters import CLUSTERS, copied, replaced, said
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.praxis_forge import Forge, processes_left, processes_with
+from tests.forge.kit.two_clusters import CLUSTERS, copied, replaced, said
 
 pytestmark = pytest.mark.slow
 

@@ -11,18 +11,19 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.forge.kit import two_clusters
+from tests.forge.kit.desktop import block_host_to_bridge, without_linux_calls
+from tests.forge.kit.distribution import registry_image
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.praxis_forge import Forge
+from tests.forge.kit.two_clusters import said
 from tests.kind.fixtures import left_over, use_test_node
 from tests.kind.flat import on_node
-from tests.kit import docker_engine, two_clusters
+from tests.kit import docker_engine
 from tests.kit.backends import free_port
-from tests.kit.desktop import block_host_to_bridge, without_linux_calls
-from tests.kit.distribution import registry_image
 from tests.kit.docker_api import DockerApi
-from tests.kit.forked_forge import ForkedForge
-from tests.kit.host_contract import eventually
+from tests.kit.eventually import eventually
 from tests.kit.images import python_image
-from tests.kit.praxis_forge import Forge
-from tests.kit.two_clusters import said
 
 pytestmark = pytest.mark.kind
 

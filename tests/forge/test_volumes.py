@@ -7,10 +7,10 @@ import shutil
 
 import pytest
 
-from tests.kit.forked_forge import ForkedForge
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.released_forge import released_up
+from tests.kit.eventually import eventually
 from tests.kit.images import import_tree, python_tree
-from tests.kit.processes import eventually
-from tests.kit.released_forge import released_up
 
 IMAGE = "praxis.test/volume:dev"
 APPEND = 'echo $LOG >>$DIR/rows; echo rows: $(cat $DIR/rows); trap "exit 0" TERM; sleep 600 & wait'

@@ -10,10 +10,10 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.kit import web_app
+from tests.forge.kit import web_app
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.web_app import RELOADING_SERVER, SERVER, WebApp
 from tests.kit.docker_engine import new_name
-from tests.kit.forked_forge import ForkedForge
-from tests.kit.web_app import RELOADING_SERVER, SERVER, WebApp
 
 WATCHING = "watching for changes"
 RULE = {"source": "src", "target": "/srv/app"}

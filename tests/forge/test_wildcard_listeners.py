@@ -6,8 +6,8 @@ import sys
 import pytest
 
 from forge.errors import ForgeError
+from tests.forge.kit.runtime_labs import running_lab, write_lab
 from tests.kit.ports import free_port
-from tests.kit.runtime_labs import running_lab, write_lab
 
 pytestmark = pytest.mark.slow
 

@@ -16,13 +16,13 @@ import pytest
 
 from grid.contract.names import overlay_configmap
 from grid.kube.api import CONFIG_MAP, GRID_NETWORK, KubeError
+from tests.edge.kit.in_process_gateway import write
+from tests.edge.kit.redis_servers import USES_100, chat, gateway_config
+from tests.grid.kit.embedded_api import SYSTEM
+from tests.grid.kit.resources import gateway
+from tests.grid.kit.three_cluster_grid import ClusterSite, declare, grid
 from tests.kit.backends import backend
-from tests.kit.edges import write
-from tests.kit.embedded_api import SYSTEM
-from tests.kit.grids import ClusterSite, declare, grid
 from tests.kit.ports import free_port
-from tests.kit.resources import gateway
-from tests.kit.stores import USES_100, chat, gateway_config
 
 # USES_100 reports 40 tokens in and 60 out: one dollar.
 PRICES = {"shared-model": {"input": 10_000, "output": 10_000}}

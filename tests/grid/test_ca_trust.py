@@ -18,12 +18,12 @@ from grid.reconcile.observe.identity import SiteIdentity
 from grid.reconcile.observed_state import TlsResult
 from grid.seal.chain import CaIdentity
 from grid.seal.signature import load_signing_key
+from tests.grid.kit.observed_states import NOW, TRUST, lab, provider_site, settle
+from tests.grid.kit.operators import identity, tls_gateway
+from tests.grid.kit.resources import gateway, network, site
 from tests.grid.mesh import test_signed_state as gossip
 from tests.grid.reconcile.decide import test_discovery as discovery
 from tests.kit.certs import Authority
-from tests.kit.operators import identity, tls_gateway
-from tests.kit.resources import gateway, network, site
-from tests.kit.worlds import NOW, TRUST, lab, provider_site, settle
 
 VERIFIED, UNSIGNED, REJECTED = SignatureResult
 EAST, WEST = "east.grid.internal", "west.grid.internal"

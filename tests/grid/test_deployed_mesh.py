@@ -11,10 +11,11 @@ from typing import Any
 
 import pytest
 
+from tests.forge.kit.embedded_node import EmbeddedNode, running_node
+from tests.grid.kit.operators import identity
+from tests.grid.kit.three_cluster_grid import CONTROL, EAST, KEY, REGIONS, WEST, network_spec, pins
 from tests.kit.certs import Authority, Leaf
-from tests.kit.embedded_node import EmbeddedNode, eventually, running_node
-from tests.kit.grids import CONTROL, EAST, KEY, REGIONS, WEST, network_spec, pins
-from tests.kit.operators import identity
+from tests.kit.eventually import eventually
 
 DEPLOY = Path(__file__).parents[2] / "grid" / "deploy"
 API = "grid.praxis-proxy.io/v1alpha1"

@@ -25,9 +25,9 @@ from grid.crd.site import read_site
 from grid.mesh.model import Membership, SiteMember
 from grid.mesh.state_codec import decode_capacities, encode_capacities
 from grid.scoring.signals import Signals
-from tests.kit.filter_bench import FilterHarness
-from tests.kit.resources import gateway, network, provider, site
-from tests.kit.worlds import NOW, lab, provider_site, settle
+from tests.edge.kit.filter_bench import FilterHarness
+from tests.grid.kit.observed_states import NOW, lab, provider_site, settle
+from tests.grid.kit.resources import gateway, network, provider, site
 
 NETWORKS, SITES, EDGES = ("red", "blue"), ("provider-east", "provider-west"), ("edge-a", "edge-b")
 CONTROL = "edge-control"

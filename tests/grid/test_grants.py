@@ -14,8 +14,8 @@ from grid.admin.main import main
 from grid.contract.names import LABEL_AUTO_DISCOVERED
 from grid.seal.chain import CaIdentity, granted, trusted_until
 from grid.seal.grant import DESCRIPTION, NO_GRANT, Grant, parse_grant
-from tests.kit.joined_sites import JoinedSite, converge
-from tests.kit.sites import admin
+from tests.grid.kit.chart_sites import admin
+from tests.grid.kit.joined_sites import JoinedSite, converge
 
 PROVIDER = {"providerKind": "vllm", "backendKind": "local", "endpoint": "http://a", "models": [{"name": "m"}]}
 

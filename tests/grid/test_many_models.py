@@ -16,12 +16,12 @@ from grid.contract.status import read_status, write_status
 from grid.contract.topology import parse_topology
 from grid.overlay import render
 from grid.sync.state import SyncState, on_document
+from tests.edge.kit.in_process_gateway import edge
+from tests.grid.kit.gossiped_providers import SITE, announce
+from tests.grid.kit.observed_states import NOW, capacity, lab, settle, with_provider
+from tests.grid.kit.resources import provider
 from tests.kit import release
 from tests.kit.backends import backend
-from tests.kit.capabilities import SITE, announce
-from tests.kit.edges import edge
-from tests.kit.resources import provider
-from tests.kit.worlds import NOW, capacity, lab, settle, with_provider
 
 # Long and random, so that the routes need packing too and compression has little to gain.
 MODELS = sorted(f"{'adapters/' * 6}{hashlib.sha256(b'%d' % n).hexdigest()[:32]}" for n in range(5_000))

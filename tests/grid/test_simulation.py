@@ -19,12 +19,12 @@ from grid.contract.parse import parse
 from grid.kube.api import GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER
 from grid.reconcile import loop as reconcile_loop
 from grid.reconcile import main
+from tests.grid.kit.fake_kube import FakeKube
+from tests.grid.kit.operators import gateway_context, identity
+from tests.grid.kit.resources import provider
+from tests.grid.kit.three_cluster_grid import CONTROL, EAST, EDGE, REGIONS, WEST, network_spec, pins, seal
 from tests.kit.certs import Authority
-from tests.kit.fake_kube import FakeKube
-from tests.kit.grids import CONTROL, EAST, EDGE, REGIONS, WEST, network_spec, pins, seal
-from tests.kit.operators import gateway_context, identity
 from tests.kit.ports import free_port
-from tests.kit.resources import provider
 from tests.kit.virtual_time import VirtualTimeLoop
 
 SETTLE_S = 45

@@ -20,9 +20,21 @@ import pytest
 import pytest_asyncio
 
 from grid.kube.api import GRID_NETWORK, GRID_SITE
+from tests.grid.kit.operators import overlay_of
+from tests.grid.kit.three_cluster_grid import (
+    CONTROL,
+    EAST,
+    EDGE,
+    KEY,
+    WEST,
+    ClusterSite,
+    Grid,
+    declare,
+    grid,
+    pins,
+    seal,
+)
 from tests.kit import simulators
-from tests.kit.grids import CONTROL, EAST, EDGE, KEY, WEST, ClusterSite, Grid, declare, grid, pins, seal
-from tests.kit.operators import overlay_of
 
 pytestmark = pytest.mark.slow
 

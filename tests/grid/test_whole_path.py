@@ -19,10 +19,10 @@ from edge.filters.peer_identity_trust.filter import PeerIdentityTrust
 from edge.filters.provider_route.filter import ProviderRoute
 from edge.routing.snapshot import index
 from edge.wire.handler import Peer
-from tests.kit.filter_bench import FilterHarness
-from tests.kit.joined_sites import NETWORK, JoinedSite, by_helm, converge, like_the_chart
-from tests.kit.sites import admin
-from tests.kit.worlds import NOW
+from tests.edge.kit.filter_bench import FilterHarness
+from tests.grid.kit.chart_sites import admin
+from tests.grid.kit.joined_sites import NETWORK, JoinedSite, by_helm, converge, like_the_chart
+from tests.grid.kit.observed_states import NOW
 
 NAMES = ("lyon", "ohio", "rome")
 RESTRICTIONS = {"tenant_regions": {"eu-only": ["eu"]}}

@@ -6,8 +6,8 @@ from contextlib import contextmanager
 
 import yaml
 
+from tests.forge.kit.forked_forge import ForkedForge
 from tests.kind.fixtures import left_over
-from tests.kit.forked_forge import ForkedForge
 
 
 @contextmanager

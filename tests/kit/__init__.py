@@ -1,1 +1,1 @@
-"""Contract-tested fakes and builders of test data."""
+"""Support code that the tests of several packages share."""

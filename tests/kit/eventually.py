@@ -1,15 +1,23 @@
 """Poll for a condition with a generous deadline instead of a fixed sleep."""
 
-from __future__ import annotations
-
 import asyncio
-from collections.abc import Callable
+import time
 
 
-async def eventually(holds: Callable[[], bool], what: str, within_s: float = 20.0) -> None:
-    """Wait until *holds()* is true; on timeout, fail with the message *what*."""
+def eventually(look, passes=bool, within_s=60.0):
+    """Poll `look` until its result passes, and return it. On timeout, fail with the last result."""
+    deadline = time.monotonic() + within_s
+    while not passes(seen := look()):
+        assert time.monotonic() < deadline, f"not in {within_s} s; the last look was {seen!r}"
+        time.sleep(0.01)
+    return seen
+
+
+async def soon(look, what="the condition", within_s=20.0, *, passes=bool):
+    """`eventually` for a coroutine. It follows the event loop's clock, which may be virtual."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + within_s
-    while not holds():
-        assert loop.time() < deadline, f"not in {within_s} s: {what}"
+    while not passes(seen := look()):
+        assert loop.time() < deadline, f"not in {within_s} s: {what}; the last look was {seen!r}"
         await asyncio.sleep(0.002)
+    return seen

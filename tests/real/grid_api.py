@@ -7,8 +7,8 @@ import pytest
 
 from grid.kube.api import CONFIG_MAP, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, LEASE
 from grid.kube.client import connect
+from tests.grid.kit.embedded_api import CRDS, SYSTEM, EmbeddedApi
 from tests.kind import fetch
-from tests.kit.embedded_api import CRDS, SYSTEM, EmbeddedApi
 from tests.real.control_plane import started
 
 

@@ -7,9 +7,9 @@ import httpx
 import pytest
 
 from forge.api import open_lab
+from tests.forge.kit.runtime_labs import write_lab
+from tests.forge.kit.server_images import program_image
 from tests.kind import fixtures, image
-from tests.kit.runtime_labs import write_lab
-from tests.kit.server_images import program_image
 
 LABELS = {"app": "web"}
 CONTAINER = {

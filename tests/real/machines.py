@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.grid.kit.host_sites import wait_for
 from tests.kit.guides import shell
-from tests.kit.host_sites import wait_for
 
 USER = 65534
 HUB = "10.0.0.254"

@@ -6,9 +6,9 @@ import subprocess
 import pytest
 import yaml
 
-from tests.kit.charts import of_kind, rendered
-from tests.kit.fleet_labs import FLEET
+from tests.e2e.kit.fleet_labs import FLEET
 from tests.kit.guides import ROOT
+from tests.real.charts import of_kind, rendered
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.needs("promtool")]
 

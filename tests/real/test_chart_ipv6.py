@@ -7,11 +7,11 @@ import sys
 
 import pytest
 
-from tests.kit import processes
+from tests.grid.kit.operators import identity
 from tests.kit.certs import Authority
-from tests.kit.charts import of_kind, pod_environment, rendered
+from tests.kit.eventually import eventually
 from tests.kit.guides import ROOT
-from tests.kit.operators import identity
+from tests.real.charts import of_kind, pod_environment, rendered
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
@@ -67,7 +67,7 @@ def test_it_serves_and_only_its_own_pod_can_drain_it(tmp_path):
         try:
             # The first line also shows that the process has entered its namespace.
             assert json.loads(gateway.stdout.readline())
-            processes.eventually(lambda: status(f"http://[{POD}]:9903/readyz") == 200)
+            eventually(lambda: status(f"http://[{POD}]:9903/readyz") == 200)
             assert status(f"http://[{POD}]:8080/livez") == 200
             assert status("http://127.0.0.1:8080/livez", source="127.0.0.1") == 200
             assert status(f"http://[{POD}]:9901/metrics") == 200
@@ -79,6 +79,6 @@ def test_it_serves_and_only_its_own_pod_can_drain_it(tmp_path):
 
             (container,) = of_kind(objects, "Deployment")["spec"]["template"]["spec"]["containers"]
             inside(sys.executable, *container["lifecycle"]["preStop"]["exec"]["command"][1:])
-            processes.eventually(lambda: status(f"http://[{POD}]:9903/readyz") == 503)
+            eventually(lambda: status(f"http://[{POD}]:9903/readyz") == 503)
         finally:
             gateway.kill()

@@ -11,10 +11,10 @@ from edge.config.load import parse
 from edge.config.values import split_address
 from grid.contract import inference
 from grid.reconcile.settings import read_settings
-from tests.kit.charts import of_kind, pod_environment, rendered
+from tests.grid.kit.chart_sites import admin
 from tests.kit.guides import ROOT
 from tests.kit.release import unpack
-from tests.kit.sites import admin
+from tests.real.charts import of_kind, pod_environment, rendered
 from tests.real.control_plane import started
 
 pytestmark = pytest.mark.apiserver

@@ -9,7 +9,7 @@ import pytest
 
 from forge.host.files import LabFiles
 from forge.stack.helm.local_chart import read_chart
-from tests.kit.praxis_forge import read_until, watching
+from tests.forge.kit.praxis_forge import read_until, watching
 from tests.real.stack_lab import BOTH_HELMS, MAP
 
 pytestmark = pytest.mark.apiserver

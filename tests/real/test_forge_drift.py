@@ -5,7 +5,7 @@ from base64 import b64encode
 
 import pytest
 
-from tests.kit.released_forge import released_up
+from tests.forge.kit.released_forge import released_up
 from tests.real.stack_lab import HELM, MANIFEST, MAP
 
 pytestmark = pytest.mark.apiserver

@@ -6,8 +6,8 @@ from dataclasses import dataclass, replace
 
 import pytest
 
-from tests.kit.forked_forge import ForkedForge
-from tests.kit.praxis_forge import Forge
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.praxis_forge import Forge
 from tests.real.control_plane import ControlPlane
 from tests.real.stack_lab import BOTH_HELMS
 

@@ -19,7 +19,7 @@ import pytest
 from forge.host.kube import kubeconfig
 from forge.host.kube.client import KubernetesClient
 from forge.host.kube.session import ApiSession
-from tests.kit.kube_contract import KubeContract
+from tests.forge.kit.kube_contract import KubeContract
 
 pytestmark = pytest.mark.apiserver
 

@@ -9,7 +9,7 @@ import pytest
 
 from forge.stack.manifests import read
 from tests.kind import fetch
-from tests.kit.host_contract import eventually
+from tests.kit.eventually import eventually
 from tests.real.stack_lab import BOTH_HELMS, HELM, MANIFEST, MAP
 
 pytestmark = pytest.mark.apiserver

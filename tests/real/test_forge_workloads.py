@@ -7,9 +7,9 @@ import pytest
 import yaml
 
 from forge.host.engine import Engine
-from tests.kit.forked_forge import ForkedForge
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.praxis_forge import Forge, read_until, watching
 from tests.kit.images import python_image
-from tests.kit.praxis_forge import Forge, read_until, watching
 
 pytestmark = pytest.mark.kind
 

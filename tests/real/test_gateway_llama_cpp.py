@@ -4,7 +4,7 @@ import anthropic
 import openai
 import pytest
 
-from tests.kit.two_hops import TwoHops
+from tests.edge.kit.two_hops import TwoHops
 
 pytestmark = pytest.mark.llama
 

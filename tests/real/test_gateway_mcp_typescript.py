@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from edge.filters.grid_route import mcp_catalog
+from tests.edge.kit.mcp_servers import calculator
+from tests.edge.kit.two_hops import TwoHops
 from tests.kind import fetch
-from tests.kit.mcp_servers import calculator
 from tests.kit.overlays import candidate
-from tests.kit.two_hops import TwoHops
 
 pytestmark = pytest.mark.apiserver  # the suite that `make real-tools` prepares
 

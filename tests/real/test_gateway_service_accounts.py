@@ -6,9 +6,9 @@ import httpx
 import pytest
 
 from edge.server.jwks_refresh import jwt_filters
+from tests.edge.kit.in_process_gateway import edge
 from tests.kit.backends import backend
-from tests.kit.edges import edge
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 
 pytestmark = pytest.mark.apiserver
 
@@ -51,7 +51,7 @@ async def test_a_namespace_is_a_tenant(control_plane, tmp_path, caplog, left_out
         async with edge(tmp_path, json.dumps(config), follow=True) as gateway:
             (running,) = jwt_filters(gateway.server.config)
             keys = running.issuers[0].keys
-            await eventually(lambda: keys.jwks or keys.has_failed, "the first fetch")
+            await soon(lambda: keys.jwks or keys.has_failed, "the first fetch")
             responses = [
                 await client.post(
                     gateway.url(), json={"model": "m"}, headers={"authorization": f"Bearer {each}"}

@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.grid.kit.chart_sites import ask, edge_client, no_failed_request, presented
 from tests.kind.fixtures import use_test_node
 from tests.kit.guides import ROOT, blocks, shell
 from tests.kit.praxis_image import prepared
-from tests.kit.sites import ask, edge_client, no_failed_request, presented
 
 pytestmark = [pytest.mark.kind, pytest.mark.long]
 

@@ -6,10 +6,18 @@ from functools import partial
 
 import pytest
 
+from tests.grid.kit.chart_sites import admin, ask, running_site
+from tests.grid.kit.host_sites import (
+    BUDGET,
+    QUOTA,
+    HostSite,
+    active_members,
+    edit_yaml,
+    spent_cents,
+    wait_for,
+)
 from tests.kind import fetch
 from tests.kit.guides import blocks, shell
-from tests.kit.host_sites import BUDGET, QUOTA, HostSite, active_members, edit_yaml, spent_cents, wait_for
-from tests.kit.sites import admin, ask, running_site
 from tests.real.machines import booted
 
 pytestmark = [pytest.mark.llama, pytest.mark.long, pytest.mark.needs("curl", "kubectl", "rsync", "systemctl")]

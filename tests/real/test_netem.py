@@ -10,8 +10,8 @@ from forge.host.engine.kernel import PROBE
 from forge.host.links import tc
 from forge.plan.impairment import CUT, Impairment
 from forge.plan.links import MODULES
+from tests.forge.host.tc_bench import AT, BALANCER, DB, EAST, NORTH, POD, WEB, WEST, Bench, results
 from tests.kind import fetch
-from tests.kit.tc_bench import AT, BALANCER, DB, EAST, NORTH, POD, WEB, WEST, Bench, results
 from tests.real import vm
 
 pytestmark = [pytest.mark.kind, pytest.mark.long]

@@ -5,10 +5,10 @@ import subprocess
 
 import pytest
 
+from tests.grid.kit.chart_sites import admin
+from tests.grid.kit.host_sites import HostSite, await_status, edit_yaml, wait_for
 from tests.kind import fetch
-from tests.kit.host_sites import HostSite, await_status, edit_yaml, wait_for
 from tests.kit.ports import free_port
-from tests.kit.sites import admin
 
 pytestmark = [pytest.mark.llama, pytest.mark.long]
 

@@ -12,9 +12,9 @@ import httpx
 import pytest
 import yaml
 
-from tests.kit.embedded_node import eventually
+from tests.grid.kit.chart_sites import admin, ask, no_failed_request, presented, render, running_site
+from tests.kit.eventually import eventually
 from tests.kit.ports import free_port
-from tests.kit.sites import admin, ask, no_failed_request, presented, render, running_site
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.needs("kubectl")]
 

@@ -7,11 +7,11 @@ from grid.kube.api import GRID_NETWORK
 from grid.kube.client import connect
 from grid.reconcile.actions import WriteStatus
 from grid.reconcile.apply.statuses import StatusWriter
+from tests.grid.kit.embedded_api import CRDS
+from tests.grid.kit.three_cluster_grid import declare
+from tests.grid.reconcile.spend_mesh import Mesh
 from tests.kind import fetch
 from tests.kit import release
-from tests.kit.embedded_api import CRDS
-from tests.kit.grids import declare
-from tests.kit.spend_mesh import Mesh
 from tests.real.control_plane import started
 
 pytestmark = pytest.mark.apiserver

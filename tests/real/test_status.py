@@ -9,12 +9,12 @@ import pytest
 
 from grid import atomic
 from grid.folder.settings_file import read_variables
+from tests.grid.kit.broken_sites import BREAKAGES, check_breakage, model_server, quicken
+from tests.grid.kit.chart_sites import admin
+from tests.grid.kit.embedded_api import CRDS
+from tests.grid.kit.host_sites import HostSite, await_status, status, wait_for
 from tests.kind import fetch
-from tests.kit.broken_sites import BREAKAGES, check_breakage, model_server, quicken
-from tests.kit.embedded_api import CRDS
-from tests.kit.host_sites import HostSite, await_status, status, wait_for
 from tests.kit.ports import dead_port, free_port
-from tests.kit.sites import admin
 from tests.real.control_plane import started
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.long]

@@ -13,8 +13,8 @@ from typer.testing import CliRunner
 from e2e.bench.batches import Batch, Interrupted, plan
 from e2e.bench.workloads import WORKLOADS
 from e2e.main import NO_LAB, USAGE, main
-from tests.kit.grid_labs import ROOT, brought_up, copied, substitute
-from tests.kit.labs import HEAD
+from tests.e2e.kit.grid_labs import ROOT, brought_up, copied, substitute
+from tests.forge.kit.fake_lab import HEAD
 
 
 @pytest.mark.parametrize(

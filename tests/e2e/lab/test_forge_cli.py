@@ -8,7 +8,7 @@ import pytest
 
 from e2e.lab.forge_cli import ForgeCli, ForgeCommandFailed
 from forge.api import open_lab
-from tests.kit.processes import eventually
+from tests.kit.eventually import eventually
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,7 @@ from e2e.report.failover_times import Percentiles, accept_delays, measure_failov
 from e2e.runner.observations import SYNCED, ProviderKill
 from e2e.runner.traffic import join_access_log
 from forge.api import TimelineEvent
-from tests.kit.records import BEGUN, loss, record, sent
+from tests.e2e.kit.records import BEGUN, loss, record, sent
 
 FAULT = TimelineEvent(BEGUN + 1.0, "fault", "stop east")
 

@@ -22,7 +22,7 @@ from e2e.runner.observations import RENDERED, RevisionEvent
 from e2e.runner.recorder import ScenarioRecord
 from e2e.runner.verdict import judge_traffic
 from forge.api import TimelineEvent
-from tests.kit.records import BEGUN, loss, record, sent
+from tests.e2e.kit.records import BEGUN, loss, record, sent
 
 RELEASED = Path(__file__).parents[1] / "released"
 """Holds a report.json written by the first release."""

@@ -6,7 +6,7 @@ import pytest
 
 from e2e.lab.http_client import Endpoint, HttpConnection
 from e2e.runner.fleet_traffic import stream_error
-from tests.kit.two_hops import BODY, CHAT, TwoHops
+from tests.edge.kit.two_hops import BODY, CHAT, TwoHops
 
 HEAD = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n"
 

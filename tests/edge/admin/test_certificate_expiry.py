@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from edge.admin.certificate_expiry import CertificateExpiry, read_expiry
+from tests.edge.kit.in_process_gateway import built, write
 from tests.kit.certs import Authority
-from tests.kit.edges import built, write
 
 TEXT = """
 listeners:

@@ -9,8 +9,8 @@ import httpx
 import pytest
 
 from edge.version import BUILD, version
+from tests.edge.kit.in_process_gateway import Edge, edge, write
 from tests.kit import backends
-from tests.kit.edges import Edge, edge, write
 
 TEXT = """
 admin: {{address: "127.0.0.1:0"{more}}}

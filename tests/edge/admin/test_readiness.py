@@ -14,7 +14,7 @@ from edge.admin.readiness import Readiness, RouteHealth, not_ready_reasons
 from edge.routing.freshness import Freshness, OverlayAge
 from edge.server.runtime_config import RuntimeConfig
 from grid.contract.status import Coverage, NotReady
-from tests.kit.edges import built, write
+from tests.edge.kit.in_process_gateway import built, write
 from tests.kit.overlays import Json, candidate, current, put
 
 OPEN = Coverage(routes=2, open=1, missing=0)

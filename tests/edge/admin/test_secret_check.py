@@ -9,8 +9,8 @@ import pytest
 
 from edge import main
 from edge.admin.secret_check import find_missing_secrets
-from tests.kit.edges import edge
-from tests.kit.eventually import eventually
+from tests.edge.kit.in_process_gateway import edge
+from tests.kit.eventually import soon
 
 # The key is "key".
 KEYS = """{"keys": [{"sha256": "2c70e12b7a0646f92279f427c7b38e7334d8e5389cff167a1dc30e73f826b683", "tenant": "acme"}]}"""
@@ -42,8 +42,8 @@ async def test_a_key_file_is_removed_and_restored(tmp_path: Path, monkeypatch: p
         assert readiness is not None
         assert readiness.reasons() == ()
         keys.rename(tmp_path / "aside")
-        await eventually(lambda: readiness.reasons() == ("auth_missing",), "withdrawn")
+        await soon(lambda: readiness.reasons() == ("auth_missing",), "withdrawn")
         answer = await client.get(made.url(), headers={"Authorization": "Bearer key"})
         assert answer.status_code == 200
         keys.write_text("wrong for every gateway")
-        await eventually(lambda: readiness.reasons() == (), "ready again")
+        await soon(lambda: readiness.reasons() == (), "ready again")

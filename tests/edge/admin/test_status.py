@@ -17,11 +17,11 @@ from grid.crd.site import read_site
 from grid.reconcile.observe.gateway_probe import probe_gateway, probe_targets
 from grid.reconcile.observe.identity import SiteIdentity
 from grid.reconcile.observed_state import TlsResult
+from tests.edge.kit.in_process_gateway import Edge, edge
+from tests.grid.kit.operators import identity
+from tests.grid.kit.resources import gateway, network, site
 from tests.kit.certs import Authority, Leaf, client_context
-from tests.kit.edges import Edge, edge
-from tests.kit.operators import identity
 from tests.kit.overlays import candidate, current, put
-from tests.kit.resources import gateway, network, site
 
 TEXT = """
 admin:

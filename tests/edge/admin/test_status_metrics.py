@@ -6,7 +6,7 @@ from pathlib import Path
 
 from edge.admin.certificate_expiry import CertificateExpiry
 from tests.edge.admin.test_status import PLAIN, WORLD, look
-from tests.kit.edges import Edge, edge
+from tests.edge.kit.in_process_gateway import Edge, edge
 from tests.kit.overlays import current, put
 
 

@@ -11,8 +11,8 @@ from edge.clusters.build import ManagedCluster, build_clusters
 from edge.config.load import LoadedConfig, load
 from edge.config.problems import ConfigRejected
 from edge.wire.load_balancing import KeyFrom
+from tests.edge.kit.in_process_gateway import write
 from tests.kit.certs import Authority
-from tests.kit.edges import write
 
 TEXT = """
 listeners:

@@ -12,9 +12,9 @@ from pathlib import Path
 import httpx
 import pytest
 
+from tests.edge.kit.in_process_gateway import Edge, edge, write
 from tests.kit import backends
 from tests.kit.backends import Backend
-from tests.kit.edges import Edge, edge, write
 from tests.kit.overlays import candidate, current, put
 
 KEY = "sk-test-hashing"

@@ -17,7 +17,7 @@ from edge.tls import UpstreamContext, UpstreamFiles
 from edge.wire.pool import Cluster, Endpoint, UpstreamTls
 from tests.kit.backends import OK, Answer, Received, Wire, backend
 from tests.kit.certs import Authority, server_context
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 from tests.kit.ports import dead_port
 
 ONCE = HealthThresholds(1, 1)
@@ -49,12 +49,12 @@ async def test_an_endpoint_that_stops_answering_is_taken_out_and_comes_back() ->
     async with backend(answer) as up:
         cluster = Cluster("a", [endpoint := Endpoint("127.0.0.1", up.port)])
         async with _checking(cluster, _settings(path="/health")) as changes:
-            await eventually(lambda: bool(up.received), "a probe")
+            await soon(lambda: bool(up.received), "a probe")
             answers[0] = b"HTTP/1.1 500 No\r\ncontent-length: 0\r\n\r\n"
-            await eventually(lambda: changes == [False], "unhealthy")
+            await soon(lambda: changes == [False], "unhealthy")
             assert endpoint.last_error == "answered HTTP/1.1 500 No"
             answers[0] = OK
-            await eventually(lambda: changes == [False, True], "healthy again")
+            await soon(lambda: changes == [False, True], "healthy again")
             assert endpoint.last_error == ""
     assert (
         up.received[0].head
@@ -75,21 +75,21 @@ async def test_an_invalid_response_fails_the_check(answer: Answer) -> None:
     async with backend(answer) as up:
         cluster = Cluster("a", [Endpoint("127.0.0.1", up.port)])
         async with _checking(cluster, _settings(timeout_s=0.2)) as changes:
-            await eventually(lambda: changes == [False], "unhealthy")
+            await soon(lambda: changes == [False], "unhealthy")
 
 
 async def test_a_name_that_cannot_even_be_looked_up_is_a_failure() -> None:
     cluster = Cluster("a", [Endpoint("a..b", 80)])
     async with _checking(cluster, _settings()) as changes:
-        await eventually(lambda: changes == [False], "unhealthy")
+        await soon(lambda: changes == [False], "unhealthy")
 
 
 async def test_tcp_asks_for_a_connection_only() -> None:
     async with backend(_silent) as up:
         good, bad = Endpoint("127.0.0.1", up.port), Endpoint("127.0.0.1", dead_port())
         async with _checking(Cluster("a", [good, bad]), _settings(type="tcp")):
-            await eventually(lambda: not bad.healthy, "the closed port unhealthy")
-            await eventually(lambda: up.opened > 2, "probes")
+            await soon(lambda: not bad.healthy, "the closed port unhealthy")
+            await soon(lambda: up.opened > 2, "probes")
         assert good.healthy
 
 
@@ -99,7 +99,7 @@ async def test_a_tls_endpoint_is_probed_with_tls(tmp_path: Path) -> None:
         tls = UpstreamTls(UpstreamContext(UpstreamFiles(ca=ca.path)), "localhost")
         good = Endpoint("127.0.0.1", up.port)
         async with _checking(Cluster("a", [good], tls=tls), _settings()):
-            await eventually(lambda: len(up.received) > 1, "probes over TLS")
+            await soon(lambda: len(up.received) > 1, "probes over TLS")
         assert good.healthy
 
 

@@ -13,10 +13,10 @@ import httpx
 import pytest
 
 from edge.wire.pool import Cluster
+from tests.edge.kit.in_process_gateway import Edge, edge, write
 from tests.kit import backends
 from tests.kit.backends import Backend, Received, Wire
-from tests.kit.edges import Edge, edge, write
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 
 TEXT = """
 listeners:
@@ -178,12 +178,12 @@ async def test_panic_mode_uses_all_endpoints_and_is_reported(
         cluster = cluster_of(gateway)
         assert "praxis_upstream_panic" in _metrics(gateway)
         well = False
-        await eventually(lambda: not any(e.healthy for e in cluster.endpoints), "unhealthy")
+        await soon(lambda: not any(e.healthy for e in cluster.endpoints), "unhealthy")
         assert 'praxis_upstream_panic{cluster="east"} 1.0' in _metrics(gateway)
         await ask(gateway, *[("/ask", {})] * 8)
         assert [_asked(backend) for backend in (one, two)] == [4, 4]
         well = True
-        await eventually(lambda: all(e.healthy for e in cluster.endpoints), "healthy")
+        await soon(lambda: all(e.healthy for e in cluster.endpoints), "healthy")
         assert 'praxis_upstream_panic{cluster="east"} 0.0' in _metrics(gateway)
     states = [record.__dict__["state"] for record in caplog.records if record.message == "panic mode"]
     assert (states[0], states[-1]) == ("on", "off")

@@ -16,7 +16,7 @@ from edge.config.expand import LoadContext
 from edge.config.model import Gateway
 from edge.config.problems import ConfigRejected
 from edge.server.build import build
-from tests.kit.edges import outside
+from tests.edge.kit.in_process_gateway import outside
 
 GOOD = """
 shutdown_timeout_secs: 10

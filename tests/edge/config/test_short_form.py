@@ -8,8 +8,8 @@ from edge.config.base_url import parse_base_url
 from edge.config.load import load
 from edge.config.problems import ConfigRejected
 from edge.server.config_dump import dump_expansion
+from tests.edge.kit.in_process_gateway import built, write
 from tests.kit.certs import Authority
-from tests.kit.edges import built, write
 
 MODEL = "models:\n  - name: m\n    servers:\n      - url: http://127.0.0.1:1\n"
 ENVIRON = {"PAID_KEY": "canary", "EMPTY": "", "GPU": "127.0.0.2"}

@@ -8,7 +8,7 @@ import pytest
 
 from edge.config.load import LoadedConfig, load
 from edge.config.problems import ConfigRejected
-from tests.kit.edges import built, write
+from tests.edge.kit.in_process_gateway import built, write
 
 TEXT = """
 listeners:

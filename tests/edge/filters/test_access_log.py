@@ -11,7 +11,7 @@ from edge.filters.access_log.filter import AccessLog
 from edge.wire.faults import Cause, End, RemoteFault
 from edge.wire.handler import Peer
 from grid.telemetry.logs import FIELDS
-from tests.kit.filter_bench import FilterHarness, run_end, run_reply
+from tests.edge.kit.filter_bench import FilterHarness, run_end, run_reply
 
 TRACE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 

@@ -12,9 +12,9 @@ from edge.config.problems import ConfigRejected
 from edge.filters.api_key_auth.filter import ApiKeyAuth
 from edge.filters.context import FilterConfigError
 from edge.wire.handler import Peer
-from tests.kit.edges import built, write
-from tests.kit.filter_bench import FilterHarness, field_of, status_of
-from tests.kit.stores import quota_config
+from tests.edge.kit.filter_bench import FilterHarness, field_of, status_of
+from tests.edge.kit.in_process_gateway import built, write
+from tests.edge.kit.redis_servers import quota_config
 
 
 def digest(key: str) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from edge.filters.body_limit.filter import BodyLimit
-from tests.kit.filter_bench import FilterHarness, status_of
+from tests.edge.kit.filter_bench import FilterHarness, status_of
 
 
 @pytest.mark.parametrize(

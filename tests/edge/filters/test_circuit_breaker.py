@@ -9,7 +9,7 @@ from edge.filters.circuit_breaker.filter import CircuitBreaker
 from edge.filters.context import FilterConfigError
 from edge.wire.faults import Cause, End, RemoteFault
 from edge.wire.pool import Cluster, Endpoint
-from tests.kit.filter_bench import FilterHarness, on_body, run_end, run_reply, status_of
+from tests.edge.kit.filter_bench import FilterHarness, on_body, run_end, run_reply, status_of
 
 MOVED = Attempt("east", None, Cause.REFUSED)
 RULE = {"name": "east", "consecutive_failures": 2, "recovery_window_secs": 10, "half_open_timeout_secs": 5}

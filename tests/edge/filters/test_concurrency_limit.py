@@ -7,7 +7,7 @@ import pytest
 from edge.chain import Exchange
 from edge.filters.concurrency_limit.filter import ConcurrencyLimit
 from edge.wire.faults import End
-from tests.kit.filter_bench import FilterHarness, run_end, status_of
+from tests.edge.kit.filter_bench import FilterHarness, run_end, status_of
 
 
 def begin(bench: FilterHarness, made: ConcurrencyLimit, tenant: str) -> tuple[Exchange, int | None]:

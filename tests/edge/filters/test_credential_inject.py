@@ -9,7 +9,7 @@ import pytest
 
 from edge.filters.context import FilterConfigError
 from edge.filters.credential_inject.filter import CredentialInject
-from tests.kit.filter_bench import FilterHarness, field_of, on_body, status_of
+from tests.edge.kit.filter_bench import FilterHarness, field_of, on_body, status_of
 
 
 @pytest.fixture

@@ -9,11 +9,11 @@ import pytest
 from edge.filters.failure_policy import BY_CAUSE, parse_retry_after
 from edge.wire.faults import Cause
 from tests.edge.filters.grid_route.test_filter import REFUSED, WORLD, Lab, code
+from tests.edge.kit.filter_bench import run_end, run_reply
+from tests.edge.kit.two_hops import response
 from tests.kit.certs import Authority
-from tests.kit.eventually import eventually
-from tests.kit.filter_bench import run_end, run_reply
+from tests.kit.eventually import soon
 from tests.kit.overlays import candidate
-from tests.kit.two_hops import response
 
 BREAKER = {
     "filter": "circuit_breaker",
@@ -49,7 +49,7 @@ async def test_a_full_provider_gateway_fails_over(hops, limit):
         await hops.add_backend()
         await hops.start_edge()
         pending = group.create_task(hops.post())
-        await eventually(lambda: busy.received, "the provider is full")
+        await soon(lambda: busy.received, "the provider is full")
         assert await hops.statuses(3) == [200] * 3
         pending.cancel()
     assert len(busy.received) == 1
@@ -195,9 +195,7 @@ async def test_a_probe_through_the_provider_gateway_decides_whether_to_pay(hops,
         registry = hops.edge.process.state.health
         for _ in range(4):
             await hops.post(body=BAD)
-            await eventually(
-                lambda: not any(each.suspicion for each in registry.troubled.values()), "a verdict"
-            )
+            await soon(lambda: not any(each.suspicion for each in registry.troubled.values()), "a verdict")
         assert bool(paid.received) == is_broken
         assert await hops.statuses(1, tenant=b"other") == [200]
         assert bool(paid.received) == is_broken

@@ -6,7 +6,7 @@ import pytest
 
 from edge.filters.forwarded_headers.filter import ForwardedHeaders
 from edge.wire.handler import Peer
-from tests.kit.filter_bench import FilterHarness, field_of
+from tests.edge.kit.filter_bench import FilterHarness, field_of
 
 TRUSTED = ["10.0.0.0/8", "2001:db8::/32"]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from edge.filters.header_sanitizer import HeaderSanitizer
-from tests.kit.filter_bench import FilterHarness, run_reply
+from tests.edge.kit.filter_bench import FilterHarness, run_reply
 
 CLAIMS = [
     "x-ai-routing-candidate",

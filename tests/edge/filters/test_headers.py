@@ -6,7 +6,7 @@ import pytest
 from pydantic import ValidationError
 
 from edge.filters.headers.filter import Headers
-from tests.kit.filter_bench import FilterHarness, field_of, run_reply
+from tests.edge.kit.filter_bench import FilterHarness, field_of, run_reply
 
 
 def test_requests() -> None:

@@ -7,7 +7,7 @@ from pydantic import ValidationError
 
 from edge.filters.ip_acl.filter import IpAcl
 from edge.wire.handler import Peer
-from tests.kit.filter_bench import FilterHarness, status_of
+from tests.edge.kit.filter_bench import FilterHarness, status_of
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from pydantic import ValidationError
 
 from edge.filters.json_body_field.filter import JsonBodyField, without_long_strings
-from tests.kit.filter_bench import FilterHarness, field_of, on_body, status_of
+from tests.edge.kit.filter_bench import FilterHarness, field_of, on_body, status_of
 
 
 def run(body: bytes, method: str = "POST", **options: object) -> tuple[int | None, str | None, str | None]:

@@ -20,13 +20,13 @@ from edge.config.problems import ConfigRejected
 from edge.filters.jwt_auth import keys
 from edge.server import jwks_refresh
 from edge.telemetry.jwt_refusals import JwtRefusal
-from tests.kit import raw_http
+from tests.edge.kit import raw_http
+from tests.edge.kit.exchanges import exchange, request
+from tests.edge.kit.in_process_gateway import built, edge, write
+from tests.edge.kit.two_hops import response
 from tests.kit.backends import backend
-from tests.kit.edges import built, edge, write
-from tests.kit.eventually import eventually
-from tests.kit.exchanges import exchange, request
+from tests.kit.eventually import soon
 from tests.kit.ports import dead_port
-from tests.kit.two_hops import response
 
 KEYS = {"RS256": rsa.generate_private_key(65537, 2048), "ES256": ec.generate_private_key(ec.SECP256R1())}
 DISCOVERY = "/.well-known/openid-configuration"
@@ -118,7 +118,7 @@ def gateway(tmp_path, monkeypatch):
 
             async with edge(tmp_path, config(issuer, options, after, server.port), follow=True) as running:
                 (auth,) = jwks_refresh.jwt_filters(running.server.config)
-                await eventually(lambda: auth.has_keys() == has_keys, "the first keys")
+                await soon(lambda: auth.has_keys() == has_keys, "the first keys")
                 yield SimpleNamespace(
                     token=token,
                     status=status,
@@ -227,7 +227,7 @@ async def test_a_new_keys_first_token_passes_and_the_old_keys_cached_one_does_no
 async def test_a_token_that_comes_before_the_first_keys_waits_for_them(gateway):
     async with gateway("allow_api_keys: true", API_KEYS, has_keys=False) as lab:
         first = asyncio.ensure_future(lab.status(lab.token()))
-        await eventually(lambda: lab.keys.waiters, "it waits")
+        await soon(lambda: lab.keys.waiters, "it waits")
         lab.answering.set()
         assert await first == 200
 
@@ -236,13 +236,13 @@ async def test_a_key_published_during_a_fetch_gets_the_next_one(gateway):
     async with gateway() as lab:
         lab.answering.clear()
         forged = asyncio.ensure_future(lab.status(lab.token(kid="forged")))
-        await eventually(lambda: len(lab.fetches) == 3, "discovery")
+        await soon(lambda: len(lab.fetches) == 3, "discovery")
         lab.answering.set()
         lab.answering.clear()
-        await eventually(lambda: len(lab.fetches) == 4, "the fetch of the old keys")
+        await soon(lambda: len(lab.fetches) == 4, "the fetch of the old keys")
         lab.pages["/keys"] = key_set("ES256")
         new = asyncio.ensure_future(lab.status(lab.token("ES256")))
-        await eventually(lambda: len(lab.keys.waiters) == 2, "both wait")
+        await soon(lambda: len(lab.keys.waiters) == 2, "both wait")
         lab.answering.set()
         assert (await forged, await new) == (401, 200)
 
@@ -285,7 +285,7 @@ async def test_a_key_file_is_followed(gateway, tmp_path):
         put(file, {"keys": [{**private, "kid": "ES256"}]})
         assert await lab.status(new) == 200
         put(file, {"keys": [{**private, "kid": "ES256", "key_ops": ["encrypt"]}]})
-        await eventually(
+        await soon(
             lambda: not jwks_refresh.jwt_filters(lab.edge.server.config)[0].issuers[0].keys.jwks, "a reload"
         )
         assert (await lab.status(old), await lab.status(new), lab.fetches) == (401, 401, [])
@@ -321,7 +321,7 @@ async def test_keys_outlast_a_broken_issuer_until_they_expire(gateway, caplog, p
         lab.keys.fetched_at -= 86_400
         assert (await lab.status(lab.token()), lab.edge.readiness.reasons()) == (503, ("auth_missing",))
         lab.pages[path] = working
-        await eventually(lambda: not lab.edge.readiness.reasons(), "recovery")
+        await soon(lambda: not lab.edge.readiness.reasons(), "recovery")
 
 
 @pytest.mark.parametrize(

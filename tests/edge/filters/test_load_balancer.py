@@ -7,7 +7,7 @@ import pytest
 from edge.filters.load_balancer.filter import LoadBalancer
 from edge.filters.timeout.filter import Timeout
 from edge.wire.pool import Cluster
-from tests.kit.filter_bench import FilterHarness, on_body, status_of
+from tests.edge.kit.filter_bench import FilterHarness, on_body, status_of
 
 
 def test_the_cluster_is_the_one_the_routing_named() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from edge.filters.model_authorization.filter import ModelAuthorization
-from tests.kit.filter_bench import FilterHarness, on_body, status_of
+from tests.edge.kit.filter_bench import FilterHarness, on_body, status_of
 
 TENANTS = {"acme": ["shared-model", "llama-*"], "all": ["*"], "none": []}
 

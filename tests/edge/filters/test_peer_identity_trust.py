@@ -20,7 +20,7 @@ from edge.filters.peer_identity_trust.filter import PeerIdentityTrust
 from edge.filters.peer_identity_trust.options import Options
 from edge.wire.handler import Peer
 from grid.contract import topology
-from tests.kit.filter_bench import FilterHarness, status_of
+from tests.edge.kit.filter_bench import FilterHarness, status_of
 
 SERIAL = 0x1234
 NAME = "edge-us-east.grid.internal"

@@ -10,8 +10,8 @@ from edge.filters.context import GeneratedRouting
 from edge.filters.provider_route.filter import ProviderRoute
 from edge.wire.handler import Peer
 from grid.contract.topology import parse_topology
+from tests.edge.kit.filter_bench import FilterHarness
 from tests.kit.certs import Authority
-from tests.kit.filter_bench import FilterHarness
 from tests.kit.topologies import backend, route, topology
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.kit.two_hops import response
+from tests.edge.kit.two_hops import response
 
 PRIVATE = [
     b"set-cookie: a=1",

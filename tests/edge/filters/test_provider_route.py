@@ -13,7 +13,7 @@ from edge.filters.context import FilterConfigError
 from edge.filters.provider_route.filter import ProviderRoute
 from edge.wire.faults import Cause, RemoteFault
 from grid.contract.digest import stable_id
-from tests.kit.filter_bench import FilterHarness, field_of, run_reply, status_of
+from tests.edge.kit.filter_bench import FilterHarness, field_of, run_reply, status_of
 
 CHAT = "/v1/chat/completions"
 EAST = {"candidate_id": "sha256:east", "model": "m", "paths": [CHAT, "/v1/responses"], "cluster": "east"}

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from edge.chain import Reply
 from edge.filters.rate_limit.filter import RateLimit, TokenBuckets
 from edge.wire.handler import Peer
-from tests.kit.filter_bench import FilterHarness, run_end, run_reply, status_of
+from tests.edge.kit.filter_bench import FilterHarness, run_end, run_reply, status_of
 
 
 def ask(

@@ -11,8 +11,8 @@ import yaml
 from edge.config.problems import ConfigRejected
 from edge.filters.registry import FILTERS
 from edge.server.config_dump import dump
-from tests.kit.edges import built, write
-from tests.kit.skips import CORPUS
+from tests.edge.kit.in_process_gateway import built, write
+from tests.plugins.skips import CORPUS
 
 SAMPLES = CORPUS / "data" / "gateway-configs"
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from edge.filters.request_id.filter import RequestId
-from tests.kit.filter_bench import FilterHarness, field_of, run_reply
+from tests.edge.kit.filter_bench import FilterHarness, field_of, run_reply
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from edge.chain import Exchange, refuse
 from edge.filters.request_metrics import RequestMetrics
 from edge.wire.faults import Cause, End, RemoteFault
 from edge.wire.pool import Cluster, Endpoint
-from tests.kit.filter_bench import FilterHarness, run_end, run_reply
+from tests.edge.kit.filter_bench import FilterHarness, run_end, run_reply
 
 
 def observed(bench: FilterHarness) -> Exchange:

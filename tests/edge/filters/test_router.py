@@ -6,7 +6,7 @@ import pytest
 from pydantic import ValidationError
 
 from edge.filters.router.filter import Router
-from tests.kit.filter_bench import FilterHarness, on_body
+from tests.edge.kit.filter_bench import FilterHarness, on_body
 
 ROUTES = [
     {"path_prefix": "/", "cluster": "any"},

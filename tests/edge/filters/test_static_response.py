@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from edge.chain import Response
 from edge.filters.static_response.filter import StaticResponse
-from tests.kit.filter_bench import FilterHarness
+from tests.edge.kit.filter_bench import FilterHarness
 
 
 def test_it_answers() -> None:

@@ -21,10 +21,10 @@ from edge.config.problems import ConfigRejected
 from edge.filters.tracing.attributes import describe
 from edge.wire.faults import End
 from edge.wire.handler import Peer
-from tests.kit.edges import built, write
-from tests.kit.exchanges import StillClock, exchange, request
+from tests.edge.kit.exchanges import StillClock, exchange, request
+from tests.edge.kit.gateway_process import gateway_process, until
+from tests.edge.kit.in_process_gateway import built, write
 from tests.kit.ports import dead_port, free_port
-from tests.kit.workers import gateway_process, until
 
 TRACE, PARENT = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 ENDPOINT = "http://127.0.0.1:1/v1/traces"  # only validated

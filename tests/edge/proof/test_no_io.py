@@ -16,8 +16,8 @@ from edge.filters.registry import FILTERS
 from edge.wire.faults import Cause, End, RemoteFault
 from edge.wire.handler import Peer
 from edge.wire.pool import Cluster
+from tests.edge.kit.in_process_gateway import built, write
 from tests.kit.certs import Authority
-from tests.kit.edges import built, write
 from tests.kit.overlays import candidate, document, encoded
 
 _FORBIDDEN = (

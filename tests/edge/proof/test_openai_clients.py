@@ -15,9 +15,9 @@ import openai
 import pytest
 
 from edge.simulator.process import SimulatorProcess
+from tests.edge.kit.in_process_gateway import Edge, edge
 from tests.kit import simulators
-from tests.kit.edges import Edge, edge
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 
 KEY = "client-key"
 QUESTION: list[openai.types.chat.ChatCompletionMessageParam] = [
@@ -148,9 +148,9 @@ async def test_a_client_that_leaves_ends_the_generation(
         stream = await api.chat.completions.create(model="shared-model", messages=QUESTION, stream=True)
         await anext(aiter(stream))
         await stream.close()
-    await eventually(lambda: sim.simulator.load.running == 0, "the backend stopped")
+    await soon(lambda: sim.simulator.load.running == 0, "the backend stopped")
     assert [record.outcome for record in caplog.records if record.message == "request"] == ["gone"]  # type: ignore[attr-defined]  # a fact given as extra
-    await eventually(lambda: len(gateway.lines) == 1, "the gateway logged it")
+    await soon(lambda: len(gateway.lines) == 1, "the gateway logged it")
     assert json.loads(gateway.lines[0])["outcome"] == "client_gone"
 
 
@@ -160,9 +160,7 @@ async def test_a_client_timeout(made: tuple[Edge, SimulatorProcess]) -> None:
     async with client(gateway, timeout=0.2) as api:
         with pytest.raises(openai.APITimeoutError):
             await api.chat.completions.create(model="shared-model", messages=QUESTION)
-    await eventually(
-        lambda: gateway.process.metrics.active["main",].value == 0, "nothing is left in progress"
-    )
+    await soon(lambda: gateway.process.metrics.active["main",].value == 0, "nothing is left in progress")
 
 
 @pytest.mark.parametrize("fault", ["reset", "malformed"])

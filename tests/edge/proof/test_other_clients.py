@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.edge.kit.in_process_gateway import Edge, edge
 from tests.kit import simulators
-from tests.kit.edges import Edge, edge
-from tests.kit.skips import require
+from tests.plugins.skips import require
 
 TEXT = """
 listeners:

@@ -11,10 +11,10 @@ from typing import Any
 import httpx
 import pytest
 
+from tests.edge.kit.in_process_gateway import edge
 from tests.kit import backends
 from tests.kit.backends import Received, Wire
-from tests.kit.edges import edge
-from tests.kit.skips import CORPUS
+from tests.plugins.skips import CORPUS
 
 STREAMS = CORPUS / "data" / "streams"
 

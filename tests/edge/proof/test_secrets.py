@@ -13,8 +13,8 @@ import pytest
 
 from edge.server.config_dump import dump
 from grid.telemetry import logs
+from tests.edge.kit.in_process_gateway import edge, write
 from tests.kit import backends
-from tests.kit.edges import edge, write
 
 KEY, TOKEN, PROMPT, TENANT = "canary-key", "canary-token", "canary-prompt", "canary-tenant"
 
@@ -99,7 +99,7 @@ async def test_nothing_leaks(tmp_path: Path, log: io.StringIO) -> None:
 
 async def test_a_problem_in_a_secret_file_does_not_quote_it(tmp_path: Path) -> None:
     from edge.config.problems import ConfigRejected
-    from tests.kit.edges import built
+    from tests.edge.kit.in_process_gateway import built
 
     secret = tmp_path / "token"
     secret.write_text(f"{TOKEN} {TOKEN}")

@@ -21,11 +21,11 @@ from pathlib import Path
 import httpx
 import pytest
 
+from tests.edge.kit.in_process_gateway import Edge, edge, write
 from tests.kit import backends
 from tests.kit.backends import Backend, Received, Wire
 from tests.kit.certs import Authority, client_context
-from tests.kit.edges import Edge, edge, write
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 
 CLIENTS = 12
 MAX_GROWTH = 64 * 1024 * 1024  # resident bytes; a leak of 10 KB a request would be several times that
@@ -161,15 +161,15 @@ async def test_soak(tmp_path: Path, seconds: int) -> None:
             gc.collect()
             growth = resident() - warm
             metrics = made.process.metrics
-            await eventually(lambda: metrics.active["main",].value == 0, "nothing is in progress")
-            await eventually(lambda: not made.server.connections()["main"], "clients are gone")
+            await soon(lambda: metrics.active["main",].value == 0, "nothing is in progress")
+            await soon(lambda: not made.server.connections()["main"], "clients are gone")
             most = tasks + 1  # the file watcher started after the count
-            await eventually(lambda: len(asyncio.all_tasks()) <= most + backend.open, "tasks are gone")
+            await soon(lambda: len(asyncio.all_tasks()) <= most + backend.open, "tasks are gone")
             requests = sum(cell.value for cell in metrics.requests._cells.values())
             applied = metrics.reloads.value("applied")
-        await eventually(lambda: backend.open == 0, "upstream connections are gone")
+        await soon(lambda: backend.open == 0, "upstream connections are gone")
     spare = 2  # the event loop opens these lazily
-    await eventually(lambda: descriptors() <= fds + spare, "descriptors are gone")
+    await soon(lambda: descriptors() <= fds + spare, "descriptors are gone")
     assert seen.wrong == []
     assert len(made.lines) == requests == sum(seen.outcomes.values())
     assert growth < MAX_GROWTH

@@ -12,9 +12,9 @@ import openai
 import pytest
 
 from edge.simulator.process import SimulatorProcess
+from tests.edge.kit.in_process_gateway import Edge, edge
 from tests.kit import simulators
 from tests.kit.certs import Authority, Leaf
-from tests.kit.edges import Edge, edge
 
 QUESTION: list[openai.types.chat.ChatCompletionMessageParam] = [{"role": "user", "content": "count to three"}]
 

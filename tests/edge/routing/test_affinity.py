@@ -25,7 +25,7 @@ from edge.routing.affinity import (
     session_key,
     tenant_tag,
 )
-from tests.kit.routing import SECRET, candidate
+from tests.edge.kit.routing import SECRET, candidate
 
 GOLDEN = Path(__file__).parents[2] / "golden" / "affinity.json"
 VECTORS = json.loads(GOLDEN.read_text(encoding="utf-8"))["vectors"]

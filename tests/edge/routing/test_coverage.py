@@ -9,7 +9,7 @@ from edge.routing.select import SelectionPolicy
 from edge.routing.snapshot import Snapshot, index
 from grid.contract.overlay import Admission
 from grid.contract.status import Coverage
-from tests.kit.routing import KIND, candidate, overlay, snapshot
+from tests.edge.kit.routing import KIND, candidate, overlay, snapshot
 
 WORLD = snapshot(
     candidate("east", name="open"),

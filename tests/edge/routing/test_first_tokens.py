@@ -6,7 +6,7 @@ from typing import ClassVar
 
 import pytest
 
-from tests.kit.prefill_scenes import (
+from tests.edge.routing.prefill_scenes import (
     Gateway,
     GatewayWithoutAffinity,
     LeastConnections,

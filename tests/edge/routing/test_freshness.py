@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.routing.freshness import AgePolicy, Freshness, HardExpiry, OverlayAge, check_freshness
-from tests.kit.routing import snapshot
+from tests.edge.kit.routing import snapshot
 
 LAB = AgePolicy(degraded_after_s=10, not_ready_after_s=30)
 STRICT = AgePolicy(degraded_after_s=10, not_ready_after_s=30, hard_expiry=HardExpiry.REJECT)

@@ -16,7 +16,7 @@ from edge.routing.prefix_index import PrefixIndex
 from edge.routing.prompt_estimate import PrefixEstimate
 from edge.routing.select import RouteQuery, SelectionPolicy, Spread, select
 from grid.contract.overlay import Admission, Tier
-from tests.kit.routing import KIND, MODEL, SITES, candidate, snapshot
+from tests.edge.kit.routing import KIND, MODEL, SITES, candidate, snapshot
 
 POLICY = SelectionPolicy(spread=Spread.LEAST_REQUEST)
 FAR = {"tier": Tier.CROSS_REGION}

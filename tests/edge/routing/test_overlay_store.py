@@ -11,8 +11,8 @@ from edge.routing.overlay_store import OverlayStore, ReloadOutcome
 from grid.contract.canonical import canonical
 from grid.contract.overlay import Scope
 from grid.contract.reasons import RejectReason
+from tests.edge.kit.routing import Everywhere
 from tests.kit.overlays import GENERATED_AT_S, candidate, document, encoded
-from tests.kit.routing import Everywhere
 
 NOW = GENERATED_AT_S + 1
 SCOPE = Scope("production", "edge-us-east", "edge-us-east")

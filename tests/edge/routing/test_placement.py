@@ -14,7 +14,7 @@ from edge.routing.bindings import BindingLimits, BindingOutcome
 from edge.routing.decision import Reason
 from edge.routing.placement import PlacementRules
 from grid.contract.overlay import Admission, Candidate, Tier
-from tests.kit.routing import MODEL, SECRET, Edge, candidate, snapshot
+from tests.edge.kit.routing import MODEL, SECRET, Edge, candidate, snapshot
 
 NEAR = [candidate(site, rank) for rank, site in enumerate(["near-a", "near-b", "near-c"])]
 FAR = [candidate(site, rank + 3, tier=Tier.CROSS_REGION) for rank, site in enumerate(["far-a", "far-b"])]

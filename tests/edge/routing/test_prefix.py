@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from edge.routing.affinity import AffinitySecret
 from edge.routing.prefix import read_prompt
-from tests.kit.routing import SECRET
+from tests.edge.kit.routing import SECRET
 
 SYSTEM, USER = {"role": "system", "content": "Be brief."}, {"role": "user", "content": "Why?"}
 LATER = [{"role": "assistant", "content": "Because."}, {"role": "user", "content": "And?"}]

@@ -13,7 +13,7 @@ from edge.routing.decision import Decision, Reason
 from edge.routing.select import ANYWHERE, RouteQuery, SelectionPolicy, Spread, select
 from edge.routing.snapshot import Snapshot, index
 from grid.contract.overlay import TIER_ORDER, Admission, Candidate, Tier
-from tests.kit.routing import KIND, MODEL, candidate, overlay, snapshot
+from tests.edge.kit.routing import KIND, MODEL, candidate, overlay, snapshot
 
 ASKED = RouteQuery(KIND, MODEL)
 KEY = bytes(range(32))

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from edge.routing.affinity import lp
 from edge.routing.snapshot import index
 from grid.contract.overlay import Candidate, Tier
-from tests.kit.routing import KIND, MODEL, Everywhere, candidate, overlay, snapshot
+from tests.edge.kit.routing import KIND, MODEL, Everywhere, candidate, overlay, snapshot
 
 FIVE = [candidate(site, rank) for rank, site in enumerate(["a", "b", "c", "d", "e"])]
 

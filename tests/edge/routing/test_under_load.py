@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from tests.kit.load_scenes import SLOTS, Grid, LeastConnections, Scene, p95, play
+from tests.edge.routing.load_scenes import SLOTS, Grid, LeastConnections, Scene, p95, play
 
 pytestmark = pytest.mark.parametrize("seed", [1, *(pytest.param(n, marks=pytest.mark.slow) for n in (2, 3))])
 LOCAL = {"load": (0.2, 0.7), "beside_first": True}

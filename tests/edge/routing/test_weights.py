@@ -7,9 +7,9 @@ import pytest
 
 from edge.routing.select import RouteQuery, SelectionPolicy, Spread, select
 from grid.contract.overlay import Admission, Tier
+from tests.edge.kit.routing import KIND, MODEL, Edge, candidate, snapshot
+from tests.edge.kit.two_hops import TwoHops
 from tests.kit import overlays
-from tests.kit.routing import KIND, MODEL, Edge, candidate, snapshot
-from tests.kit.two_hops import TwoHops
 
 COUNT = 2000
 A, B, C = (candidate(site, rank) for rank, site in enumerate("abc"))

@@ -16,9 +16,9 @@ from watchfiles.main import FileChange
 from edge.server import config_reload
 from edge.server.config_reload import watched_folders
 from edge.server.runtime_config import RuntimeConfig
+from tests.edge.kit.in_process_gateway import edge, write
 from tests.kit import backends
-from tests.kit.edges import edge, write
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 from tests.kit.overlays import candidate, current
 
 SECRET = """
@@ -56,7 +56,7 @@ filter_chains:
 async def test_a_replaced_file(tmp_path: Path) -> None:
     async with edge(tmp_path, PLAIN.format(body="one"), follow=True) as made:
         write(tmp_path, PLAIN.format(body="two"))
-        await eventually(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
+        await soon(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
 
 
 async def test_a_projected_volume(tmp_path: Path) -> None:
@@ -69,7 +69,7 @@ async def test_a_projected_volume(tmp_path: Path) -> None:
     async with edge(tmp_path, None, follow=True) as made:
         (tmp_path / "..data_tmp").symlink_to("..two")
         (tmp_path / "..data_tmp").replace(tmp_path / "..data")
-        await eventually(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
+        await soon(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
 
 
 async def test_a_secret_that_was_renewed(tmp_path: Path) -> None:
@@ -82,7 +82,7 @@ async def test_a_secret_that_was_renewed(tmp_path: Path) -> None:
     ):
         (tmp_path / "secret" / "new").write_text("new")
         (tmp_path / "secret" / "new").replace(token)
-        await eventually(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
+        await soon(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
         async with httpx.AsyncClient(timeout=20) as client:
             await client.get(made.url())
     assert backend.received[0].fields[b"authorization"] == b"Bearer new"
@@ -91,7 +91,7 @@ async def test_a_secret_that_was_renewed(tmp_path: Path) -> None:
 async def test_a_reload_signal_with_no_changes(tmp_path: Path) -> None:
     async with edge(tmp_path, PLAIN.format(body="one"), follow=True) as made:
         made.reloader.request_reload()
-        await eventually(lambda: made.process.metrics.reloads.value("unchanged") > 0, "unchanged")
+        await soon(lambda: made.process.metrics.reloads.value("unchanged") > 0, "unchanged")
         assert made.process.metrics.reloads.value("applied") == 0
 
 
@@ -104,7 +104,7 @@ async def test_polling_detects_a_change_without_an_event(
         (tmp_path / "a").rename(tmp_path / "gone")
         (tmp_path / "a").mkdir()
         write(tmp_path / "a", PLAIN.format(body="two"))
-        await eventually(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
+        await soon(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
 
 
 async def test_a_file_replaced_while_it_is_built_is_built_again(tmp_path: Path) -> None:
@@ -155,7 +155,7 @@ async def test_polling_is_used_when_watches_are_exhausted(
     monkeypatch.setattr(config_reload, "_POLL_MS", 200)
     async with edge(tmp_path, PLAIN.format(body="one"), follow=True) as made:
         write(tmp_path, PLAIN.format(body="two"))
-        await eventually(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
+        await soon(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
     assert len(refused) == 1
 
 
@@ -163,9 +163,9 @@ async def test_a_rejected_reload_is_logged_once(tmp_path: Path, monkeypatch: pyt
     monkeypatch.setattr(config_reload, "_POLL_MS", 20)
     async with edge(tmp_path, PLAIN.format(body="one"), follow=True) as made:
         write(tmp_path, "nonsense: 1")
-        await eventually(lambda: made.reloader.rejections == 1, "refused")
+        await soon(lambda: made.reloader.rejections == 1, "refused")
         write(tmp_path, PLAIN.format(body="two"))
-        await eventually(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
+        await soon(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
     assert made.reloader.rejections == 1
 
 
@@ -200,12 +200,12 @@ async def test_a_rejected_configuration_is_retried_when_its_missing_file_appears
     file.parent.mkdir()
     async with edge(tmp_path, PLAIN.format(body="one"), follow=True) as made:
         write(tmp_path, text)
-        await eventually(lambda: made.reloader.rejections == 1, "refused")
+        await soon(lambda: made.reloader.rejections == 1, "refused")
         assert str(file) in str(made.reloader.last_rejection)
         new = file.with_name(".new")
         new.write_bytes(content)
         new.replace(file)
-        await eventually(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
+        await soon(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
         assert made.reloader.rejections == 1
 
 
@@ -217,8 +217,8 @@ async def test_an_address_that_was_taken_is_tried_again(
         with socket.create_server(("127.0.0.1", 0)) as taken:
             port = taken.getsockname()[1]
             write(tmp_path, PLAIN.format(body="two").replace("127.0.0.1:0", f"127.0.0.1:{port}"))
-            await eventually(lambda: made.reloader.rejections == 1, "refused")
-        await eventually(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
+            await soon(lambda: made.reloader.rejections == 1, "refused")
+        await soon(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
         assert made.reloader.rejections == 1
 
 

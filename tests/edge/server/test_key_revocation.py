@@ -8,10 +8,10 @@ import sys
 
 import pytest
 
-from tests.kit import raw_http
+from tests.edge.kit import raw_http
+from tests.edge.kit.in_process_gateway import edge, write
 from tests.kit.backends import backend
-from tests.kit.edges import edge, write
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 
 CONFIG = """
 listeners: [{name: main, address: "127.0.0.1:0", filter_chains: [main]}]
@@ -88,9 +88,9 @@ async def test_a_rejected_reload_revokes_keys_but_adds_none(tmp_path, source, fa
 async def test_the_key_file_is_watched_while_the_configuration_is_not_yaml(tmp_path, caplog):
     async with edge(tmp_path, configure(tmp_path, "file", entries("ab")), follow=True) as gateway:
         write(tmp_path, "listeners: [")
-        await eventually(lambda: gateway.reloader.rejections > 0, "the rejection")
+        await soon(lambda: gateway.reloader.rejections > 0, "the rejection")
         configure(tmp_path, "file", entries("b"))
-        await eventually(lambda: "API keys revoked" in caplog.text, "the revocation")
+        await soon(lambda: "API keys revoked" in caplog.text, "the revocation")
         assert await accepted(gateway) == "b"
 
 
@@ -133,4 +133,4 @@ async def test_a_key_file_that_only_a_mount_keeps_is_reported(tmp_path, caplog):
         (tmp_path / "keys.json").symlink_to(f"/proc/self/fd/{mounted.fileno()}")
         async with edge(tmp_path, CONFIG % "file: keys.json", follow=True):
             on_host.unlink()
-            await eventually(lambda: "file can no longer change" in caplog.messages, "the warning")
+            await soon(lambda: "file can no longer change" in caplog.messages, "the warning")

@@ -6,11 +6,11 @@ import time
 
 import pytest
 
-from tests.kit import raw_http
+from tests.edge.kit import raw_http
+from tests.edge.kit.two_hops import BODY, CHAT, TwoHops
 from tests.kit.backends import OK
 from tests.kit.certs import Authority
-from tests.kit.eventually import eventually
-from tests.kit.two_hops import BODY, CHAT, TwoHops
+from tests.kit.eventually import soon
 
 AFTER_EXPIRY = 30_000 * 86_400
 
@@ -51,7 +51,7 @@ async def test_a_connection_lasts_exactly_as_long_as_its_trust(tmp_path, new_ca,
             gateway.server.retire_untrusted(time.time() + AFTER_EXPIRY)
         else:
             await trust_only(gateway, hops, new_ca)
-        await eventually(lambda: not connections(hops), "the connection is closed")
+        await soon(lambda: not connections(hops), "the connection is closed")
         assert (await hops.statuses(1) == [200]) is (why == "expired"), "the real clock has not moved"
 
 
@@ -73,4 +73,4 @@ async def test_a_request_in_progress_gets_its_answer_and_is_the_last(tmp_path, n
         await trust_only(hops.edge if side == "edge" else hops.providers[0], hops, new_ca)
         finish.set()
         assert ((await answer).status, (await answer).body) == (200, b"{}")
-        await eventually(lambda: not connections(hops), "the connection is closed")
+        await soon(lambda: not connections(hops), "the connection is closed")

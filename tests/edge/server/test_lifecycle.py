@@ -14,11 +14,11 @@ import uvloop
 from edge.server.overload import measure
 from edge.wire.listener import Listener
 from edge.wire.pool import Endpoint
+from tests.edge.kit.in_process_gateway import Edge, edge, write
 from tests.kit import backends
 from tests.kit.backends import Received, Wire
 from tests.kit.certs import Authority, client_context, server_context
-from tests.kit.edges import Edge, edge, write
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 from tests.kit.ports import dead_port
 
 PROXY = """
@@ -143,8 +143,8 @@ async def test_listeners_come_and_go(tmp_path: Path) -> None:
         write(tmp_path, static("two", name="other"))
         assert await made.reloader.reload()
         assert (await get(made, listener="other")).text == "two"
-        await eventually(lambda: not _accepts(old), "the old listener is closed")
-        await eventually(lambda: old not in made.server.engine.listeners, "and forgotten")
+        await soon(lambda: not _accepts(old), "the old listener is closed")
+        await soon(lambda: old not in made.server.engine.listeners, "and forgotten")
 
 
 async def test_an_address_that_is_taken_leaves_everything_as_it_was(tmp_path: Path) -> None:
@@ -240,12 +240,12 @@ async def test_health_checks_take_an_endpoint_out_and_back(tmp_path: Path) -> No
         edge(tmp_path, proxy(backend.port, cluster=check)) as made,
     ):
         well = False
-        await eventually(lambda: not _endpoint(made).healthy, "unhealthy")
+        await soon(lambda: not _endpoint(made).healthy, "unhealthy")
         assert (await get(made)).status_code == 503
         text = made.process.metrics.metrics.scrape().decode()
         assert 'praxis_upstream_healthy_endpoints{cluster="east"} 0.0' in text
         well = True
-        await eventually(lambda: _endpoint(made).healthy, "healthy again")
+        await soon(lambda: _endpoint(made).healthy, "healthy again")
         assert (await get(made)).status_code == 200
 
 
@@ -276,9 +276,9 @@ async def test_too_many_connections_over_all_listeners(tmp_path: Path) -> None:
         await first.get(made.url())
         async with httpx.AsyncClient(timeout=20) as second:
             await second.get(made.url())
-            await eventually(lambda: made.server.overload_reason == "global_connections", "overload")
+            await soon(lambda: made.server.overload_reason == "global_connections", "overload")
             assert (await second.get(made.url())).status_code == 503
-        await eventually(lambda: made.server.overload_reason is None, "the end of the overload")
+        await soon(lambda: made.server.overload_reason is None, "the end of the overload")
         assert (await first.get(made.url())).status_code == 200
 
 
@@ -289,8 +289,8 @@ async def test_idle_connections_are_closed_when_descriptors_run_low(tmp_path: Pa
         waiting = [await asyncio.open_connection("127.0.0.1", made.port()) for _ in range(60)]
         for _, writer in waiting:
             stack.callback(writer.close)
-        await eventually(lambda: made.server.overload_reason == "file_descriptors", "shed")
-        await eventually(lambda: made.server.overload_reason is None, "over")
+        await soon(lambda: made.server.overload_reason == "file_descriptors", "shed")
+        await soon(lambda: made.server.overload_reason is None, "over")
         assert 0 < made.server.connections()["main"] < 60
         # The clients' ends count too, in this process. Left open, they would keep it exactly at the limit.
         for reader, writer in waiting:
@@ -344,7 +344,7 @@ async def test_a_drain_lets_an_answer_in_progress_end(tmp_path: Path) -> None:
         first = asyncio.ensure_future(get(made))
         await arrived.wait()
         stopping = asyncio.ensure_future(made.server.stop(30))
-        await eventually(lambda: not _accepts(listener), "nobody is accepted any more")
+        await soon(lambda: not _accepts(listener), "nobody is accepted any more")
         assert made.server.draining
         assert not stopping.done()
         go.set()
@@ -383,7 +383,7 @@ async def test_tls_listener_and_mtls_upstream_with_renewed_certificates(tmp_path
             renewed.key.write_text("not a key")
             assert not await made.reloader.reload()
             assert await leaf() == renewed.der
-        await eventually(lambda: backend.open == 0, "the pool has let its connections go")
+        await soon(lambda: backend.open == 0, "the pool has let its connections go")
 
 
 def _accepts(listener: Listener) -> bool:

@@ -11,7 +11,7 @@ from edge.filters.request_metrics import RequestMetrics
 from edge.server.service import ChainService, OverloadState
 from edge.wire.faults import End, LocalFault
 from edge.wire.handler import Peer
-from tests.kit.filter_bench import FilterHarness
+from tests.edge.kit.filter_bench import FilterHarness
 
 
 def service(bench: FilterHarness, gate: OverloadState) -> ChainService:

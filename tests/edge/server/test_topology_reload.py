@@ -9,8 +9,8 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from edge.config.problems import ConfigRejected
+from tests.edge.kit.in_process_gateway import built, edge
 from tests.kit.certs import Authority, client_context
-from tests.kit.edges import built, edge
 from tests.kit.topologies import backend, credential, hop, route, topology
 
 CONFIG = """

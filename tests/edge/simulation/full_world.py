@@ -4,10 +4,10 @@ import json
 import time
 
 from edge.main import overlay_files
+from tests.edge.kit.two_hops import MODEL_FILTER
 from tests.edge.simulation.rules import TIMEOUT_S
 from tests.edge.simulation.world import World
 from tests.kit.overlays import candidate, current, put
-from tests.kit.two_hops import MODEL_FILTER
 
 HEALTH_CHECK = {"type": "tcp", "interval_ms": 3000, "timeout_ms": 2500, "healthy_threshold": 1}
 

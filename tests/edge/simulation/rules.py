@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from tests.kit.model_servers import now
+from tests.edge.kit.model_servers import now
 
 TIMEOUT_S = 20
 # How long a recovery may go unnoticed: an unanswered probe, the pause after it, and a health check.

@@ -8,9 +8,9 @@ import pytest
 
 from edge.key_store import revoke_keys
 from edge.server.overload import raise_descriptor_limit
+from tests.edge.kit.model_servers import STREAM_HEAD, chunk, now
+from tests.edge.kit.short_form_gateway import Office, in_virtual_time, prompts
 from tests.kit.backends import backend
-from tests.kit.model_servers import STREAM_HEAD, chunk, now
-from tests.kit.offices import Office, in_virtual_time, prompts
 
 STREAMS = pytest.mark.parametrize("stream", [False, True], ids=["whole", "streamed"])
 

@@ -7,10 +7,10 @@ import random
 from contextlib import AsyncExitStack
 
 from edge.key_store import create_key, revoke_keys
+from tests.edge.kit import raw_http
+from tests.edge.kit.in_process_gateway import edge, write
+from tests.edge.kit.model_servers import AILMENTS, HABITS, ModelServer, now
 from tests.edge.simulation.rules import TIMEOUT_S, Ask, Rules
-from tests.kit import raw_http
-from tests.kit.edges import edge, write
-from tests.kit.model_servers import AILMENTS, HABITS, ModelServer, now
 from tests.kit.virtual_time import VirtualTimeLoop
 
 ACTS = 6

@@ -7,9 +7,9 @@ import pytest
 
 from edge.simulator.batching import BatchModel
 from edge.simulator.steps import StepRunner
+from tests.edge.kit.short_form_gateway import in_virtual_time
 from tests.kit import simulators
-from tests.kit.eventually import eventually
-from tests.kit.offices import in_virtual_time
+from tests.kit.eventually import soon
 
 
 async def request(runner, number, prompt_tokens, output_tokens=1):
@@ -48,6 +48,6 @@ async def test_a_client_that_leaves_frees_the_batch_for_the_next():
     ):
         endless = {"model": "m", "prompt": "word " * 100_000, "stream": True}
         async with client.stream("POST", "/v1/completions", json=endless):
-            await eventually(lambda: sim.simulator.load.queries, "the long prompt is in the batch")
+            await soon(lambda: sim.simulator.load.queries, "the long prompt is in the batch")
         answer = await client.post("/v1/completions", json={"model": "m", "prompt": "one two three"})
     assert answer.json()["choices"][0]["text"] == "one two three"

@@ -11,13 +11,13 @@ import pytest
 from edge.config.problems import ConfigRejected
 from edge.server.config_dump import dump
 from grid.contract.status import read_status
+from tests.edge.kit.in_process_gateway import built, write
+from tests.edge.kit.redis_servers import PATIENT, USES_100, either_store, front, quota_config, redis_server
 from tests.kit.backends import backend
 from tests.kit.certs import Authority
-from tests.kit.edges import built, write
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 from tests.kit.names import NAME, silent_first
 from tests.kit.ports import dead_port, free_port
-from tests.kit.stores import PATIENT, USES_100, either_store, front, quota_config, redis_server
 
 __all__ = ["either_store"]
 pytestmark = pytest.mark.usefixtures("either_store")
@@ -101,7 +101,7 @@ async def test_a_reload_keeps_the_connection_and_counts_and_can_drop_the_store(t
             write(tmp_path, quota_config(models.port, default={"requests": 4}))
             assert await gateway.edge.reloader.reload()
             assert await gateway.statuses(2) == [200, 429]
-            await eventually(lambda: server.call("INFO")["connected_clients"] == 1, "disconnected")
+            await soon(lambda: server.call("INFO")["connected_clients"] == 1, "disconnected")
 
 
 async def test_a_server_that_refuses_writes_is_down(tmp_path) -> None:

@@ -14,7 +14,7 @@ import pytest
 
 from edge.telemetry.log_writer import LogWriter
 from grid.telemetry.metrics import Counter
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 
 
 @dataclass
@@ -35,7 +35,7 @@ async def test_lines_are_written_in_order() -> None:
     running = asyncio.ensure_future(made.run())
     for n in range(100):
         made.take(Said(f"{n}\n"))
-    await eventually(lambda: output.getvalue().count(b"\n") == 100, "written")
+    await soon(lambda: output.getvalue().count(b"\n") == 100, "written")
     running.cancel()
     await asyncio.wait([running])
     made.take(Said("last\n"))

@@ -15,11 +15,11 @@ from hypothesis import strategies as st
 
 from edge.telemetry.token_usage import UsageReader
 from edge.telemetry.usage_scanner import UsageScanner
+from tests.edge.kit.in_process_gateway import edge
+from tests.edge.kit.model_apis import FAKE, PATHS, Call, sse
 from tests.kit import backends
 from tests.kit.backends import Received, Wire
-from tests.kit.edges import edge
-from tests.kit.eventually import eventually
-from tests.kit.model_apis import FAKE, PATHS, Call, sse
+from tests.kit.eventually import soon
 
 USAGE = b'"usage":{"prompt_tokens":7,"total_tokens":12,"completion_tokens":5}'
 EVENTS = (
@@ -172,7 +172,7 @@ async def test_through_the_gateway(tmp_path: Path, answer: backends.Answer, is_s
     ):
         for _ in range(2):
             await client.post(f"{made.url()}/v1", json={"model": "m"})
-        await eventually(lambda: len(made.lines) == 2, "logged")
+        await soon(lambda: len(made.lines) == 2, "logged")
         metrics = made.process.metrics
         assert metrics.tokens.value("east", "prompt") == 14
         assert metrics.tokens.value("east", "completion") == 10

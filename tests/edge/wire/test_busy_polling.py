@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
+from tests.edge.kit.raw_http import RawClient, client, post
+from tests.edge.wire.bare_gateway import cluster, gateway
 from tests.kit.backends import backend, echo
-from tests.kit.eventually import eventually
-from tests.kit.gateways import cluster, gateway
-from tests.kit.raw_http import RawClient, client, post
+from tests.kit.eventually import soon
 
 
 async def test_polling_runs_during_traffic_when_enabled() -> None:
@@ -17,15 +17,15 @@ async def test_polling_runs_during_traffic_when_enabled() -> None:
         engine = edge.engine
         ticks = engine.wheel.now
         async with _traffic(raw):
-            await eventually(lambda: engine.wheel.now > ticks + 0.2, "some ticks have passed")
+            await soon(lambda: engine.wheel.now > ticks + 0.2, "some ticks have passed")
             assert not engine.is_polling
             engine.busy_polling = True
-            await eventually(lambda: engine.is_polling, "it polls")
-        await eventually(lambda: not engine.is_polling, "it sleeps without traffic")
+            await soon(lambda: engine.is_polling, "it polls")
+        await soon(lambda: not engine.is_polling, "it sleeps without traffic")
         async with _traffic(raw):
-            await eventually(lambda: engine.is_polling, "it polls again")
+            await soon(lambda: engine.is_polling, "it polls again")
             engine.busy_polling = False
-            await eventually(lambda: not engine.is_polling, "it has been told to sleep")
+            await soon(lambda: not engine.is_polling, "it has been told to sleep")
 
 
 @asynccontextmanager

@@ -10,10 +10,10 @@ from pathlib import Path
 import httpx
 import pytest
 
+from tests.edge.wire.bare_gateway import Gateway, cluster, gateway
 from tests.kit.backends import Backend, Received, Wire, backend, echo
 from tests.kit.certs import Authority, client_context, server_context
-from tests.kit.eventually import eventually
-from tests.kit.gateways import Gateway, cluster, gateway
+from tests.kit.eventually import soon
 
 
 @pytest.fixture
@@ -149,7 +149,7 @@ async def test_httpx_leaving_a_stream_ends_it_upstream() -> None:
         async with http.stream("POST", f"http://127.0.0.1:{edge.port}/", content=b"{}") as stream:
             async for _ in stream.aiter_lines():
                 break
-        await eventually(lambda: upstream.open == 0, "the upstream connection ended")
+        await soon(lambda: upstream.open == 0, "the upstream connection ended")
 
 
 async def test_httpx_over_mutual_tls(upstream: Backend, tmp_path: Path) -> None:

@@ -10,11 +10,11 @@ import pytest
 
 from edge.wire.faults import End
 from edge.wire.limits import Limits
+from tests.edge.kit.raw_http import Closed, RawClient, client, get, post
+from tests.edge.wire.bare_gateway import Gateway, cluster, gateway
 from tests.kit.backends import OK, Answer, Received, Wire, backend, echo
-from tests.kit.eventually import eventually
-from tests.kit.gateways import Gateway, cluster, gateway
+from tests.kit.eventually import soon
 from tests.kit.ports import dead_port
-from tests.kit.raw_http import Closed, RawClient, client, get, post
 
 STREAM = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n"
 
@@ -35,12 +35,12 @@ async def test_a_client_that_leaves_ends_the_upstream_connection(
 ) -> None:
     async with backend(answer) as upstream, gateway(cluster(upstream.port)) as edge, client(edge.port) as raw:
         await raw.send(post(b"{}"))
-        await eventually(lambda: len(upstream.received) == 1, "the request upstream")
+        await soon(lambda: len(upstream.received) == 1, "the request upstream")
         if answer is _streaming:
             await raw.until(b"abc\r\n")
         leave(raw)
-        await eventually(lambda: upstream.open == 0, "the upstream connection ended")
-        await eventually(lambda: not edge.listener.connections, "the client's connection ended")
+        await soon(lambda: upstream.open == 0, "the upstream connection ended")
+        await soon(lambda: not edge.listener.connections, "the client's connection ended")
         assert edge.service.exchanges[0].end is End.CLIENT_GONE
         assert edge.clusters[0].endpoints[0].in_flight == edge.clusters[0].open == 0
 
@@ -52,7 +52,7 @@ async def test_the_upstream_is_aborted_in_the_same_turn_of_the_loop() -> None:
         client(edge.port) as raw,
     ):
         await raw.send(post(b"{}"))
-        await eventually(lambda: len(upstream.received) == 1, "the request upstream")
+        await soon(lambda: len(upstream.received) == 1, "the request upstream")
         (connection,) = edge.listener.connections
         connection.eof_received()
         (leading,) = edge.engine.connector.upstreams
@@ -70,9 +70,9 @@ async def test_a_client_that_leaves_during_the_dial_ends_it() -> None:
             filler.connect_ex(full.getsockname())
         async with gateway(cluster(full.getsockname()[1])) as edge, client(edge.port) as raw:
             await raw.send(post(b"{}"))
-            await eventually(lambda: edge.clusters[0].open == 1, "the dial")
+            await soon(lambda: edge.clusters[0].open == 1, "the dial")
             raw.close()
-            await eventually(lambda: edge.clusters[0].open == 0, "the dial ended")
+            await soon(lambda: edge.clusters[0].open == 0, "the dial ended")
         for filler in fillers:
             filler.close()
 
@@ -91,7 +91,7 @@ async def test_half_close_is_served_where_it_is_allowed() -> None:
     ):
         await raw.send(post(b"1") + post(b"2"))
         raw.half_close()
-        await eventually(lambda: len(upstream.received) == 1, "the request upstream")
+        await soon(lambda: len(upstream.received) == 1, "the request upstream")
         released.set()
         assert (await raw.reply()).body == b"1"
         last = await raw.reply()
@@ -148,17 +148,17 @@ async def test_a_client_that_does_not_read_stops_the_upstream_and_memory_stays_b
     ):
         raw.stop_reading()
         await raw.send(post(b"{}"))
-        await eventually(lambda: sent > 0, "the first chunk")
+        await soon(lambda: sent > 0, "the first chunk")
         (connection,) = edge.listener.connections
         before = -1
         while before != sent or not connection.paused:
             before = sent
-            await eventually(lambda: connection.paused, "the gateway stops writing")
+            await soon(lambda: connection.paused, "the gateway stops writing")
             await asyncio.sleep(0.2)
         assert connection.buffered < 512 * 1024
         assert sent < 64 * 1024 * 1024
         raw.read_again()
-        await eventually(lambda: sent > before, "the stream went on")
+        await soon(lambda: sent > before, "the stream went on")
 
 
 async def test_a_client_that_never_reads_again_is_cut() -> None:
@@ -174,7 +174,7 @@ async def test_a_client_that_never_reads_again_is_cut() -> None:
     ):
         raw.stop_reading()
         await raw.send(post(b"{}"))
-        await eventually(lambda: upstream.opened == 1 and upstream.open == 0, "the upstream connection ended")
+        await soon(lambda: upstream.opened == 1 and upstream.open == 0, "the upstream connection ended")
         assert edge.service.exchanges[0].end is End.CLIENT_STALLED
 
 
@@ -328,9 +328,9 @@ async def test_a_storm_of_leaving_clients_leaves_nothing_behind() -> None:
         tasks = len(asyncio.all_tasks())
         for _ in range(4):
             await asyncio.gather(*(visit(edge, n) for n in range(60)))
-        await eventually(lambda: not edge.listener.connections, "clients gone")
-        await eventually(lambda: not edge.engine.connector.upstreams, "upstreams gone")
-        await eventually(lambda: len(asyncio.all_tasks()) <= tasks, "tasks gone")
+        await soon(lambda: not edge.listener.connections, "clients gone")
+        await soon(lambda: not edge.engine.connector.upstreams, "upstreams gone")
+        await soon(lambda: len(asyncio.all_tasks()) <= tasks, "tasks gone")
         assert await _left(edge) == (0, 0, 0)
         assert len(edge.engine.wheel) == 0
         assert all(exchange.end is not None for exchange in edge.service.exchanges)

@@ -13,11 +13,11 @@ import pytest
 
 from edge.wire.faults import End
 from edge.wire.limits import Limits
+from tests.edge.kit.raw_http import client, get, post
+from tests.edge.wire.bare_gateway import cluster, gateway
 from tests.kit.backends import OK, Received, Wire, backend, echo
 from tests.kit.certs import Authority, client_context, server_context
-from tests.kit.eventually import eventually
-from tests.kit.gateways import cluster, gateway
-from tests.kit.raw_http import client, get, post
+from tests.kit.eventually import soon
 
 T = TypeVar("T")
 BRIEF = Limits(keepalive_least_s=0.1)
@@ -44,7 +44,7 @@ async def test_a_request_that_crosses_the_drain_is_answered(carried: int) -> Non
     async with backend(echo) as upstream, gateway(cluster(upstream.port)) as edge, client(edge.port) as raw:
         for _ in range(carried):
             await raw.exchange(post(b"before"))
-        await eventually(lambda: len(edge.listener.connections) == 1, "the connection")
+        await soon(lambda: len(edge.listener.connections) == 1, "the connection")
         draining = asyncio.ensure_future(edge.listener.drain(20))
         await asyncio.sleep(0)
         reply = await raw.exchange(post(b"crossing"))
@@ -128,7 +128,7 @@ async def test_an_answer_that_is_read_slowly_is_not_cut() -> None:
     ):
         raw.stop_reading()
         await raw.send(get())
-        await eventually(lambda: upstream.received != [], "the request")
+        await soon(lambda: upstream.received != [], "the request")
         draining = asyncio.ensure_future(edge.listener.drain(20))
         await asyncio.sleep(0.5)  # verify that nothing happens in this time
         raw.read_again()
@@ -188,7 +188,7 @@ async def test_a_request_in_progress_is_answered_with_a_close() -> None:
 
     async with backend(answer) as upstream, gateway(cluster(upstream.port)) as edge, client(edge.port) as raw:
         await raw.send(post(b"x") + post(b"never"))
-        await eventually(lambda: len(upstream.received) == 1, "the request upstream")
+        await soon(lambda: len(upstream.received) == 1, "the request upstream")
         draining = asyncio.ensure_future(edge.listener.drain(20))
         await asyncio.sleep(0)
         go_on.set()
@@ -208,7 +208,7 @@ async def test_requests_past_the_drain_deadline_are_aborted_and_counted() -> Non
         await raw.until(b"data: 1\n\n\r\n")
         assert await edge.listener.drain(0.1) == 1
         assert b"0\r\n\r\n" not in await raw.rest()
-        await eventually(lambda: upstream.open == 0, "the upstream connection ended")
+        await soon(lambda: upstream.open == 0, "the upstream connection ended")
         assert edge.service.exchanges[0].end is End.DRAINED
 
 
@@ -228,7 +228,7 @@ async def test_a_swapped_service_serves_new_requests_and_old_ones_keep_theirs() 
         client(edge.port) as two,
     ):
         await one.send(post(b"old"))
-        await eventually(lambda: len(old.received) == 1, "the first upstream")
+        await soon(lambda: len(old.received) == 1, "the first upstream")
         edge.listener.service = other.service
         assert (await two.exchange(get())).body == b"ok"
         go_on.set()

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from edge.chain import Exchange, Response, Step, Traits, refuse
 from edge.wire.limits import Limits
+from tests.edge.kit.raw_http import client, get
+from tests.edge.wire.bare_gateway import cluster, gateway
 from tests.kit.backends import backend, echo
-from tests.kit.gateways import cluster, gateway
-from tests.kit.raw_http import client, get
 
 HEAD = b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\nExpect: 100-continue\r\n\r\n"
 

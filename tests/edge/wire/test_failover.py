@@ -14,11 +14,11 @@ from edge.chain import Chain, Exchange, Request, Response, Step, Traits
 from edge.wire.faults import Cause, LocalFault
 from edge.wire.handler import Peer
 from edge.wire.pool import Cluster, Endpoint, PoolLimits, Timeouts
+from tests.edge.kit.raw_http import client, get, post
+from tests.edge.wire.bare_gateway import ChainService, SendTo, cluster, gateway
 from tests.kit.backends import OK, Received, Wire, always, backend, closed_ports
-from tests.kit.eventually import eventually
-from tests.kit.gateways import ChainService, SendTo, cluster, gateway
+from tests.kit.eventually import soon
 from tests.kit.ports import dead_port
-from tests.kit.raw_http import client, get, post
 
 
 async def test_a_refused_connection_moves_a_post_to_the_next_endpoint() -> None:
@@ -235,7 +235,7 @@ async def test_no_first_byte_in_time_is_a_504_and_the_upstream_is_aborted() -> N
     ):
         reply = await raw.exchange(post(b"x"))
         assert (reply.status, json.loads(reply.body)["error"]["code"]) == (504, "upstream_first_byte_timeout")
-        await eventually(lambda: upstream.open == 0, "the upstream connection ended")
+        await soon(lambda: upstream.open == 0, "the upstream connection ended")
         fault = edge.service.exchanges[0].fault
         assert fault is not None
         assert fault.cause is Cause.FIRST_BYTE_TIMEOUT
@@ -287,7 +287,7 @@ async def test_connections_to_a_cluster_are_capped() -> None:
         client(edge.port) as two,
     ):
         await one.send(post(b"x"))
-        await eventually(lambda: len(upstream.received) == 1, "the first upstream")
+        await soon(lambda: len(upstream.received) == 1, "the first upstream")
         reply = await two.exchange(post(b"y"))
         assert (reply.status, reply.fields[b"retry-after"]) == (503, b"1")
         assert json.loads(reply.body)["error"]["code"] == "upstream_full"
@@ -300,7 +300,7 @@ async def test_idle_connections_age_out() -> None:
         client(edge.port) as raw,
     ):
         await raw.exchange(get())
-        await eventually(lambda: upstream.open == 0, "the idle connection ended")
+        await soon(lambda: upstream.open == 0, "the idle connection ended")
         assert edge.clusters[0].open == 0
         assert (await raw.exchange(get())).status == 200
 

@@ -18,11 +18,11 @@ import pytest
 
 from edge.wire.limits import Limits
 from edge.wire.pool import Timeouts
+from tests.edge.kit.raw_http import Closed, RawClient, client, get, post
+from tests.edge.wire.bare_gateway import Gateway, cluster, gateway
 from tests.edge.wire.smuggling import CORPUS
 from tests.kit.backends import OK, Received, Wire, backend, echo
-from tests.kit.eventually import eventually
-from tests.kit.gateways import Gateway, cluster, gateway
-from tests.kit.raw_http import Closed, RawClient, client, get, post
+from tests.kit.eventually import soon
 
 pytestmark = pytest.mark.slow
 
@@ -123,8 +123,8 @@ async def test_any_bytes_from_clients(no_traceback: Callable[[], None]) -> None:
 
         before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
         assert await _until(rng, edge, visit) > 0
-        await eventually(lambda: not edge.listener.connections, "connections ended")
-        await eventually(lambda: edge.clusters[0].endpoints[0].in_flight == 0, "exchanges ended")
+        await soon(lambda: not edge.listener.connections, "connections ended")
+        await soon(lambda: edge.clusters[0].endpoints[0].in_flight == 0, "exchanges ended")
         assert resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before < MAX_GROWTH_KB
     no_traceback()
 
@@ -164,9 +164,9 @@ async def test_any_bytes_from_upstreams(no_traceback: Callable[[], None]) -> Non
 
         before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
         assert await _until(rng, edge, visit) > 0
-        await eventually(lambda: not edge.listener.connections, "connections ended")
+        await soon(lambda: not edge.listener.connections, "connections ended")
         endpoint = edge.clusters[0].endpoints[0]
-        await eventually(lambda: endpoint.in_flight == 0, "exchanges ended")
+        await soon(lambda: endpoint.in_flight == 0, "exchanges ended")
         assert endpoint.open == len(endpoint.idle)
         assert resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before < MAX_GROWTH_KB
     no_traceback()

@@ -16,7 +16,7 @@ import pytest
 
 import edge.wire
 from tests.edge.wire.native_fuzz import CHECKS
-from tests.kit.skips import require
+from tests.plugins.skips import require
 
 pytestmark = pytest.mark.slow
 

@@ -15,11 +15,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.edge.kit.raw_http import client
 from tests.edge.wire.smuggling import CORPUS, Row
 from tests.kit.backends import Backend, Received, Wire, backend, free_port
-from tests.kit.eventually import eventually
-from tests.kit.raw_http import client
-from tests.kit.skips import not_installed
+from tests.kit.eventually import soon
+from tests.plugins.skips import not_installed
 
 PEERS = {
     "nginx": """
@@ -144,7 +144,7 @@ async def test_we_are_never_more_lenient_than_both_and_know_where_we_are_stricte
         _running("nginx", tmp_path, ports["nginx"], upstream.port),
         _running("haproxy", tmp_path, ports["haproxy"], upstream.port),
     ):
-        await eventually(lambda: all(map(_is_listening, ports.values())), "both listening")
+        await soon(lambda: all(map(_is_listening, ports.values())), "both listening")
         theirs = {row.name: [await _serves(port, row) for port in ports.values()] for row in CORPUS}
     ours = {row.name: row.status < 400 for row in CORPUS}
     lenient = [name for name, served in theirs.items() if ours[name] and not any(served)]

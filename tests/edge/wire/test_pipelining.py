@@ -7,10 +7,10 @@ import asyncio
 import pytest
 
 from edge.wire.limits import Limits
+from tests.edge.kit.raw_http import Closed, client, get, post
+from tests.edge.wire.bare_gateway import cluster, gateway
 from tests.kit.backends import Received, Wire, backend, echo
-from tests.kit.eventually import eventually
-from tests.kit.gateways import cluster, gateway
-from tests.kit.raw_http import Closed, client, get, post
+from tests.kit.eventually import soon
 
 TWO = post(b"first", b"/1") + post(b"second", b"/2")
 
@@ -34,7 +34,7 @@ async def test_a_slow_first_answer_is_not_overtaken() -> None:
 
     async with backend(answer) as upstream, gateway(cluster(upstream.port)) as edge, client(edge.port) as raw:
         await raw.send(TWO + get(b"/3"))
-        await eventually(lambda: len(upstream.received) == 1, "the first upstream")
+        await soon(lambda: len(upstream.received) == 1, "the first upstream")
         released.set()
         targets = [(await raw.reply()).fields[b"x-target"] for _ in range(3)]
     assert targets == [b"/1", b"/2", b"/3"]

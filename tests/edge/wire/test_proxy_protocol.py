@@ -13,11 +13,11 @@ from hypothesis import strategies as st
 from edge.wire.handler import Peer
 from edge.wire.limits import Limits
 from edge.wire.proxy_protocol import ProxyHeader, parse_header
-from tests.kit.eventually import eventually
-from tests.kit.gateways import cluster, gateway
+from tests.edge.kit.raw_http import client, get
+from tests.edge.kit.two_hops import BODY, TwoHops, key_pair
+from tests.edge.wire.bare_gateway import cluster, gateway
+from tests.kit.eventually import soon
 from tests.kit.ports import dead_port, free_port
-from tests.kit.raw_http import client, get
-from tests.kit.two_hops import BODY, TwoHops, key_pair
 
 V1 = b"PROXY TCP4 192.0.2.1 192.0.2.2 258 443\r\n"
 V2 = b"\r\n\r\n\x00\r\nQUIT\n"
@@ -112,7 +112,7 @@ async def test_the_client_address_survives_haproxy(tmp_path, scheme, version):
         haproxy = await asyncio.create_subprocess_exec("haproxy", "-q", "-f", str(config))
         hops.push_async_callback(haproxy.wait)
         hops.callback(haproxy.kill)
-        await eventually(lambda: is_listening(front), "haproxy listens")
+        await soon(lambda: is_listening(front), "haproxy listens")
         trust = ssl.create_default_context(cafile=hops.authority.path)
         transport = httpx.AsyncHTTPTransport(verify=trust, local_address="127.0.0.9")
         async with httpx.AsyncClient(

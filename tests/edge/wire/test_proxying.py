@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from tests.edge.kit.raw_http import client, get, post
+from tests.edge.wire.bare_gateway import cluster, gateway
 from tests.kit.backends import OK, Answer, Received, Wire, always, backend, echo
-from tests.kit.gateways import cluster, gateway
-from tests.kit.raw_http import client, get, post
 
 
 async def test_a_post_arrives_whole_and_its_answer_comes_back() -> None:

@@ -12,7 +12,7 @@ from edge.wire.repeats import (
     ResponseHeaderCache,
     fixed_length_pattern,
 )
-from tests.kit.raw_http import get
+from tests.edge.kit.raw_http import get
 
 HEAD = b"POST /a HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\nX: 1\r\n\r\n"
 

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from edge.wire.limits import Limits
 from edge.wire.request_parser import IncomingRequest, RequestParser
+from tests.edge.kit.raw_http import get, post
 from tests.edge.wire.smuggling import CORPUS
-from tests.kit.raw_http import get, post
 
 SHORT = [row.raw for row in CORPUS if len(row.raw) < 1_000]
 

@@ -6,10 +6,10 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from tests.edge.kit.raw_http import Closed, RawClient, client
+from tests.edge.wire.bare_gateway import Gateway, cluster, gateway
 from tests.edge.wire.smuggling import CORPUS, Row
 from tests.kit.backends import Backend, backend, echo
-from tests.kit.gateways import Gateway, cluster, gateway
-from tests.kit.raw_http import Closed, RawClient, client
 
 ROWS = [pytest.param(row, id=row.name) for row in CORPUS]
 

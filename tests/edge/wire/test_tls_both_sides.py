@@ -20,11 +20,11 @@ from edge.tls import (
 )
 from edge.wire.faults import Cause
 from edge.wire.pool import Timeouts, UpstreamTls
+from tests.edge.kit.raw_http import client, get, post
+from tests.edge.wire.bare_gateway import cluster, gateway
 from tests.kit.backends import Received, Wire, backend, echo
 from tests.kit.certs import Authority, Leaf, client_context, server_context
-from tests.kit.eventually import eventually
-from tests.kit.gateways import cluster, gateway
-from tests.kit.raw_http import client, get, post
+from tests.kit.eventually import soon
 
 
 @dataclass
@@ -173,4 +173,4 @@ async def test_a_client_that_leaves_over_tls_ends_the_upstream(material: Materia
     ):
         async with client(edge.port, tls=client_context(material.ca), sni="localhost") as raw:
             await raw.exchange(get())
-        await eventually(lambda: not edge.listener.connections, "the connection ended")
+        await soon(lambda: not edge.listener.connections, "the connection ended")

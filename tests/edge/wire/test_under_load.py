@@ -19,11 +19,11 @@ import pytest
 from edge.chain import Chain, Exchange, Response, Step, Traits
 from edge.tls import CertificateFiles, ListenerFiles, ListenerTls
 from edge.wire.faults import End
+from tests.edge.kit.raw_http import Closed, RawClient, client, post
+from tests.edge.wire.bare_gateway import Gateway, SendTo, cluster, gateway
 from tests.kit.backends import Backend, Received, Wire, backend
 from tests.kit.certs import Authority, client_context
-from tests.kit.eventually import eventually
-from tests.kit.gateways import Gateway, SendTo, cluster, gateway
-from tests.kit.raw_http import Closed, RawClient, client, post
+from tests.kit.eventually import soon
 
 LOAD_S = float(os.environ.get("EDGE_LOAD_S", "6"))
 SEED = int(os.environ.get("EDGE_LOAD_SEED", str(time.time_ns() % 1_000_000_007)))
@@ -167,7 +167,7 @@ async def test_no_corruption_under_load(tmp_path: Path) -> None:
         await asyncio.gather(*(visitor.run() for visitor in visitors))
         reloading.cancel()
         forgetting.cancel()
-        await eventually(lambda: not edge.listener.connections, "clients gone")
+        await soon(lambda: not edge.listener.connections, "clients gone")
         assert set(counting.ends) == {End.COMPLETE, End.CLIENT_GONE, End.UPSTREAM_BROKE}
         assert counting.ends.total() == counting.begun
         seen = sum((visitor.seen for visitor in visitors), Counter[str]())
@@ -176,10 +176,10 @@ async def test_no_corruption_under_load(tmp_path: Path) -> None:
         edge.service.exchanges.clear()
         for upstream in tuple(edge.engine.connector.upstreams):
             assert upstream.active_request is None
-        await eventually(lambda: not edge.engine.connector.upstreams, "idle upstreams aged out")
-        await eventually(lambda: len(edge.engine.wheel) == 0, "timers gone")
-        await eventually(lambda: _held()[0] <= tasks, "tasks gone")
-        await eventually(lambda: _held()[1] <= files, "files closed")
+        await soon(lambda: not edge.engine.connector.upstreams, "idle upstreams aged out")
+        await soon(lambda: len(edge.engine.wheel) == 0, "timers gone")
+        await soon(lambda: _held()[0] <= tasks, "tasks gone")
+        await soon(lambda: _held()[1] <= files, "files closed")
         assert _held()[2] - memory < MAX_GROWTH_KB
 
 

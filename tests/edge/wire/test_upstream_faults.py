@@ -11,11 +11,11 @@ import pytest
 from edge.wire.faults import Cause, End
 from edge.wire.pool import Timeouts
 from edge.wire.request_parser import SCRATCH_BYTES
+from tests.edge.kit.raw_http import client, get, post
+from tests.edge.wire.bare_gateway import cluster, gateway
 from tests.kit.backends import OK, Received, Wire, backend
-from tests.kit.eventually import eventually
-from tests.kit.gateways import cluster, gateway
+from tests.kit.eventually import soon
 from tests.kit.ports import dead_port
-from tests.kit.raw_http import client, get, post
 
 HEAD = b"HTTP/1.1 200 OK\r\n"
 LONG = HEAD + b"content-length: 10\r\n\r\n12345"
@@ -111,7 +111,7 @@ async def test_bytes_on_an_idle_connection_end_it() -> None:
     async with backend(answer) as upstream, gateway(cluster(upstream.port)) as edge, client(edge.port) as raw:
         await raw.exchange(get())
         await wires[0].send(b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\nevil")
-        await eventually(lambda: not edge.engine.connector.upstreams, "the connection ended")
+        await soon(lambda: not edge.engine.connector.upstreams, "the connection ended")
         assert (await raw.exchange(get())).body == b"ok"
     assert upstream.opened == 2
 
@@ -140,7 +140,7 @@ async def test_an_early_answer_while_the_body_is_sent_is_passed_on_and_the_conne
     async with server, gateway(cluster(server.sockets[0].getsockname()[1])) as edge, client(edge.port) as raw:
         reply = await raw.exchange(post(b"x" * 8_000_000))
         assert (reply.status, reply.body) == (413, b"big")
-        await eventually(lambda: not edge.engine.connector.upstreams, "the connection ended")
+        await soon(lambda: not edge.engine.connector.upstreams, "the connection ended")
         started.set()
 
 
@@ -188,7 +188,7 @@ async def test_a_closed_idle_connection_is_noticed_and_a_post_goes_out_on_a_new_
 
     async with backend(answer) as upstream, gateway(cluster(upstream.port)) as edge, client(edge.port) as raw:
         for n in range(1, 4):
-            await eventually(lambda: not edge.engine.connector.upstreams, "the idle connection ended")
+            await soon(lambda: not edge.engine.connector.upstreams, "the idle connection ended")
             assert (await raw.exchange(post(b"x"))).status == 200
             assert upstream.opened == n
 
@@ -279,7 +279,7 @@ async def test_a_silent_stream_ends_with_an_error_event_after_its_idle_time() ->
         client(edge.port) as raw,
     ):
         reply = await raw.exchange(post(b"{}"))
-        await eventually(lambda: upstream.open == 0, "the upstream connection ended")
+        await soon(lambda: upstream.open == 0, "the upstream connection ended")
     assert b"upstream_idle_timeout" in reply.body
 
 
@@ -299,7 +299,7 @@ async def test_excess_bytes_in_a_long_read_never_answer_the_next_request() -> No
 
     async with backend(answer) as upstream, gateway(cluster(upstream.port)) as edge, client(edge.port) as raw:
         await raw.send(post(b"1") + post(b"2"))
-        await eventually(lambda: len(upstream.received) == 1, "the first request is there")
+        await soon(lambda: len(upstream.received) == 1, "the first request is there")
         (connection,) = edge.engine.connector.upstreams
         connection.data_received(whole + forged)
         assert (await raw.reply()).body == b"a" * size

@@ -7,9 +7,9 @@ import sys
 
 import pytest
 
-from tests.kit import raw_http
+from tests.edge.kit import raw_http
+from tests.edge.kit.in_process_gateway import edge
 from tests.kit.backends import backend
-from tests.kit.edges import edge
 
 SO_ATTACH_FILTER = 26
 DROP_EVERYTHING = ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0))  # BPF: return 0

@@ -21,10 +21,10 @@ from typing import Any
 import pytest
 
 from grid.contract.status import read_status
-from tests.kit.edges import write
+from tests.edge.kit.gateway_process import GatewayProcess, gateway_process, has_ended, until
+from tests.edge.kit.in_process_gateway import write
 from tests.kit.overlays import candidate, current, put
 from tests.kit.ports import dead_port, free_port
-from tests.kit.workers import GatewayProcess, gateway_process, has_ended, until
 
 BODY = b'{"model":"shared-model"}'
 TENANTS = ("one", "two", "three")

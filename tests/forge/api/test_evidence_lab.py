@@ -10,8 +10,8 @@ import pytest
 import yaml
 
 from forge.api import open_lab, unique_values
-from tests.kit.praxis_forge import Forge
-from tests.kit.user_pytest import failure, run_pytest
+from tests.forge.kit.praxis_forge import Forge
+from tests.forge.kit.user_pytest import failure, run_pytest
 
 pytestmark = pytest.mark.slow
 

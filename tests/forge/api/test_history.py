@@ -24,8 +24,8 @@ from forge.api import (
 )
 from forge.api.evidence import Recording, undisturbed, unobserved_fault
 from forge.api.schedule import KINDS, draw
-from tests.kit.histories import history
-from tests.kit.skips import CORPUS
+from tests.forge.api.register_histories import history
+from tests.plugins.skips import CORPUS
 
 
 def write(at, value, error="", took_s=1):

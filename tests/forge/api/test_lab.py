@@ -14,7 +14,7 @@ from kubernetes.client import CoreV1Api
 
 from forge.api import open_lab
 from forge.errors import ForgeError, UsageError
-from tests.kit.praxis_forge import processes_left
+from tests.forge.kit.praxis_forge import processes_left
 
 pytestmark = pytest.mark.slow
 

@@ -14,10 +14,10 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from forge.errors import UsageError
 from forge.host.key_material import DiskMaterial
 from forge.plan.values import Key
+from tests.forge.kit.fake_adapters import FakeAdapters, FakeClusterLab
+from tests.forge.kit.fake_host import Machine
+from tests.forge.kit.fake_lab import HEAD
 from tests.forge.spec.reading import told
-from tests.kit.fake_adapters import FakeAdapters, FakeClusterLab
-from tests.kit.fake_host import Machine
-from tests.kit.labs import HEAD
 
 
 class DiskAdapters(FakeAdapters):

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from forge.errors import NotOurs, OperationFailed
-from tests.kit.fake_adapters import FakeClusterLab
-from tests.kit.fake_host import Killed, Machine
+from tests.forge.kit.fake_adapters import FakeClusterLab
+from tests.forge.kit.fake_host import Killed, Machine
 
 METALLB = Path(__file__).parents[2] / "kind" / "metallb.yaml"
 SPEC = """\

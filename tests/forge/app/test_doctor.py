@@ -5,8 +5,8 @@ import pytest
 from forge.app.doctor import doctor
 from forge.host.system import machine
 from forge.plan.interfaces.host import EngineMachine
-from tests.kit.fake_host import FakeHost
-from tests.kit.labs import HEAD, FakeLab, file
+from tests.forge.kit.fake_host import FakeHost
+from tests.forge.kit.fake_lab import HEAD, FakeLab, file
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import pytest
 
 from forge.app import down as down_case
 from forge.app import up as up_case
-from tests.kit.labs import FakeLab, file
+from tests.forge.kit.fake_lab import FakeLab, file
 
 
 def test_user_files_in_the_state_directory_are_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,7 +13,7 @@ from forge.errors import UsageError
 from forge.plan.reports.environments import EnvironmentStatus, EnvironmentSummary, unregistered_environments
 from forge.plan.values import Owner
 from forge.state import registry
-from tests.kit.labs import FakeLab, file
+from tests.forge.kit.fake_lab import FakeLab, file
 
 
 @pytest.fixture(autouse=True)

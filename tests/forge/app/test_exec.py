@@ -5,8 +5,8 @@ import json
 import pytest
 
 from forge.errors import UsageError
-from tests.kit.fake_adapters import FakeClusterLab
-from tests.kit.fake_host import Machine
+from tests.forge.kit.fake_adapters import FakeClusterLab
+from tests.forge.kit.fake_host import Machine
 
 
 @pytest.fixture

@@ -15,9 +15,9 @@ from forge.plan.objects import ObjectRef
 from forge.plan.values import Key, Observed, Owner, Phase, Recorded, RecordPhase
 from forge.state.model import State
 from forge.state.store import StateStore
-from tests.kit.deployments import SIM, Place
-from tests.kit.fake_host import FakeHost, Killed, Machine
-from tests.kit.labs import FakeLab, checked, file
+from tests.forge.app.fake_deployment import SIM, Place
+from tests.forge.kit.fake_host import FakeHost, Killed, Machine
+from tests.forge.kit.fake_lab import FakeLab, checked, file
 
 WEB = "name: web, args: [serve], restart: always"
 DB = f"name: db, args: [serve], {checked(5432)}"

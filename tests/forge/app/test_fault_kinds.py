@@ -10,8 +10,8 @@ import pytest
 import forge
 from forge.app.faults.kinds import KINDS
 from forge.plan.faults import FaultMode
+from tests.forge.kit.sweeps import embedded_lab, service
 from tests.kit.guides import ROOT, blocks
-from tests.kit.sweeps import embedded_lab, service
 
 TRIAL = """
 import sys

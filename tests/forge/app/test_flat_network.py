@@ -15,10 +15,10 @@ from forge.app.up import plan
 from forge.errors import UsageError
 from forge.plan.faults import FaultMode
 from forge.stack.corefile import flat_zones, with_flat_zones, with_forward_zone
+from tests.forge.kit.fake_adapters import FakeClusterLab
+from tests.forge.kit.fake_host import Machine
+from tests.forge.kit.fake_lab import HEAD
 from tests.forge.spec.reading import told
-from tests.kit.fake_adapters import FakeClusterLab
-from tests.kit.fake_host import Machine
-from tests.kit.labs import HEAD
 
 
 def cluster(name, network="one", **networking):

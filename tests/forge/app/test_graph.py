@@ -12,8 +12,8 @@ from forge.app.up import RunOptions
 from forge.plan.interfaces.host import Host
 from forge.plan.values import Key
 from forge.render.graph import transitive_reduction
-from tests.kit.fake_host import FakeHost, Machine
-from tests.kit.skips import CORPUS
+from tests.forge.kit.fake_host import FakeHost, Machine
+from tests.plugins.skips import CORPUS
 
 TOPOLOGIES = CORPUS / "data" / "topologies"
 

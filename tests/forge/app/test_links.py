@@ -20,10 +20,10 @@ from forge.plan.faults import Direction, FaultMode
 from forge.plan.values import Key
 from forge.render.status import status_lines
 from forge.render.style import Style
+from tests.forge.kit.fake_adapters import FakeClusterLab
+from tests.forge.kit.fake_host import Machine
+from tests.forge.kit.fake_lab import HEAD
 from tests.forge.spec.reading import told
-from tests.kit.fake_adapters import FakeClusterLab
-from tests.kit.fake_host import Machine
-from tests.kit.labs import HEAD
 
 AB = {"between": ["a", "b"], "delay": "40ms", "loss": "2%"}
 DECLARED = {"a>b": "40ms delay, 2% loss", "b>a": "40ms delay, 2% loss"}

@@ -13,8 +13,8 @@ import pytest
 from forge.app.logs.follow import LabLogs, LogRequest
 from forge.errors import OperationFailed, UsageError
 from forge.plan.interfaces.host import Host, LogLine
-from tests.kit.fake_host import FakeHost
-from tests.kit.labs import FakeLab, file
+from tests.forge.kit.fake_host import FakeHost
+from tests.forge.kit.fake_lab import FakeLab, file
 
 TWO = file("name: web, args: [say, up]", "name: db, args: [say, up]")
 

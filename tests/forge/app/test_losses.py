@@ -11,8 +11,8 @@ from forge.app import up as up_case
 from forge.app.faults import inject as fault
 from forge.errors import UsageError
 from forge.plan.faults import FaultMode
-from tests.kit.fake_adapters import FakeClusterLab
-from tests.kit.fake_host import Machine
+from tests.forge.kit.fake_adapters import FakeClusterLab
+from tests.forge.kit.fake_host import Machine
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import pytest
 from forge.app import environments
 from forge.errors import NotOurs, UsageError
 from forge.plan.reports.environments import EnvironmentStatus
-from tests.kit.labs import FakeLab, file
+from tests.forge.kit.fake_lab import FakeLab, file
 
 TEXT = file("name: web, args: [serve], volumes: ['rows:/data']") + (
     "  volumes: [{name: rows, keep: true}]\n  secrets: [{name: password}]\n"

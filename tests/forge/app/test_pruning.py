@@ -9,10 +9,10 @@ import pytest
 
 from forge.errors import ToolMissing
 from forge.host.kube import errors
-from tests.kit.fake_adapters import FakeClusterLab
-from tests.kit.fake_host import Killed, Machine
-from tests.kit.fake_kube_api import FakeCluster
-from tests.kit.kube_contract import thing
+from tests.forge.kit.fake_adapters import FakeClusterLab
+from tests.forge.kit.fake_host import Killed, Machine
+from tests.forge.kit.fake_kube_api import FakeCluster
+from tests.forge.kit.kube_contract import thing
 
 SPEC = """\
 apiVersion: forge.praxis.dev/v1alpha1

@@ -9,10 +9,10 @@ import pytest
 
 from forge.app import up
 from forge.plan.values import Key, Need
-from tests.kit.fake_adapters import FakeClusterLab
-from tests.kit.fake_host import Machine
-from tests.kit.fake_kube_api import FakeCluster
-from tests.kit.labs import HEAD
+from tests.forge.kit.fake_adapters import FakeClusterLab
+from tests.forge.kit.fake_host import Machine
+from tests.forge.kit.fake_kube_api import FakeCluster
+from tests.forge.kit.fake_lab import HEAD
 
 KIND = """\
   network: {loadBalancer: {type: metallb}}

@@ -9,7 +9,7 @@ import pytest
 
 from forge.app import services
 from forge.errors import ForgeError, LockHeld
-from tests.kit.labs import FakeLab, file
+from tests.forge.kit.fake_lab import FakeLab, file
 
 
 @pytest.fixture

@@ -9,9 +9,9 @@ from forge.app.faults import inject as fault
 from forge.app.status import status
 from forge.errors import Interrupted, OperationFailed, UsageError
 from forge.plan.faults import FaultMode
-from tests.kit.fake_adapters import FakeClusterLab
-from tests.kit.fake_host import Machine
-from tests.kit.labs import HEAD
+from tests.forge.kit.fake_adapters import FakeClusterLab
+from tests.forge.kit.fake_host import Machine
+from tests.forge.kit.fake_lab import HEAD
 
 CONFIG = (
     HEAD

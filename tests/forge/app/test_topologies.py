@@ -9,11 +9,11 @@ import pytest
 from forge.app.lab import LabOptions, find
 from forge.app.up import RunOptions, plan
 from forge.plan.interfaces.host import Host
-from tests.kit.fake_adapters import FakeAdapters
-from tests.kit.fake_clusters import Fleet
-from tests.kit.fake_host import FakeHost, Machine
-from tests.kit.plans import plan_text
-from tests.kit.skips import CORPUS
+from tests.forge.kit.fake_adapters import FakeAdapters
+from tests.forge.kit.fake_clusters import Fleet
+from tests.forge.kit.fake_host import FakeHost, Machine
+from tests.forge.kit.plans import plan_text
+from tests.plugins.skips import CORPUS
 
 TOPOLOGIES = CORPUS / "data" / "topologies"
 FILES = sorted(TOPOLOGIES.rglob("forge*.yaml"))

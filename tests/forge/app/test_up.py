@@ -16,9 +16,9 @@ from forge.plan.reports.run import ActionEventType
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Key, Owner, Phase
 from forge.state.store import StateStore
-from tests.kit.fake_host import Killed, Thing
-from tests.kit.labs import FakeLab, checked, file
-from tests.kit.processes import eventually
+from tests.forge.kit.fake_host import Killed, Thing
+from tests.forge.kit.fake_lab import FakeLab, checked, file
+from tests.kit.eventually import eventually
 
 WEB = "name: web, network: environment, dependsOn: [db], " + checked(8080)
 DB = "name: db, network: environment, args: [serve, '0.05'], " + checked(5432)

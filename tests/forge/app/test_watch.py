@@ -9,7 +9,7 @@ from forge.errors import UsageError
 from forge.host.files import LabFiles
 from forge.plan.ignore import DockerIgnore
 from forge.stack.directories import list_files
-from tests.kit.labs import FakeLab, file
+from tests.forge.kit.fake_lab import FakeLab, file
 
 WEB = file("name: web, args: [serve]")
 

@@ -14,7 +14,7 @@ from forge.plan.faults import FaultMode
 from forge.plan.objects import Object
 from forge.plan.resources import Driver
 from forge.stack.workloads import pod_selector
-from tests.kit.deployments import SIM, Place
+from tests.forge.app.fake_deployment import SIM, Place
 
 
 @pytest.fixture

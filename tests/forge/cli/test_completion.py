@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from forge.cli.main import run
-from tests.kit.labs import FakeLab, file
+from tests.forge.kit.fake_lab import FakeLab, file
 
 FILE = (
     file("name: web", "name: worker")

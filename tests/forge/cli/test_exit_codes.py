@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from forge.state.lock import locked
-from tests.kit.forked_forge import ForkedForge
-from tests.kit.praxis_forge import Forge
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.praxis_forge import Forge
 
 pytestmark = pytest.mark.slow
 

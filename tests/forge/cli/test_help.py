@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from forge.cli.main import run
-from tests.kit.command_tree import COMMANDS
+from tests.forge.kit.command_tree import COMMANDS
 
 
 @pytest.mark.parametrize("name", COMMANDS)

@@ -3,7 +3,7 @@
 import re
 
 from forge.cli.main import run
-from tests.kit.command_tree import COMMANDS
+from tests.forge.kit.command_tree import COMMANDS
 
 
 def test_each_command_is_listed_once(capsys):

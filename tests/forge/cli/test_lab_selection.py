@@ -9,8 +9,8 @@ import sys
 import pytest
 
 from forge.cli.main import run
-from tests.kit.forked_forge import ForkedForge
-from tests.kit.labs import FakeLab, file
+from tests.forge.kit.fake_lab import FakeLab, file
+from tests.forge.kit.forked_forge import ForkedForge
 
 FILE = file("name: idle, args: [sleep, '600']") + "  images: [{name: 'app:1', process: []}]\n"
 

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.forked_forge import ForkedForge
-from tests.kit.praxis_forge import Forge
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.praxis_forge import Forge
 
 FILE = (
     "apiVersion: forge.praxis.dev/v1alpha1\nkind: Environment\nmetadata: {name: output}\n"

@@ -9,8 +9,8 @@ import sys
 import pytest
 
 from forge.cli.main import app
+from tests.forge.kit.command_tree import commands_of
 from tests.kit import release
-from tests.kit.command_tree import commands_of
 
 # Prints [command, argv, variables, parsed values or null if refused] for samples of every parameter.
 RECORD = """

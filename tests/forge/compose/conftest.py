@@ -1,6 +1,6 @@
 import pytest
 
-from tests.kit.compose import HEAD, PASSWORD, DockerLab, box_image, compose_environ, write_files
+from tests.forge.kit.compose import HEAD, PASSWORD, DockerLab, box_image, compose_environ, write_files
 from tests.kit.docker_engine import new_name
 
 

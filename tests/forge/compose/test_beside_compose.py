@@ -7,7 +7,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.kit.compose import BOX, PASSWORD, DockerLab, write_files
+from tests.forge.kit.compose import BOX, PASSWORD, DockerLab, write_files
 from tests.kit.ports import free_port
 
 pytestmark = pytest.mark.docker

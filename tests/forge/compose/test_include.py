@@ -14,8 +14,8 @@ from forge.spec.load import load_text
 from forge.spec.problems import ConfigErrors
 from forge.spec.redaction.origins import known_values
 from forge.spec.show import show
+from tests.forge.kit.compose import HEAD, PASSWORD, compose_environ, write_files
 from tests.kind import fetch
-from tests.kit.compose import HEAD, PASSWORD, compose_environ, write_files
 from tests.kit.guides import ROOT, blocks
 
 pytestmark = pytest.mark.docker

@@ -7,13 +7,13 @@ from pathlib import Path
 import psycopg
 import pytest
 
+from tests.forge.kit.compose import box_files, box_image, compose_environ
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.server_images import postgres_files
 from tests.kind import fetch
-from tests.kit.compose import box_files, box_image, compose_environ
-from tests.kit.forked_forge import ForkedForge
+from tests.kit.eventually import eventually
 from tests.kit.images import PREFIX, compiled, import_tree, library_files, python_files, tar
-from tests.kit.processes import eventually
-from tests.kit.server_images import postgres_files
-from tests.kit.skips import CORPUS
+from tests.plugins.skips import CORPUS
 
 pytestmark = [pytest.mark.docker, pytest.mark.long, pytest.mark.corpus]
 

@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 
 from forge.app.templates import template_files, write_new_files
+from tests.forge.kit import user_pytest
+from tests.forge.kit.praxis_forge import Forge, processes_left
+from tests.forge.kit.runtime_labs import runtime_environ
+from tests.forge.kit.server_images import postgres_image, program_image
 from tests.kind import fetch
-from tests.kit import user_pytest
 from tests.kit.docker_engine import USER
 from tests.kit.guides import blocks
-from tests.kit.praxis_forge import Forge, processes_left
-from tests.kit.runtime_labs import runtime_environ
-from tests.kit.server_images import postgres_image, program_image
 
 IMAGES = {
     "postgres-failover": lambda docker: postgres_image(docker, "postgres:15"),

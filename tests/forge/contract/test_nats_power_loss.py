@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from forge.app.templates import template_files, write_new_files
+from tests.forge.kit import user_pytest
+from tests.forge.kit.disks import needs_loop_devices, require_ext4
+from tests.forge.kit.praxis_forge import Forge, processes_left
 from tests.kind import fetch
-from tests.kit import user_pytest
-from tests.kit.disks import needs_loop_devices, require_ext4
 from tests.kit.docker_engine import USER
 from tests.kit.images import import_tree, library_files, tar
-from tests.kit.praxis_forge import Forge, processes_left
 
 pytestmark = pytest.mark.docker  # the stage that installs nats-server
 

@@ -11,8 +11,8 @@ from redis import Redis
 
 from forge.api import Read, register_operations
 from forge.app.templates import template_files, write_new_files
-from tests.kit.runtime_labs import running_lab, write_lab
-from tests.kit.server_images import postgres_image, program_image
+from tests.forge.kit.runtime_labs import running_lab, write_lab
+from tests.forge.kit.server_images import postgres_image, program_image
 
 pytestmark = pytest.mark.docker
 

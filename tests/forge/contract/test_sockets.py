@@ -18,8 +18,8 @@ from pathlib import Path
 import pytest
 
 from forge.errors import ToolMissing
+from tests.forge.kit.runtime_labs import running_lab, write_lab
 from tests.kit.images import python_image
-from tests.kit.runtime_labs import running_lab, write_lab
 
 RUNTIMES = [
     pytest.param("embedded", marks=pytest.mark.slow),

@@ -14,8 +14,8 @@ from forge.host.engine import EngineError
 from forge.host.kube.client import open_kube
 from forge.plan.interfaces.clusters import ClusterAccess
 from tests.forge.data_safety import model
-from tests.kit.praxis_forge import processes_with
-from tests.kit.processes import eventually
+from tests.forge.kit.praxis_forge import processes_with
+from tests.kit.eventually import eventually
 
 _OBJECTS = {
     "cluster": ("v1", "ConfigMap", "default"),

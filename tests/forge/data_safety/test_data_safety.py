@@ -15,9 +15,9 @@ import pytest
 
 from tests.forge.data_safety import model
 from tests.forge.data_safety.lab import MarkedLab
-from tests.kit.forked_forge import ForkedForge
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.kit.eventually import eventually
 from tests.kit.images import compiled, import_tree, python_files, tar
-from tests.kit.processes import eventually
 
 
 class Session:

@@ -25,7 +25,7 @@ from forge.embedded.api.schema.structural import SchemaInvalid, parse
 from forge.embedded.api.schema.validate import validate
 from forge.embedded.api.ssa.apply import ApplyRejected, ApplyResult, WriteContext, apply, track_update
 from forge.embedded.api.ssa.reset import reset_fields
-from tests.kit.skips import CORPUS
+from tests.plugins.skips import CORPUS
 
 FOLDER = CORPUS / "data" / "kubernetes-oracle"
 NOW = "2024-01-01T00:00:00Z"

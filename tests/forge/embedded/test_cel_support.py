@@ -10,8 +10,8 @@ from hatchling.builders.wheel import WheelBuilder
 from packaging.requirements import Requirement
 
 from forge.embedded import cel_support
-from tests.kit.embedded_cluster import definition
-from tests.kit.embedded_machine import InProcessApi
+from tests.forge.embedded.in_process_api import InProcessApi
+from tests.forge.kit.embedded_cluster import definition
 from tests.kit.release import ROOT
 
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"

@@ -10,9 +10,9 @@ import pytest
 from forge.embedded.process import record
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.spec import ProcessPhase, ProcessSpec
+from tests.forge.kit.embedded_cluster import definition, running, until
 from tests.kit import release
 from tests.kit.cel import needs_cel
-from tests.kit.embedded_cluster import definition, running, until
 
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 WIDGETS = "/apis/lab.test/v1/namespaces/default/widgets"

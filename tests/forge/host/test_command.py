@@ -13,8 +13,8 @@ import pytest
 from forge.embedded.process import procfs
 from forge.errors import OperationFailed
 from forge.host import command
-from tests.kit.desktop import without_linux_calls
-from tests.kit.host_contract import eventually
+from tests.forge.kit.desktop import without_linux_calls
+from tests.kit.eventually import eventually
 
 
 def run(

@@ -19,8 +19,8 @@ from forge import atomic
 from forge.errors import ForgeError, OperationFailed
 from forge.host.keystore import records
 from forge.plan.values import Phase
-from tests.kit.disk_material import DiskMaterialHarness
-from tests.kit.material_contract import CA, DAY, TOKEN, WEB, F, G, MaterialContract
+from tests.forge.host.disk_material import DiskMaterialHarness
+from tests.forge.kit.material_contract import CA, DAY, TOKEN, WEB, F, G, MaterialContract
 
 
 @pytest.fixture

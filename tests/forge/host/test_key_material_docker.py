@@ -7,10 +7,11 @@ from pathlib import Path
 import pytest
 
 from forge.plan.resources import Mount
-from tests.kit.disk_material import DiskMaterialHarness
-from tests.kit.docker_lab import host, image, make_service, network, owner
-from tests.kit.host_contract import Lab, MakeService, eventually, lab, other_owner
-from tests.kit.material_contract import F, G
+from tests.forge.host.disk_material import DiskMaterialHarness
+from tests.forge.host.docker_lab import host, image, make_service, network, owner
+from tests.forge.kit.host_contract import Lab, MakeService, lab, other_owner
+from tests.forge.kit.material_contract import F, G
+from tests.kit.eventually import eventually
 
 __all__ = ["host", "image", "lab", "make_service", "network", "other_owner", "owner"]
 

@@ -8,8 +8,8 @@ from forge.host import leftovers
 from forge.host.engine import Engine
 from forge.plan.resources import NetworkMode, NetworkResource
 from forge.plan.values import Owner
-from tests.kit.docker_lab import attached, host, image, make_service, network, owner
-from tests.kit.host_contract import (
+from tests.forge.host.docker_lab import attached, host, image, make_service, network, owner
+from tests.forge.kit.host_contract import (
     FINGERPRINT,
     NETWORK,
     Lab,

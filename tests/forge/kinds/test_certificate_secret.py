@@ -17,9 +17,9 @@ from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult
 from forge.plan.ownership import ENVIRONMENT_ID
 from forge.plan.resources import AuthorityResource, LeafResource, LeafSecretResource
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Verb
-from tests.kit.fake_host import FakeHost, Machine
-from tests.kit.fake_kube_api import FakeCluster, FakeKube
-from tests.kit.fake_material import FakeMaterial, Shelf
+from tests.forge.kit.fake_host import FakeHost, Machine
+from tests.forge.kit.fake_kube_api import FakeCluster, FakeKube
+from tests.forge.kit.fake_material import FakeMaterial, Shelf
 
 KEY = Key("certificate-secret", "east/web/shop/web-tls")
 SECRET = ("v1", "Secret", "shop", "web-tls")

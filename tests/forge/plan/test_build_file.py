@@ -5,8 +5,8 @@ import pytest
 from forge.errors import OperationFailed
 from forge.plan.build_file import BuildFile, read_build_file
 from forge.plan.context_copies import later_runs, why_it_needs_a_build
+from tests.forge.kit.fake_lab import HEAD, FakeLab
 from tests.kit.guides import ROOT
-from tests.kit.labs import HEAD, FakeLab
 
 
 def read(text, target=None, **args):

@@ -8,9 +8,9 @@ from forge.app import up
 from forge.errors import NotOurs
 from forge.spec.load import load_text
 from forge.spec.problems import ConfigErrors
-from tests.kit.fake_adapters import FakeClusterLab
-from tests.kit.fake_host import Machine
-from tests.kit.labs import HEAD, FakeLab, file
+from tests.forge.kit.fake_adapters import FakeClusterLab
+from tests.forge.kit.fake_host import Machine
+from tests.forge.kit.fake_lab import HEAD, FakeLab, file
 
 DB = file("name: db, volumes: [{name: rows, target: /data}]") + "  volumes: [{name: rows, keep: %s}]\n"
 CLAIM = "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: rows}\n"

@@ -12,7 +12,7 @@ from forge.errors import NotOurs
 from forge.plan.diff import diff, removal
 from forge.plan.order import order
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Plan, Recorded, RecordPhase, Verb
-from tests.kit.plans import ME, NET, OTHER, live, network, plan_text, record, service, svc
+from tests.forge.kit.plans import ME, NET, OTHER, live, network, plan_text, record, service, svc
 
 WEB = service("web")
 GATED = service("web", health=True)

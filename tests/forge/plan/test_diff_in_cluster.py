@@ -9,7 +9,7 @@ import pytest
 from forge.plan.diff import diff, removal
 from forge.plan.order import order, removal_order
 from forge.plan.values import Change, Desired, Key, Need, Observed, Phase, Plan, Recorded, Verb
-from tests.kit.plans import ME, live, plan_text, record
+from tests.forge.kit.plans import ME, live, plan_text, record
 
 EAST = Key("cluster", "east")
 FIRST, SECOND = Key("step", "east/base/01-manifest"), Key("step", "east/base/02-capture")

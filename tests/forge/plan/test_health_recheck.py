@@ -4,7 +4,7 @@ import pytest
 
 from forge.plan.diff import diff
 from forge.plan.values import Desired, Key, Need, Phase, Verb
-from tests.kit.plans import ME, live, record, service
+from tests.forge.kit.plans import ME, live, record, service
 
 CLUSTER = Desired(Key("cluster", "east"), "east", "f", None)
 STEP = Desired(Key("step", "east/a/01-manifest"), "", "f", None, needs=(Need(CLUSTER.key),), in_place=True)

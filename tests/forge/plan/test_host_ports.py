@@ -5,7 +5,7 @@ import pytest
 from forge.errors import OperationFailed
 from forge.plan.host_ports import allocate_ports
 from forge.spec.load import load_text
-from tests.kit.labs import file
+from tests.forge.kit.fake_lab import file
 
 SPEC = load_text(file("name: a, ports: ['80', '80/udp', '20000:81', '20000:81/udp']")).environment
 

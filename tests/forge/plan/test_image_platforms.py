@@ -4,7 +4,7 @@ import pytest
 
 from forge.app import up
 from forge.plan.values import Key
-from tests.kit.labs import FakeLab, file
+from tests.forge.kit.fake_lab import FakeLab, file
 
 
 @pytest.mark.parametrize(

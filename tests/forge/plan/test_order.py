@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from forge.plan.order import order, removal_order
 from forge.plan.values import Action, Change, Condition, Desired, Need, Plan, Verb
-from tests.kit.plans import NET, need, network, plan_text, service, svc
+from tests.forge.kit.plans import NET, need, network, plan_text, service, svc
 
 
 def test_dependencies_come_first_with_their_conditions() -> None:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from forge.spec.files import Found
 from forge.spec.load import load_text
 from forge.spec.problems import ConfigErrors, Problem
-from tests.kit.skips import CORPUS
+from tests.plugins.skips import CORPUS
 
 SHARED = CORPUS / "data" / "topologies"
 """Files of other people's environments, beside the project; may be absent."""

@@ -4,7 +4,7 @@ import pytest
 
 from forge.errors import ForgeError
 from forge.spec.load import load
-from tests.kit.labs import HEAD
+from tests.forge.kit.fake_lab import HEAD
 
 
 @pytest.mark.parametrize(

@@ -12,8 +12,8 @@ from forge.errors import OperationFailed
 from forge.plan.facts import RuntimeFacts
 from forge.plan.values import Key
 from forge.stack import kind
-from tests.kit.fake_kube_api import FakeCluster, FakeKube
-from tests.kit.step_lab import StepLab
+from tests.forge.kit.fake_kube_api import FakeCluster, FakeKube
+from tests.forge.stack.step_lab import StepLab
 
 FOR_EACH = """{type: for-each, property: zones, steps: [
   {type: capture, resource: svc/a, jsonpath: "{.x}", key: "z-{{ item }}", timeout: 1s, interval: 1s},

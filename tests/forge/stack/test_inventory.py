@@ -14,8 +14,8 @@ from forge.plan.resources import StepResource
 from forge.stack import kind
 from forge.stack.inventory import StepInventory, build_inventory
 from forge.stack.namespaces import DefaultNamespaces
-from tests.kit.fake_kube_api import FakeCluster, FakeKube
-from tests.kit.step_lab import StepLab
+from tests.forge.kit.fake_kube_api import FakeCluster, FakeKube
+from tests.forge.stack.step_lab import StepLab
 
 OBJECT = "apiVersion: {}\nkind: {}\nmetadata: {{name: {}}}\n"
 

@@ -4,8 +4,8 @@ import pytest
 
 from forge.errors import OperationFailed
 from forge.stack.lint import lint_steps
-from tests.kit.forked_forge import ForkedForge
-from tests.kit.step_lab import HEAD, StepLab
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.stack.step_lab import HEAD, StepLab
 
 
 @pytest.fixture

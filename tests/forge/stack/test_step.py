@@ -18,8 +18,8 @@ from tests.kit.guides import ROOT, blocks
 TRIAL = """
 from pathlib import Path
 
-from tests.kit.fake_kube_api import FakeCluster, FakeKube
-from tests.kit.step_lab import StepLab
+from tests.forge.kit.fake_kube_api import FakeCluster, FakeKube
+from tests.forge.stack.step_lab import StepLab
 
 cluster = FakeCluster()
 lab = StepLab(Path.cwd(), lambda name: FakeKube(cluster, name))

@@ -10,10 +10,10 @@ import pytest
 
 from forge.api import open_lab
 from forge.sweep.probes import RequestFailed, parse_url, run_command, url_probe
-from tests.kit.forked_forge import ForkedForge
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.praxis_forge import processes_left
+from tests.kit.eventually import eventually
 from tests.kit.ports import dead_port, free_port
-from tests.kit.praxis_forge import processes_left
-from tests.kit.processes import eventually
 
 SWEEP = (
     "fault",

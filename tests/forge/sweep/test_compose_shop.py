@@ -6,12 +6,12 @@ from importlib import metadata
 
 import pytest
 
+from tests.forge.kit.compose import compose_environ
+from tests.forge.kit.praxis_forge import Forge
+from tests.forge.kit.server_images import nginx_image, postgres_image, program_image
+from tests.forge.kit.sweeps import outcome_by_hand
 from tests.kit import praxis_image, wheelhouse
-from tests.kit.compose import compose_environ
 from tests.kit.guides import blocks
-from tests.kit.praxis_forge import Forge
-from tests.kit.server_images import nginx_image, postgres_image, program_image
-from tests.kit.sweeps import outcome_by_hand
 
 pytestmark = pytest.mark.docker
 

@@ -13,7 +13,7 @@ from forge.api import open_lab
 from forge.errors import UsageError
 from forge.sweep.curl_flags import request_shape
 from forge.sweep.probes import parse_url, url_probe
-from tests.kit.compose import HEAD, write_files
+from tests.forge.kit.compose import HEAD, write_files
 
 
 class Recorder(BaseHTTPRequestHandler):

@@ -11,7 +11,7 @@ from forge.plan.renewal import OlderData, plan_renewal
 from forge.plan.values import Key, Observed, Phase
 from forge.spec.services import Service
 from forge.sweep.fresh import may_have_changed
-from tests.kit.sweeps import embedded_lab, service, sweep_rows
+from tests.forge.kit.sweeps import embedded_lab, service, sweep_rows
 
 QUICK = ("--hold=500ms", "--rest=200ms", "--rate=10", "--request-timeout=20s", "--url=http://proxy/")
 SERVER = """

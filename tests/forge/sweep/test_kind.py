@@ -7,12 +7,12 @@ import httpx
 import pytest
 
 from forge.api import open_lab
+from tests.forge.kit.compose import write_files
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.sweeps import HEAD, replicated, sweep_rows
 from tests.kind import image
-from tests.kit.compose import write_files
-from tests.kit.forked_forge import ForkedForge
 from tests.kit.images import python_image
 from tests.kit.ports import free_port
-from tests.kit.sweeps import HEAD, replicated, sweep_rows
 
 pytestmark = [pytest.mark.kind, pytest.mark.long]
 

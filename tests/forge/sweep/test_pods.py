@@ -4,7 +4,7 @@ import pytest
 
 from forge.api import open_lab
 from forge.errors import UsageError
-from tests.kit.sweeps import embedded_lab, replicated, sweep_rows
+from tests.forge.kit.sweeps import embedded_lab, replicated, sweep_rows
 
 WEB = "dev/default/deployment/web"
 SERVE = ["sh", "-c", 'exec python3 -m http.server 8000 --bind "$POD_IP"']

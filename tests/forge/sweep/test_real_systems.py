@@ -2,8 +2,8 @@
 
 import pytest
 
+from tests.forge.kit.sweeps import embedded_lab, outcome_by_hand, service, sweep_rows
 from tests.kind import fetch
-from tests.kit.sweeps import embedded_lab, outcome_by_hand, service, sweep_rows
 
 pytestmark = pytest.mark.long
 

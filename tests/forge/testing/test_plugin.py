@@ -11,10 +11,10 @@ import pytest
 
 from forge.api import open_lab
 from forge.app.templates import template_files, write_new_files
+from tests.forge.kit.praxis_forge import Forge, processes_left, read_until
+from tests.forge.kit.user_pytest import COMMAND, environ, failure, run_pytest
+from tests.kit.eventually import eventually
 from tests.kit.guides import blocks
-from tests.kit.praxis_forge import Forge, processes_left, read_until
-from tests.kit.processes import eventually
-from tests.kit.user_pytest import COMMAND, environ, failure, run_pytest
 
 pytestmark = pytest.mark.slow
 

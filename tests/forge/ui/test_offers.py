@@ -6,7 +6,7 @@ import pytest
 
 from forge.api import Item, ItemHealth, Snapshot
 from forge.ui.offers import offers
-from tests.kit.command_tree import COMMANDS
+from tests.forge.kit.command_tree import COMMANDS
 
 OK = ItemHealth.HEALTHY
 LAB = Snapshot(

@@ -11,9 +11,9 @@ import yaml
 from kubernetes.client import AppsV1Api
 
 from forge.api import Lab, open_lab
-from tests.kit.browser import Tab, chromium
-from tests.kit.forked_forge import ForkedForge
-from tests.kit.praxis_forge import processes_left
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.praxis_forge import processes_left
+from tests.forge.ui.browser import Tab, chromium
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.needs("chromium")]
 

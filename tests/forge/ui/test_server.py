@@ -13,9 +13,9 @@ import pytest
 from forge.api import open_lab
 from forge.cli.main import run
 from forge.ui.server import serving
+from tests.forge.kit.praxis_forge import Forge, processes_with
+from tests.kit.eventually import eventually
 from tests.kit.ports import sockets_of
-from tests.kit.praxis_forge import Forge, processes_with
-from tests.kit.processes import eventually
 
 LAB = """\
 apiVersion: forge.praxis.dev/v1alpha1

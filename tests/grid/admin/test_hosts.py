@@ -14,7 +14,7 @@ from edge.reports import configured_usage_file
 from grid.admin import certificates
 from grid.admin.main import main
 from grid.folder.declared import read_declared
-from tests.kit.sites import render
+from tests.grid.kit.chart_sites import render
 
 SITES = Path("sites")
 NETWORK = SITES / "east/resources/network.yaml"

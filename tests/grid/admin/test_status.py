@@ -8,9 +8,9 @@ from contextlib import ExitStack, contextmanager, suppress
 import pytest
 
 from grid.reconcile.observe.model_lists import parse_list, served_names
-from tests.kit.host_sites import HostSite, await_status, status, wait_for
+from tests.grid.kit.chart_sites import admin
+from tests.grid.kit.host_sites import HostSite, await_status, status, wait_for
 from tests.kit.ports import free_port
-from tests.kit.sites import admin
 
 BLOCK = f"127.249.{os.getpid() % 250}"
 

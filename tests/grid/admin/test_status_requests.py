@@ -6,10 +6,10 @@ from contextlib import contextmanager
 import pytest
 import yaml
 
-from tests.kit.broken_sites import BREAKAGES, check_breakage, model_server, quicken
+from tests.grid.kit.broken_sites import BREAKAGES, check_breakage, model_server, quicken
+from tests.grid.kit.chart_sites import admin
+from tests.grid.kit.host_sites import HostSite, await_status, edit_yaml, status, wait_for
 from tests.kit.guides import blocks
-from tests.kit.host_sites import HostSite, await_status, edit_yaml, status, wait_for
-from tests.kit.sites import admin
 
 pytestmark = pytest.mark.slow
 BLOCK = f"127.245.{os.getpid() % 250}"

@@ -14,7 +14,7 @@ from grid.contract.overlay import Admission, Format, Scope, Tier
 from grid.contract.parse import parse
 from grid.contract.reasons import OverlayRejected, RejectReason
 from tests.kit.overlays import GENERATED_AT, GENERATED_AT_S, encoded
-from tests.kit.skips import CORPUS
+from tests.plugins.skips import CORPUS
 
 R = RejectReason
 SHARED = CORPUS / "data" / "overlay-contract"

@@ -12,8 +12,8 @@ from grid.crd.base import ResourceInvalid, ResourceModel, SiteSelector
 from grid.crd.network import read_network
 from grid.crd.provider import read_provider
 from grid.crd.site import read_site
-from tests.kit.resources import gateway, network, provider, resource, site
-from tests.kit.skips import CORPUS
+from tests.grid.kit.resources import gateway, network, provider, resource, site
+from tests.plugins.skips import CORPUS
 
 SAMPLES = CORPUS / "data" / "topologies"
 READERS: dict[str, Callable[[Mapping[str, Any]], ResourceModel]] = {

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from grid.crd.schema import definitions, text
-from tests.kit.skips import CORPUS
+from tests.plugins.skips import CORPUS
 
 ROOT = Path(__file__).parents[3]
 COMMITTED = ROOT / "grid" / "deploy" / "crds"

@@ -13,7 +13,7 @@ from grid.crdt.gcounter import GCounter
 from grid.crdt.lww import Lww
 from grid.crdt.orset import Context, OrSet
 from grid.crdt.snapshot import Capability, Share, Snapshot
-from tests.kit.crdts import gcounters, histories, lwws, shares, snapshots
+from tests.grid.crdt.strategies import gcounters, histories, lwws, shares, snapshots
 
 KINDS: dict[str, st.SearchStrategy[list[Any]]] = {
     "lww": lwws(),

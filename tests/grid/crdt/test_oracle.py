@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from grid.crdt.lww import Lww
 from grid.crdt.orset import OrSet
-from tests.kit.crdts import ITEMS, SITES
+from tests.grid.crdt.strategies import ITEMS, SITES
 
 
 @dataclass(frozen=True)

@@ -14,9 +14,10 @@ from typing import Any
 
 import pytest
 
+from tests.forge.kit.embedded_node import EmbeddedNode, running_node
+from tests.grid.kit.resources import gateway, network, provider, site
 from tests.kit.certs import Authority, Leaf
-from tests.kit.embedded_node import EmbeddedNode, eventually, running_node
-from tests.kit.resources import gateway, network, provider, site
+from tests.kit.eventually import eventually
 
 DEPLOY = Path(__file__).parents[3] / "grid" / "deploy"
 SYSTEM = "-n grid-system"

@@ -24,9 +24,9 @@ from grid.kube.api import (
     ResourceKind,
 )
 from grid.kube.client import KubeClient, connect
+from tests.grid.kit.embedded_api import SYSTEM, EmbeddedApi, embedded_api
+from tests.grid.kit.resources import gateway, network, provider, site
 from tests.kit.cel import needs_cel
-from tests.kit.embedded_api import SYSTEM, EmbeddedApi, embedded_api
-from tests.kit.resources import gateway, network, provider, site
 
 DEPLOY = Path(__file__).parents[3] / "grid" / "deploy"
 SECRET = ResourceKind("Secret", "", "v1", "secrets", namespaced=True)

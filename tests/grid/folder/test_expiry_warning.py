@@ -10,7 +10,7 @@ import pytest
 from grid.admin import commands
 from grid.admin.documents import HostOptions, SiteOptions
 from grid.admin.folder import GridFolder
-from tests.kit.host_sites import HostSite, wait_for
+from tests.grid.kit.host_sites import HostSite, wait_for
 
 pytestmark = pytest.mark.slow
 

@@ -14,7 +14,7 @@ from grid.folder.layout import FolderError
 from grid.folder.references import essentials
 from grid.kube.api import CONFIG_MAP, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, KubeError
 from grid.reconcile.main import main
-from tests.kit.sites import admin
+from tests.grid.kit.chart_sites import admin
 
 NAMESPACE = "grid-system"
 NEEDED = essentials("east", NAMESPACE)

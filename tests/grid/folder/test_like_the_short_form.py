@@ -16,9 +16,9 @@ import pytest
 
 from grid.contract.inference import INFERENCE_PATHS, MAX_REQUEST_BYTES
 from tests import reference
-from tests.kit.host_sites import HostSite, wait_for
+from tests.grid.kit.chart_sites import admin
+from tests.grid.kit.host_sites import HostSite, wait_for
 from tests.kit.ports import free_port
-from tests.kit.sites import admin
 
 ADDRESS = f"127.248.{os.getpid() % 250}.1"
 CHAT = "/v1/chat/completions"

@@ -18,9 +18,9 @@ import pytest
 import yaml
 from cryptography import x509
 
-from tests.kit.host_sites import HostSite, edit_yaml, wait_for
+from tests.grid.kit.chart_sites import admin
+from tests.grid.kit.host_sites import HostSite, edit_yaml, wait_for
 from tests.kit.ports import free_port
-from tests.kit.sites import admin
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 

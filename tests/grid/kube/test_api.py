@@ -13,9 +13,9 @@ import pytest
 from grid.folder.api import FolderApi
 from grid.kube.api import CONFIG_MAP, EVENT, GRID_SITE, LEASE, KubeApi, KubeError, ResourceKind, WatchEvent
 from grid.kube.client import connect
-from tests.kit.embedded_api import SYSTEM, embedded_api, prepare
-from tests.kit.fake_kube import FakeKube
-from tests.kit.resources import site
+from tests.grid.kit.embedded_api import SYSTEM, embedded_api, prepare
+from tests.grid.kit.fake_kube import FakeKube
+from tests.grid.kit.resources import site
 
 DEADLINE_S = 30.0
 

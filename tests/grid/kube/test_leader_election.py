@@ -8,7 +8,7 @@ import pytest
 
 from grid.kube.api import LEASE, KubeError
 from grid.kube.leader_election import LeaderElector, LeaseTiming
-from tests.kit.fake_kube import FakeKube
+from tests.grid.kit.fake_kube import FakeKube
 
 TERMS = LeaseTiming(lease_s=3.0, renew_s=2.0, retry_s=0.5)
 

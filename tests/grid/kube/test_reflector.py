@@ -11,8 +11,8 @@ import pytest
 
 from grid.kube.api import CONFIG_MAP, GRID_SITE, KubeError
 from grid.kube.reflector import Reflector
-from tests.kit.eventually import eventually
-from tests.kit.fake_kube import FakeKube
+from tests.grid.kit.fake_kube import FakeKube
+from tests.kit.eventually import soon
 
 SYSTEM = "grid-system"
 
@@ -28,7 +28,7 @@ async def mirrored(kube: FakeKube) -> AsyncIterator[Reflector]:
     reflector = Reflector(kube, CONFIG_MAP, lambda: None, lambda: 0.0, namespace=SYSTEM)
     async with asyncio.TaskGroup() as group:
         task = group.create_task(reflector.run())
-        await eventually(lambda: reflector.synced, "a first list")
+        await soon(lambda: reflector.synced, "a first list")
         try:
             yield reflector
         finally:
@@ -46,9 +46,9 @@ async def test_the_cache_holds_listed_and_watched_objects() -> None:
         assert held(reflector) == {"a": "1"}
         await put(kube, "b")
         await put(kube, "a", "2")
-        await eventually(lambda: held(reflector) == {"a": "2", "b": "1"}, "both changes")
+        await soon(lambda: held(reflector) == {"a": "2", "b": "1"}, "both changes")
         await kube.delete(CONFIG_MAP, "a", SYSTEM)
-        await eventually(lambda: held(reflector) == {"b": "1"}, "the deletion")
+        await soon(lambda: held(reflector) == {"b": "1"}, "the deletion")
 
 
 async def test_a_stream_that_times_out_is_resumed_and_nothing_is_missed(monkeypatch) -> None:
@@ -59,7 +59,7 @@ async def test_a_stream_that_times_out_is_resumed_and_nothing_is_missed(monkeypa
         for number in range(5):
             await kube.end_streams()
             await put(kube, "a", str(number))
-        await eventually(lambda: held(reflector) == {"a": "4"}, "the last value")
+        await soon(lambda: held(reflector) == {"a": "4"}, "the last value")
     assert [verb for verb, _, _ in kube.calls].count("list") == 1
 
 
@@ -71,9 +71,9 @@ async def test_a_version_too_old_is_listed_again(monkeypatch) -> None:
     async with mirrored(kube) as reflector:
         kube.faults += [KubeError(410, "Expired")]
         await kube.end_streams()
-        await eventually(lambda: not kube.faults, "the watch was refused")
+        await soon(lambda: not kube.faults, "the watch was refused")
         await kube.delete(CONFIG_MAP, "gone", SYSTEM)
-        await eventually(lambda: held(reflector) == {"a": "1"}, "what was deleted is gone")
+        await soon(lambda: held(reflector) == {"a": "1"}, "what was deleted is gone")
     assert [verb for verb, _, _ in kube.calls].count("list") == 2
 
 
@@ -87,7 +87,7 @@ async def test_repeated_410s_are_retried_with_backoff() -> None:
     reflector = Reflector(kube, CONFIG_MAP, lambda: None, random, namespace=SYSTEM)
     async with asyncio.TaskGroup() as group:
         task = group.create_task(reflector.run())
-        await eventually(lambda: len(draws) > 2 or watches(kube) > 10, "it waits")
+        await soon(lambda: len(draws) > 2 or watches(kube) > 10, "it waits")
         task.cancel()
     assert len(draws) > 2
 
@@ -120,7 +120,7 @@ async def test_the_reflector_recovers_from_error_bursts() -> None:
     kube.faults += [KubeError(503, "ServiceUnavailable")]
     async with mirrored(kube) as reflector:
         await put(kube, "a")
-        await eventually(lambda: held(reflector) == {"a": "1"}, "it holds in the end")
+        await soon(lambda: held(reflector) == {"a": "1"}, "it holds in the end")
 
 
 @pytest.mark.parametrize(
@@ -144,9 +144,9 @@ async def test_the_retry_delay_depends_on_how_the_watch_ended(
     async with asyncio.TaskGroup() as group:
         task = group.create_task(reflector.run())
         for times in range(1, 4):
-            await eventually(lambda times=times: watches(kube) >= times, "it watches")  # type: ignore[misc]
+            await soon(lambda times=times: watches(kube) >= times, "it watches")  # type: ignore[misc]
             await kube.end_streams()
-        await eventually(lambda: watches(kube) >= 4, "it watches again")
+        await soon(lambda: watches(kube) >= 4, "it watches again")
         task.cancel()
     assert bool(draws) is waits
 
@@ -161,9 +161,9 @@ async def test_the_reflector_is_disconnected_during_backoff_after_a_short_watch(
     reflector = Reflector(kube, CONFIG_MAP, lambda: None, random, namespace=SYSTEM)
     async with asyncio.TaskGroup() as group:
         task = group.create_task(reflector.run())
-        await eventually(lambda: watches(kube) == 1, "it watches")
+        await soon(lambda: watches(kube) == 1, "it watches")
         await kube.end_streams()
-        await eventually(lambda: watches(kube) == 2, "it watches again")
+        await soon(lambda: watches(kube) == 2, "it watches again")
         assert (said, reflector.last_error) == (["the server closes the watch immediately"], "")
         task.cancel()
 
@@ -178,10 +178,10 @@ async def test_the_cause_of_a_disconnection_is_exposed() -> None:
     reflector = Reflector(kube, CONFIG_MAP, lambda: None, lambda: 0.0, namespace=SYSTEM)
     async with asyncio.TaskGroup() as group:
         task = group.create_task(reflector.run())
-        await eventually(lambda: reflector.forbidden, "it is not let in")
+        await soon(lambda: reflector.forbidden, "it is not let in")
         assert (reflector.last_error, reflector.synced) == ("Forbidden", False)
         kube.closed.clear()
-        await eventually(lambda: reflector.synced, "it is let in")
+        await soon(lambda: reflector.synced, "it is let in")
         assert (reflector.last_error, reflector.forbidden) == ("", False)
         task.cancel()
 
@@ -237,4 +237,4 @@ async def test_a_watch_from_before_an_etcd_restore_is_replaced_by_a_list(faults)
         restored.faults += faults
         reflector.kube = restored
         await kube.end_streams()
-        await eventually(lambda: held(reflector) == {"a": "1"}, "the restored object")
+        await soon(lambda: held(reflector) == {"a": "1"}, "the restored object")

@@ -8,9 +8,9 @@ from grid.crdt.orset import OrSet
 from grid.mesh.gossip import GossipPublisher
 from grid.mesh.lanes import read_state, write_state
 from grid.swim.tuning import MAX_PAYLOAD
+from tests.grid.kit.gossiped_providers import SITE, announce, publish, receive
+from tests.grid.kit.observed_states import capacity
 from tests.kit import release
-from tests.kit.capabilities import SITE, announce, publish, receive
-from tests.kit.worlds import capacity
 
 SPEC = {"tools": [{"name": "add"}], "agents": [{"name": "planner"}], "capacityWeight": 50}
 RELEASED_READERS = """

@@ -35,7 +35,7 @@ from grid.swim.messages import (
     MemberUp,
     NameConflict,
 )
-from tests.kit.worlds import NOW, capacity
+from tests.grid.kit.observed_states import NOW, capacity
 
 EAST = "provider-east"
 PLACE = LocalSiteInfo(SiteMetadata("provider", "us-east"), "10.0.0.1:8443")

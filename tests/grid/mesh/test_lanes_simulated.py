@@ -11,7 +11,7 @@ from grid.crdt.snapshot import Share
 from grid.mesh.lanes import LaneStore, write_state
 from grid.swim.messages import FactReceived, Lane
 from grid.swim.tuning import tuned
-from tests.kit.sim_network import NetworkConditions, SimHost, SimNetwork
+from tests.grid.kit.sim_network import NetworkConditions, SimHost, SimNetwork
 
 SEED_ADDRESS = "site-0000:7946"
 

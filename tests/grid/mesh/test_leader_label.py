@@ -7,7 +7,7 @@ from pathlib import Path
 from grid.kube.api import POD, ResourceKind
 from grid.kube.client import KubeClient
 from grid.mesh.leader_label import LABEL_MESH, LeaderLabel
-from tests.kit.embedded_api import SYSTEM, embedded_api, prepare
+from tests.grid.kit.embedded_api import SYSTEM, embedded_api, prepare
 
 ACCOUNT = ResourceKind("ServiceAccount", "", "v1", "serviceaccounts", namespaced=True)
 

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 from grid.mesh.tcp_failures import RETRIES_AT_ONCE, TcpFailures
 from grid.swim.members import MemberState
 from grid.swim.messages import FactReceived, Lane
-from tests.kit.eventually import eventually
-from tests.kit.meshes import NETWORK, all_know, hung_up, opened
+from tests.grid.mesh.loopback_nodes import NETWORK, all_know, hung_up, opened
+from tests.kit.eventually import soon
 from tests.kit.names import silent_first
 from tests.kit.ports import free_port
 
@@ -17,7 +17,7 @@ from tests.kit.ports import free_port
 async def large_state_arrives(sender, receiver):
     state = os.urandom(20_000)
     sender.mesh.publish(NETWORK, Lane.STATE, state)
-    await eventually(
+    await soon(
         lambda: any(isinstance(e, FactReceived) and e.payload == state for e in receiver.events),
         "the state arrives",
     )
@@ -40,7 +40,7 @@ async def udp_balancer(port, target, copies=1):
 
 async def test_an_ipv6_site_and_an_ipv4_site_gossip():
     async with opened("six", host="::1") as six, opened("four", [f"[::1]:{six.mesh.port}"]) as four:
-        await eventually(lambda: all_know([six, four]), "they meet")
+        await soon(lambda: all_know([six, four]), "they meet")
         await large_state_arrives(six, four)
         await large_state_arrives(four, six)
 
@@ -50,11 +50,9 @@ async def test_an_advertised_name_works_although_its_first_address_is_silent():
         with silent_first(west.mesh.port) as name:
             west.mesh.readvertise(NETWORK, name)
             async with opened("east", [name]) as east:
-                await eventually(lambda: all_know([west, east]), "they meet")
+                await soon(lambda: all_know([west, east]), "they meet")
                 await large_state_arrives(west, east)
-                await eventually(
-                    lambda: east.node.view.table.get("west").rtt_s is not None, "a ping is answered"
-                )
+                await soon(lambda: east.node.view.table.get("west").rtt_s is not None, "a ping is answered")
 
 
 async def test_the_copies_of_a_datagram_are_dropped():
@@ -65,7 +63,7 @@ async def test_the_copies_of_a_datagram_are_dropped():
         west.mesh.readvertise(NETWORK, address)
         async with opened("east", [address]):
             counts = west.mesh.counts
-            await eventually(lambda: counts["duplicate"] == counts["received"] >= 3, "each copy is counted")
+            await soon(lambda: counts["duplicate"] == counts["received"] >= 3, "each copy is counted")
 
 
 async def test_a_site_without_tcp_is_reported_until_tcp_passes():
@@ -75,7 +73,7 @@ async def test_a_site_without_tcp_is_reported_until_tcp_passes():
         async with opened("east", [address]) as east:
             hosted = east.mesh.hosted[NETWORK]
             hosted.tcp.retry_s = 0.1
-            await eventually(lambda: hosted.without_tcp == (f"west ({address})",), "it is reported")
+            await soon(lambda: hosted.without_tcp == (f"west ({address})",), "it is reported")
             assert west.mesh.hosted[NETWORK].without_tcp == ()
 
             async def forward(reader, writer):
@@ -90,7 +88,7 @@ async def test_a_site_without_tcp_is_reported_until_tcp_passes():
             forwarded = asyncio.Event()
             async with await asyncio.start_server(forward, "127.0.0.1", port):
                 await forwarded.wait()
-                await eventually(lambda: hosted.without_tcp == () and all_know([west, east]), "it clears")
+                await soon(lambda: hosted.without_tcp == () and all_know([west, east]), "it clears")
 
 
 def member(address, state=MemberState.ALIVE):

@@ -10,8 +10,8 @@ import pytest
 from grid.crd.site import read_site
 from grid.mesh.local_site import CertificateFile, service_address, site_metadata
 from grid.mesh.model import SiteMetadata
+from tests.grid.kit.resources import site
 from tests.kit.certs import Authority
-from tests.kit.resources import site
 
 
 def service(*ingress: dict[str, str]) -> dict[str, Any]:

@@ -22,11 +22,11 @@ from grid.mesh.manager import ISOLATED_S, MeshManager
 from grid.mesh.model import Membership, SiteMetadata
 from grid.mesh.settings import MeshSettings
 from grid.mesh.udp import MAX_NETWORKS
-from tests.kit.eventually import eventually
-from tests.kit.fake_kube import FakeKube
+from tests.grid.kit.fake_kube import FakeKube
+from tests.grid.kit.observed_states import capacity
+from tests.grid.kit.resources import network
+from tests.kit.eventually import soon
 from tests.kit.ports import free_port
-from tests.kit.resources import network
-from tests.kit.worlds import capacity
 
 SYSTEM, NAME = "grid-system", "grid-swim-key"
 ONE, OTHER, THIRD = b"1" * 32, b"2" * 32, b"3" * 32
@@ -109,9 +109,7 @@ async def pair() -> AsyncIterator[tuple[Site, Site]]:
     async with site("east") as east, site("west") as west:
         for one in (east, west):
             one.sync(wanted(east.address, west.address))
-        await eventually(
-            lambda: east.sees("west") is west.sees("east") is Membership.ALIVE, "both know each other"
-        )
+        await soon(lambda: east.sees("west") is west.sees("east") is Membership.ALIVE, "both know each other")
         yield east, west
 
 
@@ -120,14 +118,14 @@ PLACE = LocalSiteInfo(SiteMetadata("provider", "eu-west"), "10.0.0.2:8443")
 
 async def test_published_capacity_reaches_the_peer() -> None:
     async with pair() as (east, west):
-        await eventually(lambda: east.mesh.has_synced() and west.mesh.has_synced(), "both have met")
+        await soon(lambda: east.mesh.has_synced() and west.mesh.has_synced(), "both have met")
         woken = len(east.woken)
         west.mesh.publish((capacity("west", "sim-a"), capacity("west", "sim-b", network="other")), PLACE)
-        await eventually(lambda: len(east.mesh.capacities()) == 1, "it is heard")
+        await soon(lambda: len(east.mesh.capacities()) == 1, "it is heard")
         (found,) = east.mesh.capacities()
         assert (found.network, found.site, found.provider) == ("production", "west", "sim-a")
         assert east.mesh.capacities() is east.mesh.capacities()
-        await eventually(lambda: east.mesh.members()["production", "west"].address != "", "and its address")
+        await soon(lambda: east.mesh.members()["production", "west"].address != "", "and its address")
         assert east.mesh.members()["production", "west"].facts.region == "eu-west"
         assert len(east.woken) > woken
         assert west.mesh.capacities() == (), "its own come from elsewhere"
@@ -136,9 +134,9 @@ async def test_published_capacity_reaches_the_peer() -> None:
 async def test_a_reelected_leader_starts_with_no_peer_contact() -> None:
     """Otherwise peers that have not reported yet would be dropped from every overlay."""
     async with pair() as (east, west):
-        await eventually(west.mesh.has_synced, "it has met the other")
+        await soon(west.mesh.has_synced, "it has met the other")
         west.mesh.stop()
-        await eventually(lambda: west.mesh.opened is None, "it is closed")
+        await soon(lambda: west.mesh.opened is None, "it is closed")
         assert west.mesh.members() == {}
         assert not west.mesh.has_synced()
 
@@ -146,8 +144,8 @@ async def test_a_reelected_leader_starts_with_no_peer_contact() -> None:
             west.sync(wanted(east.address, west.address))
             return west.mesh.opened is not None
 
-        await eventually(is_open, "it is open again")
-        await eventually(west.mesh.has_synced, "it has met the other again")
+        await soon(is_open, "it is open again")
+        await soon(west.mesh.has_synced, "it has met the other again")
         assert west.sees("east") is Membership.ALIVE
 
 
@@ -156,23 +154,23 @@ async def test_unresponsive_seeds_are_reported_until_the_keys_match() -> None:
     async with site("east", ONE) as east, site("west", OTHER) as west:
         for one in (east, west):
             one.sync(wanted(east.address, west.address))
-        await eventually(lambda: west.reason() == "NobodyAnswers", "it hears nobody")
+        await soon(lambda: west.reason() == "NobodyAnswers", "it hears nobody")
         assert not west.mesh.statuses()["production"].running
         await seal(west.kube, ONE)
-        await eventually(lambda: west.reason() == "Running", "it is a member")
+        await soon(lambda: west.reason() == "Running", "it is a member")
         await seal(west.kube, THIRD)
-        await eventually(lambda: west.reason() == "NobodyAnswers", "it is none any more")
+        await soon(lambda: west.reason() == "NobodyAnswers", "it is none any more")
         await seal(west.kube, ONE)
-        await eventually(lambda: east.reason() == west.reason() == "Running", "both are again")
+        await soon(lambda: east.reason() == west.reason() == "Running", "both are again")
 
 
 @pytest.mark.slow
 async def test_a_site_without_seeds_reports_no_missing_peers() -> None:
     async with site("east") as east:
         east.sync(wanted(east.address))
-        await eventually(lambda: east.reason() == "Running", "it runs")
+        await soon(lambda: east.reason() == "Running", "it runs")
         until = clock() + 2 * ISOLATED_S
-        await eventually(lambda: clock() > until, "time has passed")
+        await soon(lambda: clock() > until, "time has passed")
         assert east.reason() == "Running"
         assert east.mesh.statuses()["production"].knows_nobody
 
@@ -181,13 +179,13 @@ async def test_a_deleted_network_is_left_and_an_unreadable_one_is_kept() -> None
     async with pair() as (east, west):
         west.sync(unread=frozenset({"production"}))
         before = west.mesh.opened.counts["received"] if west.mesh.opened else 0
-        await eventually(
+        await soon(
             lambda: west.mesh.opened is not None and west.mesh.opened.counts["received"] > before + 5,
             "it goes on",
         )
         assert east.sees("west") is Membership.ALIVE
         west.sync()
-        await eventually(lambda: east.sees("west") is Membership.LEFT, "it said goodbye")
+        await soon(lambda: east.sees("west") is Membership.LEFT, "it said goodbye")
         assert west.mesh.statuses() == {}
 
 
@@ -195,30 +193,28 @@ async def test_leader_handover_sends_no_leave_and_the_successor_resumes() -> Non
     async with pair() as (east, west):
         seen: set[Membership | None] = set()
         west.mesh.publish((capacity("west", "sim-a"),), PLACE)
-        await eventually(lambda: len(east.mesh.capacities()) == 1, "it is heard")
+        await soon(lambda: len(east.mesh.capacities()) == 1, "it is heard")
         port = west.mesh.settings.port
         first = west.mesh.opened.hosted["production"].node.view.me if west.mesh.opened else None
         west.mesh.stop()
-        await eventually(lambda: west.mesh.opened is None, "it is closed")
+        await soon(lambda: west.mesh.opened is None, "it is closed")
         async with site("west", port=port, kube=west.kube) as after:
             after.sync(wanted())
-            await eventually(
-                lambda: after.sees("east") is Membership.ALIVE, "it is back, by its memory alone"
-            )
+            await soon(lambda: after.sees("east") is Membership.ALIVE, "it is back, by its memory alone")
             seen.add(east.sees("west"))
             second = after.mesh.opened.hosted["production"].node.view.me if after.mesh.opened else None
             assert first is not None
             assert second is not None
             assert second.incarnation > first.incarnation
             assert after.mesh.has_synced()
-            await eventually(lambda: east.sees("west") is Membership.ALIVE, "and is one of two")
+            await soon(lambda: east.sees("west") is Membership.ALIVE, "and is one of two")
 
             def is_gone() -> bool:
                 """Republish the local state on each poll, as the reconcile loop does."""
                 after.mesh.publish((), PLACE)
                 return east.mesh.capacities() == ()
 
-            await eventually(is_gone, "what it has no more is gone")
+            await soon(is_gone, "what it has no more is gone")
         assert Membership.LEFT not in seen
 
 
@@ -238,16 +234,16 @@ async def test_gossip_is_disabled_without_a_valid_key(key: bytes | None, reason:
         else:
             await seal(east.kube, key)
         west.sync(wanted(east.address))
-        await eventually(lambda: east.reason() == reason, "it is said why not")
+        await soon(lambda: east.reason() == reason, "it is said why not")
         assert not east.mesh.statuses()["production"].running
         assert east.mesh.opened is not None
-        await eventually(
+        await soon(
             lambda: west.mesh.opened is not None and west.mesh.opened.counts["sent"] > 3, "it is called"
         )
         assert east.mesh.opened.counts["sent"] == 0
         assert east.mesh.has_synced(), "nobody waits for what will not come"
         await seal(east.kube, ONE)
-        await eventually(lambda: west.sees("east") is Membership.ALIVE, "once the key is good, it joins")
+        await soon(lambda: west.sees("east") is Membership.ALIVE, "once the key is good, it joins")
         assert east.reason() == "Running"
 
 
@@ -255,7 +251,7 @@ async def test_an_invalid_seed_is_reported_and_the_others_are_contacted() -> Non
     async with site("east") as east, site("west") as west:
         east.sync(wanted())
         west.sync(wanted("nowhere", east.address, "host:port"))
-        await eventually(lambda: east.sees("west") is Membership.ALIVE, "the good one is called")
+        await soon(lambda: east.sees("west") is Membership.ALIVE, "the good one is called")
         assert west.reason() == "SeedsUnusable"
         assert west.mesh.statuses()["production"].message == "seeds must be host:port: nowhere, host:port"
 
@@ -263,8 +259,8 @@ async def test_an_invalid_seed_is_reported_and_the_others_are_contacted() -> Non
 async def test_seeds_without_a_key_are_no_mesh() -> None:
     async with site("east") as east, site("west") as west:
         east.sync(wanted("127.0.0.1:1", tls={}), wanted(name="other"))
-        await eventually(lambda: east.reason() == "SwimKeyMissing", "it is said")
-        await eventually(lambda: east.reason("other") == "Running", "the other network starts")
+        await soon(lambda: east.reason() == "SwimKeyMissing", "it is said")
+        await soon(lambda: east.reason("other") == "Running", "the other network starts")
         west.sync(wanted(tls={}))
         assert west.mesh.has_synced()
         assert west.mesh.opened is None
@@ -282,7 +278,7 @@ async def test_keys_rotate_under_traffic_and_nobody_is_suspected() -> None:
             for one in both:
                 await seal(one.kube, key, previous)
             keys = tuple(k for k in (key, previous) if k)
-            await eventually(lambda keys=keys: all(keys_of(o) == keys for o in both), "it is read")  # type: ignore[misc]
+            await soon(lambda keys=keys: all(keys_of(o) == keys for o in both), "it is read")  # type: ignore[misc]
             assert [one.sees(other.name) for one, other in (both, both[::-1])] == [Membership.ALIVE] * 2
         for one in both:
             assert one.mesh.opened is not None
@@ -293,7 +289,7 @@ async def test_keys_rotate_under_traffic_and_nobody_is_suspected() -> None:
 async def test_an_invalid_key_update_keeps_the_previous_key() -> None:
     async with pair() as (east, west):
         await seal(east.kube, b"bad")
-        await eventually(lambda: east.reason() == "SwimKeyMalformed", "it is said")
+        await soon(lambda: east.reason() == "SwimKeyMalformed", "it is said")
         assert east.mesh.statuses()["production"].running
         assert east.sees("west") is west.sees("east") is Membership.ALIVE
 
@@ -303,24 +299,24 @@ async def test_networks_of_one_socket_have_keys_and_members_of_their_own() -> No
         for one in (east, west):
             await seal(one.kube, OTHER, name="other-key")
             one.sync(wanted(east.address), wanted(east.address, name="second", secret="other-key"))
-        await eventually(
+        await soon(
             lambda: all(east.sees("west", name) for name in ("production", "second")), "both networks join"
         )
         west.mesh.publish((capacity("west", "sim-a"), capacity("west", "sim-b", network="second")), PLACE)
-        await eventually(lambda: len(east.mesh.capacities()) == 2, "each hears its own")
+        await soon(lambda: len(east.mesh.capacities()) == 2, "each hears its own")
         assert {(c.network, c.provider) for c in east.mesh.capacities()} == {
             ("production", "sim-a"),
             ("second", "sim-b"),
         }
         west.sync(wanted(east.address))
-        await eventually(lambda: east.sees("west", "second") is Membership.LEFT, "one is left")
+        await soon(lambda: east.sees("west", "second") is Membership.LEFT, "one is left")
         assert east.sees("west") is Membership.ALIVE
 
 
 async def test_two_networks_in_one_grid_with_one_key_are_refused_by_name() -> None:
     async with site("east") as east:
         east.sync(wanted(gridId="one"), wanted(name="second", gridId="one"))
-        await eventually(lambda: east.reason("second") == "GridIdTaken", "it is said")
+        await soon(lambda: east.reason("second") == "GridIdTaken", "it is said")
         assert east.reason() == "Running"
 
 
@@ -328,7 +324,7 @@ async def test_networks_are_bounded() -> None:
     async with site("east") as east:
         east.sync(*(wanted(name=f"network-{number:02}") for number in range(MAX_NETWORKS + 1)))
         last = f"network-{MAX_NETWORKS}"
-        await eventually(lambda: east.reason(last) == "TooManyNetworks", "the last is refused")
+        await soon(lambda: east.reason(last) == "TooManyNetworks", "the last is refused")
         assert east.mesh.opened is not None
         assert len(east.mesh.opened.hosted) == MAX_NETWORKS
 
@@ -338,7 +334,7 @@ async def test_a_port_conflict_is_reported_and_retried() -> None:
     with socket.create_server(("127.0.0.1", port)):
         async with site("east", port=port) as east:
             east.sync(wanted())
-            await eventually(lambda: east.reason() == "BindFailed", "it is said")
+            await soon(lambda: east.reason() == "BindFailed", "it is said")
             assert str(port) in east.mesh.statuses()["production"].message
 
 
@@ -348,13 +344,13 @@ async def test_a_port_that_becomes_free_is_taken() -> None:
     async with site("east", port=port) as east:
         with socket.create_server(("127.0.0.1", port)):
             east.sync(wanted())
-            await eventually(lambda: east.reason() == "BindFailed", "it is said")
+            await soon(lambda: east.reason() == "BindFailed", "it is said")
 
         def again() -> bool:
             east.sync(wanted())
             return east.reason() == "Running"
 
-        await eventually(again, "it runs")
+        await soon(again, "it runs")
 
 
 @pytest.mark.slow
@@ -362,13 +358,13 @@ async def test_tuning_seed_and_grid_changes_are_applied() -> None:
     async with site("east") as east, site("west") as west:
         east.sync(wanted())
         west.sync(wanted())
-        await eventually(lambda: east.reason() == west.reason() == "Running", "both run alone")
+        await soon(lambda: east.reason() == west.reason() == "Running", "both run alone")
         west.sync(wanted(east.address, swim={"probeInterval": "200ms", "suspicionTimeout": "2s"}))
-        await eventually(lambda: east.sees("west") is Membership.ALIVE, "a new seed is called")
+        await soon(lambda: east.sees("west") is Membership.ALIVE, "a new seed is called")
         assert west.mesh.opened is not None
         assert west.mesh.opened.hosted["production"].node.view.tuning.probe_interval_s == 0.2
         west.sync(wanted(east.address, gridId="another"))
-        await eventually(lambda: east.sees("west") is Membership.DEAD, "it is of another grid now")
+        await soon(lambda: east.sees("west") is Membership.DEAD, "it is of another grid now")
         assert west.sees("east") is None
 
 
@@ -380,15 +376,13 @@ def taken_by(one: Site) -> str:
 async def test_a_duplicate_site_name_is_reported() -> None:
     async with pair() as (east, west), site("west") as twin:
         twin.sync(wanted(east.address))
-        await eventually(
-            lambda: taken_by(west) == twin.address or taken_by(twin) == west.address, "one is told"
-        )
+        await soon(lambda: taken_by(west) == twin.address or taken_by(twin) == west.address, "one is told")
 
 
 @pytest.mark.slow
 async def test_a_checkpoint_is_saved_for_the_next_run() -> None:
     async with pair() as (east, west):
-        await eventually(
+        await soon(
             lambda: west.address in str(east.kube.shown(CONFIG_MAP, "grid-mesh-production", SYSTEM)),
             "its peer is kept",
         )
@@ -398,7 +392,7 @@ async def test_an_unresponsive_api_does_not_block_running_nodes() -> None:
     async with pair() as (east, west):
         east.kube.faults = [KubeError(0, "no answer")] * 200
         west.mesh.publish((capacity("west", "sim-a"),), PLACE)
-        await eventually(lambda: len(east.mesh.capacities()) == 1, "it is heard")
+        await soon(lambda: len(east.mesh.capacities()) == 1, "it is heard")
         assert east.reason() == "Running"
 
 
@@ -418,7 +412,7 @@ async def test_a_seed_name_is_tried_at_all_its_addresses(monkeypatch: pytest.Mon
             silent.bind(("127.0.0.2", east.mesh.settings.port))
             east.sync(wanted())
             west.sync(wanted(f"seeds.test:{east.mesh.settings.port}"))
-            await eventually(lambda: west.sees("east") is Membership.ALIVE, "a join at the second address")
+            await soon(lambda: west.sees("east") is Membership.ALIVE, "a join at the second address")
 
 
 @pytest.mark.slow
@@ -426,7 +420,7 @@ async def test_the_advertised_address_follows_the_load_balancer() -> None:
     async with site("east") as east:
         east.mesh.settings = replace(east.mesh.settings, service="grid-swim")
         east.sync(wanted())
-        await eventually(lambda: east.reason() == "AwaitingAddress", "it waits for the Service")
+        await soon(lambda: east.reason() == "AwaitingAddress", "it waits for the Service")
         for ip in ("127.0.0.2", "127.0.0.3"):
             service = {
                 "metadata": {"name": "grid-swim", "namespace": SYSTEM},
@@ -441,4 +435,4 @@ async def test_the_advertised_address_follows_the_load_balancer() -> None:
                 east.sync(wanted())
                 return [each["address"] for each in east.mesh.describe()] == [address]
 
-            await eventually(is_advertised, f"it advertises {ip}")
+            await soon(is_advertised, f"it advertises {ip}")

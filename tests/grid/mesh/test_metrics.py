@@ -7,8 +7,8 @@ import pytest
 from grid.mesh.metrics import MeshMetrics
 from grid.swim.messages import Lane
 from grid.telemetry.metrics import Metrics
-from tests.kit.eventually import eventually
-from tests.kit.meshes import NETWORK, all_know, opened, sites
+from tests.grid.mesh.loopback_nodes import NETWORK, all_know, opened, sites
+from tests.kit.eventually import soon
 
 
 def scraped(metrics: Metrics) -> dict[str, float]:
@@ -23,14 +23,12 @@ async def test_a_mesh_is_scraped() -> None:
         west = two[0]
         MeshMetrics(metrics, lambda: west.mesh)
         async with opened("north", [west.address]) as north:
-            await eventually(lambda: all_know([*two, north]), "everybody knows everybody")
+            await soon(lambda: all_know([*two, north]), "everybody knows everybody")
             west.mesh.publish(NETWORK, Lane.STATE, b"capacity")
             agreed = f'grid_mesh_agreed_age_seconds{{network="{NETWORK}"}}'
-            await eventually(lambda: agreed in scraped(metrics), "a probed site held the same")
-            await eventually(
-                lambda: west.mesh.age_s(NETWORK, Lane.STATE, "west") is not None, "it has an age"
-            )
-        await eventually(lambda: north.name not in west.living(), "it is found dead")
+            await soon(lambda: agreed in scraped(metrics), "a probed site held the same")
+            await soon(lambda: west.mesh.age_s(NETWORK, Lane.STATE, "west") is not None, "it has an age")
+        await soon(lambda: north.name not in west.living(), "it is found dead")
         found = scraped(metrics)
     label = f'network="{NETWORK}"'
     assert found[f'grid_mesh_members{{{label},state="alive"}}'] == 1

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.kit.eventually import eventually
-from tests.kit.mesh_processes import PORT, MeshCommand, all_started, is_one
-from tests.kit.skips import require
+from tests.grid.mesh.mesh_processes import PORT, MeshCommand, all_started, is_one
+from tests.kit.eventually import soon
+from tests.plugins.skips import require
 
 COUNT = 5
 NETEM = ("tc", "qdisc", "add", "dev", "eth0", "root", "netem", "loss", "5%", "delay", "5ms", "4ms")
@@ -104,20 +104,20 @@ def hosts() -> Iterator[Hosts]:
 @pytest.mark.slow
 async def test_five_hosts_recover_from_a_partition(hosts: Hosts) -> None:
     async with all_started(hosts.starts()) as five:
-        await eventually(lambda: is_one(five), "everybody knows everybody", within_s=60)
+        await soon(lambda: is_one(five), "everybody knows everybody", within_s=60)
         left, right = five[:2], five[2:]
         hosts.part(1, 2)
-        await eventually(lambda: is_one(left) and is_one(right), "each side knows its own", within_s=60)
+        await soon(lambda: is_one(left) and is_one(right), "each side knows its own", within_s=60)
         for one in five:
             one.say(f"during {one.name}")
         hosts.part()
-        await eventually(lambda: is_one(five), "one membership again", within_s=60)
+        await soon(lambda: is_one(five), "one membership again", within_s=60)
 
         def agree() -> bool:
             said = {one.name: f"during {one.name}" for one in five}
             return all(o.facts == {k: v for k, v in said.items() if k != o.name} for o in five)
 
-        await eventually(agree, "and one state", within_s=60)
+        await soon(agree, "and one state", within_s=60)
 
 
 @pytest.mark.parametrize(
@@ -133,12 +133,12 @@ async def test_five_hosts_hold_together_under_loss(hosts: Hosts, argv: tuple[str
     if not hosts.lose(*argv):
         pytest.skip(missing)
     async with all_started(hosts.starts()) as five:
-        await eventually(lambda: is_one(five), "everybody knows everybody", within_s=60)
+        await soon(lambda: is_one(five), "everybody knows everybody", within_s=60)
         for number in range(20):
             for one in five:
                 one.say(f"{number} of {one.name}")
             last = f"{number} of"
-            await eventually(
+            await soon(
                 lambda last=last: all(  # type: ignore[misc]
                     o.facts.get(p.name) == f"{last} {p.name}" for o in five for p in five if o is not p
                 ),
@@ -147,4 +147,4 @@ async def test_five_hosts_hold_together_under_loss(hosts: Hosts, argv: tuple[str
             )
         five[3].process.kill()
         rest = [one for one in five if one is not five[3]]
-        await eventually(lambda: is_one(rest), "the killed is gone, and nobody else", within_s=60)
+        await soon(lambda: is_one(rest), "the killed is gone, and nobody else", within_s=60)

@@ -8,7 +8,7 @@ from grid.kube.api import CONFIG_MAP, KubeError
 from grid.mesh.peer_store import EVERY_S, RESERVED_REVISIONS, PeerStore, configmap_name
 from grid.swim.messages import Lane
 from grid.swim.node import EMPTY_CHECKPOINT, NodeCheckpoint
-from tests.kit.fake_kube import FakeKube
+from tests.grid.kit.fake_kube import FakeKube
 
 NOW = 1000.0
 

@@ -12,8 +12,8 @@ import pytest
 
 from grid.mesh.addresses import HostPort
 from grid.mesh.pushpull import MAX_CONNECTIONS, MAX_REQUEST, FrameTooLarge, PushPullServer, push_pull
-from tests.kit.eventually import eventually
-from tests.kit.meshes import hung_up
+from tests.grid.mesh.loopback_nodes import hung_up
+from tests.kit.eventually import soon
 
 
 def shout(frame: bytes) -> bytes | None:
@@ -64,7 +64,7 @@ async def test_an_open_connection_is_closed_at_shutdown() -> None:
     served = PushPullServer(shout, Counter())
     async with await asyncio.start_server(served.serve, "127.0.0.1", 0) as server:
         reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname()[:2])
-        await eventually(lambda: served.connections == 1, "it is served")
+        await soon(lambda: served.connections == 1, "it is served")
         await served.close()
         assert served.connections == 0
         async with asyncio.timeout(5):
@@ -76,8 +76,8 @@ async def test_unauthenticated_connections_are_limited() -> None:
     counts: Counter[str] = Counter()
     async with serving(counts) as place:
         idle = [await asyncio.open_connection(*place) for _ in range(MAX_CONNECTIONS + 3)]
-        await eventually(lambda: counts["exchange_no_place"] == 3, "three are turned away")
+        await soon(lambda: counts["exchange_no_place"] == 3, "three are turned away")
         for _, writer in idle:
             await hung_up(writer)
-        await eventually(lambda: counts["exchange_broken"] == MAX_CONNECTIONS, "the places are free again")
+        await soon(lambda: counts["exchange_broken"] == MAX_CONNECTIONS, "the places are free again")
         assert await push_pull(place, b"a") == b"A" * 8

@@ -12,8 +12,8 @@ from grid.mesh.signed_state import UNPINNED, SignaturePolicy, verify_state
 from grid.seal.signature import load_signing_key
 from grid.swim.messages import FactReceived, Lane, MemberUp
 from grid.swim.tuning import MAX_PAYLOAD
-from tests.kit.signing import pin, self_signed
-from tests.kit.worlds import NOW, capacity
+from tests.grid.kit.observed_states import NOW, capacity
+from tests.grid.mesh.signing import pin, self_signed
 
 KEY = load_signing_key(*self_signed("east"))
 NEXT_KEY = load_signing_key(*self_signed("east", ec.generate_private_key(ec.SECP256R1())))

@@ -16,7 +16,7 @@ from grid.mesh.model import Drain, ProviderCapacity
 from grid.mesh.state_codec import MAX_RECORDS, InvalidProviderRecord, decode_capacities, encode_capacities
 from grid.scoring.health import ProviderPhase
 from grid.scoring.signals import BackendKind, Signals
-from tests.kit.worlds import NOW, capacity
+from tests.grid.kit.observed_states import NOW, capacity
 
 NAMES = st.text(st.characters(exclude_categories=["Cs", "Cc"]), min_size=1, max_size=12)
 SHARES = st.none() | st.integers(0, 100).map(lambda percent: percent / 100)

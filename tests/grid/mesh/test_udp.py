@@ -17,9 +17,9 @@ from grid.swim.members import MemberUpdate
 from grid.swim.messages import FactReceived, Lane, MemberDown, MemberLeft, Message, MessageKind
 from grid.swim.node import SwimNode
 from grid.swim.tuning import tuned
-from tests.kit.eventually import eventually
-from tests.kit.mesh_processes import MEMORY_KB, resident_kb
-from tests.kit.meshes import KEY, NETWORK, QUICK, MeshSite, all_know, keyring, opened, sites
+from tests.grid.mesh.loopback_nodes import KEY, NETWORK, QUICK, MeshSite, all_know, keyring, opened, sites
+from tests.grid.mesh.mesh_processes import MEMORY_KB, resident_kb
+from tests.kit.eventually import soon
 
 OTHER_KEY = b"o" * 32
 
@@ -34,84 +34,80 @@ def heard(site: MeshSite, lane: Lane) -> list[bytes]:
 
 async def test_three_sites_discover_each_other_and_exchange_facts() -> None:
     async with sites("west", "east", "north") as three:
-        await eventually(lambda: all_know(three), "everybody knows everybody")
+        await soon(lambda: all_know(three), "everybody knows everybody")
         west, *others = three
         west.mesh.publish(NETWORK, Lane.STATE, b"capacity")
-        await eventually(
-            lambda: all(heard(o, Lane.STATE) == [b"capacity"] for o in others), "the fact arrives"
-        )
+        await soon(lambda: all(heard(o, Lane.STATE) == [b"capacity"] for o in others), "the fact arrives")
 
 
 async def test_a_fact_too_large_for_udp_arrives_over_tcp() -> None:
     async with sites("west", "east", "north") as three:
-        await eventually(lambda: all_know(three), "everybody knows everybody")
+        await soon(lambda: all_know(three), "everybody knows everybody")
         large = os.urandom(300_000)
         three[1].mesh.publish(NETWORK, Lane.CERT, large)
         others = (three[0], three[2])
-        await eventually(
-            lambda: all(heard(o, Lane.CERT) == [large] for o in others), "the large fact arrives"
-        )
+        await soon(lambda: all(heard(o, Lane.CERT) == [large] for o in others), "the large fact arrives")
 
 
 async def test_a_late_joiner_receives_earlier_facts() -> None:
     async with sites("west", "east") as two:
-        await eventually(lambda: all_know(two), "both know each other")
+        await soon(lambda: all_know(two), "both know each other")
         two[0].mesh.publish(NETWORK, Lane.METADATA, b"us-west")
         async with opened("late", [two[1].address]) as late:
-            await eventually(lambda: heard(late, Lane.METADATA) == [b"us-west"], "the old fact arrives")
+            await soon(lambda: heard(late, Lane.METADATA) == [b"us-west"], "the old fact arrives")
 
 
 async def test_a_seed_may_be_a_name() -> None:
     async with opened("west") as west, opened("east", [f"localhost:{west.mesh.port}"]) as east:
-        await eventually(lambda: all_know([west, east]), "both know each other")
+        await soon(lambda: all_know([west, east]), "both know each other")
 
 
 @pytest.mark.slow
 async def test_a_crashed_node_is_dead_and_a_graceful_one_has_left() -> None:
     async with sites("west", "east", "north") as three:
         async with opened("victim", [three[0].address]) as victim:
-            await eventually(lambda: all_know([*three, victim]), "four know each other")
-        await eventually(lambda: all(MemberDown("victim") in s.events for s in three), "it is found dead")
+            await soon(lambda: all_know([*three, victim]), "four know each other")
+        await soon(lambda: all(MemberDown("victim") in s.events for s in three), "it is found dead")
         three[2].mesh.leave(NETWORK)
-        await eventually(lambda: all(MemberLeft("north") in s.events for s in three[:2]), "it has left")
+        await soon(lambda: all(MemberLeft("north") in s.events for s in three[:2]), "it has left")
 
 
 async def test_a_restart_is_the_same_member_again() -> None:
     async with sites("west", "east") as two:
         async with opened("back", [two[0].address]) as first:
-            await eventually(lambda: all_know([*two, first]), "three know each other")
+            await soon(lambda: all_know([*two, first]), "three know each other")
             port = first.mesh.port
         async with opened("back", [], port=port, memory=first.node.memory()) as second:
-            await eventually(lambda: all_know([*two, second]), "three know each other again, by memory alone")
+            await soon(lambda: all_know([*two, second]), "three know each other again, by memory alone")
 
 
 @pytest.mark.slow
 async def test_a_partition_heals_automatically() -> None:
     async with sites("west", "east", "north") as three:
-        await eventually(lambda: all_know(three), "everybody knows everybody")
+        await soon(lambda: all_know(three), "everybody knows everybody")
         west, *others = three
         for other in others:
             other.mesh.cut = frozenset({west.address})
         west.mesh.cut = frozenset(other.address for other in others)
         # Check all at once: on an overloaded machine, the other nodes briefly lose contact.
-        await eventually(
+        await soon(
             lambda: not west.living() and all_know(others), "the cut is noticed on both sides", within_s=60
         )
         for site in three:
             site.mesh.cut = frozenset()
-        await eventually(lambda: all_know(three), "one membership again")
+        await soon(lambda: all_know(three), "one membership again")
 
 
 async def traffic(site: MeshSite) -> None:
     """A few datagrams come in."""
     before = site.mesh.counts["received"]
-    await eventually(lambda: site.mesh.counts["received"] > before + 3, "traffic goes on")
+    await soon(lambda: site.mesh.counts["received"] > before + 3, "traffic goes on")
 
 
 @pytest.mark.slow
 async def test_keys_rotate_under_traffic_without_a_suspicion() -> None:
     async with sites("west", "east", "north") as three:
-        await eventually(lambda: all_know(three), "everybody knows everybody")
+        await soon(lambda: all_know(three), "everybody knows everybody")
         for ring in ((KEY, OTHER_KEY), (OTHER_KEY, KEY), (OTHER_KEY,)):
             for site in three:
                 site.mesh.rekey(NETWORK, keyring(*ring))
@@ -125,7 +121,7 @@ async def test_keys_rotate_under_traffic_without_a_suspicion() -> None:
 )
 async def test_a_node_from_outside_the_grid_is_ignored(ring: object) -> None:
     async with opened("west") as west, opened("stranger", [west.address], ring=ring) as stranger:  # type: ignore[arg-type]
-        await eventually(lambda: west.mesh.counts[DropReason.NOT_AUTHENTIC] >= 2, "its calls are dropped")
+        await soon(lambda: west.mesh.counts[DropReason.NOT_AUTHENTIC] >= 2, "its calls are dropped")
         assert not west.living()
         assert not stranger.living()
 
@@ -134,10 +130,10 @@ async def test_a_node_from_outside_the_grid_is_ignored(ring: object) -> None:
 async def test_a_node_that_spoofs_an_address_harms_only_itself() -> None:
     """A node with a valid key advertises another node's address, but never receives its traffic."""
     async with sites("west", "east", "north") as three:
-        await eventually(lambda: all_know(three), "everybody knows everybody")
+        await soon(lambda: all_know(three), "everybody knows everybody")
         async with opened("thief", [three[0].address], advertise=three[1].address) as thief:
-            await eventually(lambda: thief.mesh.counts["sent"] > 20, "it speaks")
-            await eventually(
+            await soon(lambda: thief.mesh.counts["sent"] > 20, "it speaks")
+            await soon(
                 lambda: all("thief" not in site.living() for site in three), "and is found dead", within_s=60
             )
         for site in three:
@@ -159,16 +155,14 @@ async def flood(address: tuple[str, int], count: int) -> None:
 @pytest.mark.parametrize("count", [2_000, pytest.param(1_000_000, marks=pytest.mark.long)])
 async def test_garbage_is_dropped_by_reason_and_nothing_else_happens(count: int) -> None:
     async with sites("west", "east") as two:
-        await eventually(lambda: all_know(two), "both know each other")
+        await soon(lambda: all_know(two), "both know each other")
         counts, before = two[0].mesh.counts, resident_kb()
         await flood(("127.0.0.1", two[0].mesh.port), count)
-        await eventually(
-            lambda: sum(counts[drop] for drop in DropReason) > 0.9 * count, "it came, and is counted"
-        )
+        await soon(lambda: sum(counts[drop] for drop in DropReason) > 0.9 * count, "it came, and is counted")
         assert counts[DropReason.NOT_OURS] > count / 2
         assert counts[DropReason.NOT_AUTHENTIC] > count / 5
         assert resident_kb() - before < MEMORY_KB
-        await eventually(lambda: all_know(two), "both still know each other")
+        await soon(lambda: all_know(two), "both still know each other")
         assert two[0].node.view.table.members.keys() == {"east"}
         assert set(counts) <= {*DropReason, "sent", "received", "exchanged", "exchange_broken"}
 
@@ -181,12 +175,10 @@ async def test_networks_share_a_socket_and_not_their_members() -> None:
             second = SwimNode(f"{site.name}-2", site.address, 7, random.Random(site.name), QUICK)
             site.mesh.host("second", second, ring, [two[0].address])
             seconds.append(second)
-        await eventually(
-            lambda: all_know(two) and all(n.view.size == 2 for n in seconds), "two networks of two"
-        )
+        await soon(lambda: all_know(two) and all(n.view.size == 2 for n in seconds), "two networks of two")
         assert [m.site for m in seconds[0].view.table] == ["east-2"]
         two[0].mesh.publish("second", Lane.STATE, b"of the second")
-        await eventually(lambda: heard(two[1], Lane.STATE) == [b"of the second"], "the fact arrives")
+        await soon(lambda: heard(two[1], Lane.STATE) == [b"of the second"], "the fact arrives")
         assert not list(two[1].node.view.facts)
 
 
@@ -207,7 +199,7 @@ async def test_work_under_way_is_bounded() -> None:
                 keyring().seal(codec.encode(Message(MessageKind.WELCOME, 0, 77, host))), None
             )
         assert site.mesh.counts["too_busy"] == 1
-        await eventually(lambda: site.mesh.counts["exchange_broken"] == MAX_TASKS, "nobody answers there")
+        await soon(lambda: site.mesh.counts["exchange_broken"] == MAX_TASKS, "nobody answers there")
 
 
 async def test_waiting_datagrams_need_few_turns_of_a_busy_loop() -> None:
@@ -246,4 +238,4 @@ async def test_twenty_sites_become_one_grid() -> None:
         def is_one() -> bool:
             return all_know(twenty) and len({site.node.view.digest for site in twenty}) == 1
 
-        await eventually(is_one, "everybody knows everybody, and holds the same", within_s=60)
+        await soon(is_one, "everybody knows everybody, and holds the same", within_s=60)

@@ -22,7 +22,7 @@ from grid.scoring.health import ProviderPhase
 from grid.scoring.offer import Freshness, GatewayView, Offer
 from grid.scoring.rank import RankingPolicy, RoutingOrder
 from grid.scoring.signals import Signals
-from tests.kit.offers import EAST, EDGE_EAST, EDGE_WEST, WEST, offer
+from tests.grid.kit.offers import EAST, EDGE_EAST, EDGE_WEST, WEST, offer
 
 GOLDEN = Path(__file__).parents[2] / "golden"
 NOW = 1_784_980_800.0

@@ -3,8 +3,8 @@
 import pytest
 
 from grid.reconcile.main import main
-from tests.kit.host_sites import edit_yaml
-from tests.kit.sites import admin
+from tests.grid.kit.chart_sites import admin
+from tests.grid.kit.host_sites import edit_yaml
 
 OTHER = {"namespace": "grid-system", "name": "other"}
 

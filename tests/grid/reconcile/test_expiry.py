@@ -11,7 +11,7 @@ from grid.admin.certificates import new_key, pem
 from grid.reconcile.actions import Emit
 from grid.reconcile.metrics import OperatorMetrics
 from grid.reconcile.observe.identity import SiteIdentity
-from tests.kit.worlds import NOW, lab, settle
+from tests.grid.kit.observed_states import NOW, lab, settle
 
 TODAY = datetime.fromtimestamp(NOW, UTC)
 

@@ -12,7 +12,7 @@ import pytest
 from grid.kube.api import LEASE, POD, KubeError
 from grid.reconcile.explain_client import ExplainError, ExplainRequest, find_leader_url, request_explanation
 from grid.telemetry import admin
-from tests.kit.fake_kube import FakeKube
+from tests.grid.kit.fake_kube import FakeKube
 from tests.kit.ports import dead_port
 
 SYSTEM = "grid-system"

@@ -32,10 +32,10 @@ from grid.reconcile.loop import ReconcileLoop
 from grid.reconcile.main import assemble
 from grid.reconcile.observe.metrics_scraper import session
 from grid.reconcile.settings import OperatorSettings
-from tests.kit.eventually import eventually
-from tests.kit.fake_kube import FakeKube
-from tests.kit.null_mesh import NullMesh
-from tests.kit.resources import gateway, network, provider, site
+from tests.grid.kit.fake_kube import FakeKube
+from tests.grid.kit.resources import gateway, network, provider, site
+from tests.grid.reconcile.null_mesh import NullMesh
+from tests.kit.eventually import soon
 
 SYSTEM = "grid-system"
 NAME = "grid-overlay-production-edge-us-east"
@@ -109,16 +109,14 @@ async def running(
 @pytest.mark.slow
 async def test_the_loop_converges_and_then_stops_writing(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
-        await eventually(
-            lambda: operator.status(GRID_SITE, "here").get("phase") == "Connecting", "our own phase"
-        )
-        await eventually(lambda: operator.stored() is not None, "an overlay")
-        await eventually(
+        await soon(lambda: operator.status(GRID_SITE, "here").get("phase") == "Connecting", "our own phase")
+        await soon(lambda: operator.stored() is not None, "an overlay")
+        await soon(
             lambda: operator.status(GRID_NETWORK, "production").get("phase") == "Initializing", "a phase"
         )
         writes = await quiet(operator)
         turned = operator.loop.reconciled_at
-        await eventually(lambda: operator.loop.reconciled_at > turned + 0.5, "more turns")
+        await soon(lambda: operator.loop.reconciled_at > turned + 0.5, "more turns")
         assert writes_of(operator) == writes
         assert list(operator.loop.not_ready()) == []
         assert operator.clusters() == [], "no site is verified"
@@ -143,53 +141,51 @@ def writes_of(operator: Running) -> int:
 @pytest.mark.parametrize("status", [409, 410, 429, 500, 503, 0])
 async def test_the_loop_converges_after_error_bursts(tmp_path: Path, status: int) -> None:
     async with running(tmp_path) as operator:
-        await eventually(lambda: operator.stored() is not None, "an overlay")
+        await soon(lambda: operator.stored() is not None, "an overlay")
         operator.kube.faults += [KubeError(status, "Storm", 0.0)] * 12
         await operator.kube.end_streams()
-        await eventually(lambda: not operator.kube.faults, "the storm is over")
+        await soon(lambda: not operator.kube.faults, "the storm is over")
         await put(
             operator.kube, GRID_NETWORK, network("production", gateway("edge-us-east"), gateway("second"))
         )
-        await eventually(
+        await soon(
             lambda: operator.kube.shown(CONFIG_MAP, "grid-overlay-production-second", SYSTEM) is not None,
             "the second gateway's overlay",
             60,
         )
         await put(operator.kube, GRID_NETWORK, network("production", gateway("second")))
-        await eventually(lambda: operator.stored() is None, "the first one's is gone", 60)
+        await soon(lambda: operator.stored() is None, "the first one's is gone", 60)
 
 
 async def test_an_object_that_cannot_be_read_is_named_and_the_rest_goes_on(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
-        await eventually(lambda: operator.stored() is not None, "an overlay")
+        await soon(lambda: operator.stored() is not None, "an overlay")
         await put(operator.kube, GRID_SITE, site("broken", role="hub"))
-        await eventually(
-            lambda: "GridSite broken: spec.role" in operator.condition("SpecHonoured"), "it is named"
-        )
+        await soon(lambda: "GridSite broken: spec.role" in operator.condition("SpecHonoured"), "it is named")
         await operator.kube.delete(GRID_SITE, "broken")
-        await eventually(lambda: operator.condition("SpecHonoured") == "", "it is forgotten")
+        await soon(lambda: operator.condition("SpecHonoured") == "", "it is forgotten")
 
 
 @pytest.mark.slow
 async def test_an_overlay_edited_or_deleted_is_restored(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
-        await eventually(lambda: operator.stored() is not None, "an overlay")
+        await soon(lambda: operator.stored() is not None, "an overlay")
         await quiet(operator)
         good = operator.stored()
         metadata = {"name": NAME, "namespace": SYSTEM}
         await operator.kube.apply(CONFIG_MAP, {"metadata": metadata, "data": {"grid-config.json": "x"}})
-        await eventually(lambda: operator.stored() == good, "it is as it was")
+        await soon(lambda: operator.stored() == good, "it is as it was")
         await quiet(operator)
         await operator.kube.delete(CONFIG_MAP, NAME, SYSTEM)
-        await eventually(lambda: operator.stored() == good, "it is there again")
-        await eventually(lambda: operator.loop.metrics.restored.value() == 2, "both were counted")
+        await soon(lambda: operator.stored() == good, "it is there again")
+        await soon(lambda: operator.loop.metrics.restored.value() == 2, "both were counted")
         assert "OverlayRestored" in {each["reason"] for each in operator.kube.all(EVENT)}
 
 
 @pytest.mark.slow
 async def test_an_immutable_overlay_is_recreated_on_change(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
-        await eventually(lambda: operator.stored() is not None, "an overlay")
+        await soon(lambda: operator.stored() is not None, "an overlay")
         await quiet(operator)
         good = operator.stored()
         metadata = {"name": NAME, "namespace": SYSTEM}
@@ -201,16 +197,16 @@ async def test_an_immutable_overlay_is_recreated_on_change(tmp_path: Path) -> No
             GRID_NETWORK,
             network("production", gateway("edge-us-east", maxAge="7m")),
         )
-        await eventually(lambda: operator.stored() not in {None, good}, "the new one is there")
+        await soon(lambda: operator.stored() not in {None, good}, "the new one is there")
         assert writes_of(operator) > writes
-        await eventually(lambda: operator.loop.metrics.restored.value() == 1, "it was counted")
+        await soon(lambda: operator.loop.metrics.restored.value() == 1, "it was counted")
 
 
 async def test_configmaps_of_others_are_left_alone(tmp_path: Path) -> None:
     """Covers foreign ConfigMaps that use the operator's name, and its own non-overlay ConfigMaps."""
     labels = {LABEL_MANAGED_BY: "grid-operator"}
     async with running(tmp_path) as operator:
-        await eventually(lambda: operator.stored() is not None, "an overlay")
+        await soon(lambda: operator.stored() is not None, "an overlay")
         for name, more in (
             ("grid-mesh-production", {LABEL_NETWORK: "production"}),
             ("grid-overlay-mine", {}),
@@ -219,7 +215,7 @@ async def test_configmaps_of_others_are_left_alone(tmp_path: Path) -> None:
             metadata = {"name": name, "namespace": SYSTEM, "labels": {**labels, **more}}
             await operator.kube.apply(CONFIG_MAP, {"metadata": metadata, "data": {}})
         await put(operator.kube, GRID_NETWORK, network("production", gateway("second")))
-        await eventually(lambda: operator.stored() is None, "what is ours and left over is gone", 60)
+        await soon(lambda: operator.stored() is None, "what is ours and left over is gone", 60)
         await quiet(operator)
         left = {document["metadata"]["name"] for document in operator.kube.all(CONFIG_MAP)}
         assert left == {
@@ -235,7 +231,7 @@ async def test_deleting_a_network_deletes_discovered_sites_but_not_declared_ones
         await put(operator.kube, GRID_SITE, site("declared", gridNetworkRef="gone"))
         found = site("found", gridNetworkRef="gone", labels={LABEL_AUTO_DISCOVERED: "true"})
         await put(operator.kube, GRID_SITE, found)
-        await eventually(lambda: operator.kube.shown(GRID_SITE, "found") is None, "it goes")
+        await soon(lambda: operator.kube.shown(GRID_SITE, "found") is None, "it goes")
         await quiet(operator)
         assert operator.kube.shown(GRID_SITE, "declared") is not None
 
@@ -245,33 +241,33 @@ async def test_a_forbidden_namespace_affects_only_its_own_gateways(tmp_path: Pat
         operator.kube.closed.add("closed")
         there = gateway("other", namespace="closed")
         await put(operator.kube, GRID_NETWORK, network("production", gateway("edge-us-east"), there))
-        await eventually(lambda: "Forbidden" in operator.condition("GatewaysServed"), "it is said")
+        await soon(lambda: "Forbidden" in operator.condition("GatewaysServed"), "it is said")
         assert operator.stored() is not None
         operator.kube.closed.clear()
         name = "grid-overlay-production-other"
-        await eventually(lambda: operator.kube.shown(CONFIG_MAP, name, "closed") is not None, "let in", 60)
-        await eventually(lambda: operator.condition("GatewaysServed") == "", "all are served")
+        await soon(lambda: operator.kube.shown(CONFIG_MAP, name, "closed") is not None, "let in", 60)
+        await soon(lambda: operator.condition("GatewaysServed") == "", "all are served")
 
 
 @pytest.mark.slow
 async def test_the_operator_is_unready_while_disconnected_from_the_api(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
-        await eventually(lambda: operator.stored() is not None, "an overlay")
+        await soon(lambda: operator.stored() is not None, "an overlay")
         assert list(operator.loop.not_ready()) == []
         operator.kube.down = True
         await operator.kube.end_streams()
-        await eventually(lambda: len(list(operator.loop.not_ready())) == 3, "it says so of each kind")
+        await soon(lambda: len(list(operator.loop.not_ready())) == 3, "it says so of each kind")
         operator.kube.down = False
-        await eventually(lambda: list(operator.loop.not_ready()) == [], "it is ready again", 60)
+        await soon(lambda: list(operator.loop.not_ready()) == [], "it is ready again", 60)
 
 
 async def test_a_follower_writes_nothing_and_is_ready(tmp_path: Path) -> None:
     async with running(tmp_path) as leader:
-        await eventually(lambda: leader.loop.last is not None, "it leads")
+        await soon(lambda: leader.loop.last is not None, "it leads")
         async with running(tmp_path, leader.kube, "two") as follower:
-            await eventually(lambda: follower.loop.observer.resources_synced, "it reads")
+            await soon(lambda: follower.loop.observer.resources_synced, "it reads")
             looks = leases(leader)
-            await eventually(lambda: leases(leader) > looks + 10, "both have looked at the lease")
+            await soon(lambda: leases(leader) > looks + 10, "both have looked at the lease")
             assert not follower.elector.is_leader
             assert follower.loop.last is None
             assert list(follower.loop.not_ready()) == []
@@ -284,7 +280,7 @@ def leases(operator: Running) -> int:
 
 async def test_the_last_decision_can_be_explained(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
-        await eventually(lambda: operator.stored() is not None, "an overlay")
+        await soon(lambda: operator.stored() is not None, "an overlay")
         lines = list(operator.loop.explain("production", "edge-us-east"))
         phase = operator.loop.last and operator.loop.last.outcomes["production"][0].phase
         assert lines == [
@@ -306,7 +302,7 @@ async def test_the_last_decision_can_be_explained(tmp_path: Path) -> None:
 
 async def test_phase_changes_emit_events(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
-        await eventually(lambda: bool(operator.kube.all(EVENT)), "an event")
+        await soon(lambda: bool(operator.kube.all(EVENT)), "an event")
         await quiet(operator)
         said = {(e["regarding"]["name"], e["reason"]) for e in operator.kube.all(EVENT)}
     assert ("here", "TrustMaterialMissing") in said
@@ -346,22 +342,22 @@ async def test_a_leader_without_the_api_gossips_until_it_sees_a_successor(
 ) -> None:
     async with running(tmp_path) as operator:
         kube, mesh = operator.kube, RecordingMesh()
-        await eventually(lambda: operator.stored() is not None, "an overlay")
+        await soon(lambda: operator.stored() is not None, "an overlay")
         operator.loop.mesh = operator.loop.observer.mesh = mesh
         await kube.delete(CONFIG_MAP, NAME, SYSTEM)
         kube.down, operator.elector.clock = True, lambda: time.monotonic() + 100
-        await eventually(lambda: mesh.publishes >= 1, "a reconcile without the Lease")
+        await soon(lambda: mesh.publishes >= 1, "a reconcile without the Lease")
         writes = writes_of(operator)
-        await eventually(lambda: mesh.publishes >= 4, "gossip continues")
+        await soon(lambda: mesh.publishes >= 4, "gossip continues")
         assert (operator.elector.is_leader, mesh.stops, writes_of(operator)) == (False, 0, writes)
 
         kube.down, mesh.rivals = successor == "gossips", int(successor == "gossips")
         if successor == "none":
-            await eventually(lambda: operator.stored() is not None, "writes resume")
+            await soon(lambda: operator.stored() is not None, "writes resume")
             assert mesh.stops == 0
             return
         if not kube.down:
             lease = kube.shown(LEASE, "grid-operator", SYSTEM)
             lease["spec"]["holderIdentity"] = "two" if successor == "holds the Lease" else ""
             await kube.replace(LEASE, lease)
-        await eventually(lambda: mesh.stops > 0, "the old term ends")
+        await soon(lambda: mesh.stops > 0, "the old term ends")

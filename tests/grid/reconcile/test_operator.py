@@ -18,11 +18,11 @@ import pytest
 from edge.simulator.process import SimulatorProcess
 from grid.kube.api import CONFIG_MAP, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, ResourceKind
 from grid.sync.file import read
+from tests.grid.kit.embedded_api import SYSTEM, EmbeddedApi, embedded_api, prepare
+from tests.grid.kit.operators import DEADLINE_S, free_port, identity, operator, overlay_of, tls_gateway, told
+from tests.grid.kit.resources import gateway
 from tests.kit import simulators
 from tests.kit.certs import Authority
-from tests.kit.embedded_api import SYSTEM, EmbeddedApi, embedded_api, prepare
-from tests.kit.operators import DEADLINE_S, free_port, identity, operator, overlay_of, tls_gateway, told
-from tests.kit.resources import gateway
 from tests.real.grid_api import grid_control_plane, real_api  # noqa: F401 - a fixture
 
 pytestmark = pytest.mark.slow

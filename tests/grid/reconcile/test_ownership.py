@@ -17,9 +17,9 @@ from grid.reconcile.actions import WriteOverlay
 from grid.reconcile.apply.applier import ActionApplier
 from grid.reconcile.decide.discovery import site_removals, site_writes
 from grid.swim.node import NodeCheckpoint
+from tests.grid.kit.embedded_api import SYSTEM, embedded_api, prepare
 from tests.grid.reconcile.apply.test_applier import Nobody
 from tests.grid.reconcile.decide.test_discovery import ALIVE, LEFT, OPEN, world
-from tests.kit.embedded_api import SYSTEM, embedded_api, prepare
 from tests.real.grid_api import grid_control_plane, real_api  # noqa: F401 - a fixture
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("kubectl")]

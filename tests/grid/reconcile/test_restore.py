@@ -5,10 +5,10 @@ import time
 import pytest
 
 from grid.kube.api import INFERENCE_PROVIDER
+from tests.grid.kit.resources import provider
+from tests.grid.reconcile.null_mesh import NullMesh
 from tests.grid.reconcile.test_loop import put, running
-from tests.kit.eventually import eventually
-from tests.kit.null_mesh import NullMesh
-from tests.kit.resources import provider
+from tests.kit.eventually import soon
 
 
 async def test_a_freeze_during_a_reconcile_does_not_delay_the_next(tmp_path, monkeypatch):
@@ -22,7 +22,7 @@ async def test_a_freeze_during_a_reconcile_does_not_delay_the_next(tmp_path, mon
 
     async with running(tmp_path) as operator:
         operator.loop.observer.mesh = FreezingMesh()
-        await eventually(lambda: len(frozen) > 1, "a reconcile after the freeze")
+        await soon(lambda: len(frozen) > 1, "a reconcile after the freeze")
         assert list(operator.loop.not_ready()) == []
 
 
@@ -31,11 +31,11 @@ async def test_a_resource_version_that_is_issued_again_is_read_again(tmp_path):
     async with running(tmp_path) as operator:
         kube, observer = operator.kube, operator.loop.observer
         await put(kube, INFERENCE_PROVIDER, provider("sim", "before"))
-        await eventually(
+        await soon(
             lambda: operator.status(INFERENCE_PROVIDER, "sim").get("observedGeneration") == 2, "a status"
         )
-        await eventually(lambda: operator.loop.last.actions == (), "nothing left to write")
+        await soon(lambda: operator.loop.last.actions == (), "nothing left to write")
         (stored,) = kube.all(INFERENCE_PROVIDER)
         stored["spec"]["models"] = [{"name": "after"}]
         await kube.end_streams()
-        await eventually(lambda: observer.providers[0].spec.models[0].name == "after", "the other history")
+        await soon(lambda: observer.providers[0].spec.models[0].name == "after", "the other history")

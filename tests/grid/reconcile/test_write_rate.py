@@ -12,8 +12,8 @@ from grid.reconcile.actions import WriteOverlay
 from grid.reconcile.observed_state import MetricsSample
 from grid.scoring.health import HealthState, ProviderPhase
 from grid.scoring.signals import Signals
-from tests.kit.resources import gateway, network, provider
-from tests.kit.worlds import NOW, capacity, lab, settle, with_provider
+from tests.grid.kit.observed_states import NOW, capacity, lab, settle, with_provider
+from tests.grid.kit.resources import gateway, network, provider
 
 EAST, WEST = "provider-east", "provider-west"
 # Each of two gateway pods is annotated up to three times for an overlay.

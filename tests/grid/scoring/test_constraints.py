@@ -12,7 +12,7 @@ from grid.scoring.constraints import Refusal, admitted, refuse
 from grid.scoring.distance import UNKNOWN_LOCATION, SiteLocation
 from grid.scoring.health import ProviderPhase
 from grid.scoring.offer import Freshness, GatewayProfile, GatewayView, Offer
-from tests.kit.offers import EDGE_EAST, offer
+from tests.grid.kit.offers import EDGE_EAST, offer
 
 LABELLED = dataclasses.replace(EDGE_EAST, labels={"tier": "gold", "team": "a"})
 EU_EDGE = GatewayView(SiteLocation("edge", "eu", "", "eu"))

@@ -12,7 +12,7 @@ from grid.scoring.health import ProviderPhase
 from grid.scoring.offer import Freshness
 from grid.scoring.rank import RankingPolicy, rank
 from grid.scoring.signals import Signals
-from tests.kit.offers import EAST, EDGE_EAST, WEST, offer
+from tests.grid.kit.offers import EAST, EDGE_EAST, WEST, offer
 
 
 def test_explain() -> None:

@@ -17,7 +17,7 @@ from grid.scoring.health import ProviderPhase
 from grid.scoring.offer import Freshness, GatewayView, Offer
 from grid.scoring.rank import DEAD_BAND, Ranking, RankingPolicy, RoutingOrder, ScoredOffer, rank
 from grid.scoring.signals import PRESETS, BackendKind, Signals, Weights
-from tests.kit.offers import EAST, EDGE_EAST, EDGE_WEST, WEST, offer
+from tests.grid.kit.offers import EAST, EDGE_EAST, EDGE_WEST, WEST, offer
 
 GEOGRAPHY, SCORE = RankingPolicy(RoutingOrder.GEOGRAPHY_FIRST), RankingPolicy(RoutingOrder.SCORE_FIRST)
 BUSY, IDLE = Signals(queue=0.8, kv_cache=0.6), Signals(queue=0.0, kv_cache=0.0)

@@ -25,7 +25,7 @@ from grid.swim.messages import (
 )
 from grid.swim.node import SwimNode
 from grid.swim.tuning import MAX_MEMBERS, MAX_OFFER
-from tests.kit.swim_nodes import EAST, TUNING, WEST, events, message, node, sent, woken
+from tests.grid.swim.swim_nodes import EAST, TUNING, WEST, events, message, node, sent, woken
 
 
 def test_a_death_from_a_push_pull_is_a_suspicion_first() -> None:

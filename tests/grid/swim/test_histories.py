@@ -9,7 +9,7 @@ import pytest
 
 from grid.swim.messages import Lane, NameConflict
 from grid.swim.tuning import tuned
-from tests.kit.sim_network import NetworkConditions, SimHost, SimNetwork
+from tests.grid.kit.sim_network import NetworkConditions, SimHost, SimNetwork
 
 SEED_ADDRESS = "site-0000:7946"
 

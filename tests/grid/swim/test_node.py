@@ -34,7 +34,7 @@ from grid.swim.messages import (
 )
 from grid.swim.node import NodeCheckpoint, SwimNode
 from grid.swim.tuning import MAX_TEXT
-from tests.kit.swim_nodes import EAST, TUNING, WEST, events, here, message, node, sent, woken
+from tests.grid.swim.swim_nodes import EAST, TUNING, WEST, events, here, message, node, sent, woken
 
 
 def test_a_timer_that_goes_off_early_is_set_again() -> None:

@@ -21,7 +21,7 @@ from grid.swim.messages import (
     SuspicionRefuted,
 )
 from grid.swim.tuning import DEFAULT, detection_bound, dissemination_rounds, tuned
-from tests.kit.sim_network import NetworkConditions, SimHost, SimNetwork
+from tests.grid.kit.sim_network import NetworkConditions, SimHost, SimNetwork
 
 TUNING = tuned(1.0, 5.0)
 FAIR = NetworkConditions()

@@ -15,8 +15,8 @@ import httpx
 import pytest
 
 from grid.kube.api import CONFIG_MAP
-from tests.kit.embedded_api import SYSTEM, EmbeddedApi, embedded_api, prepare
-from tests.kit.eventually import eventually
+from tests.grid.kit.embedded_api import SYSTEM, EmbeddedApi, embedded_api, prepare
+from tests.kit.eventually import soon
 from tests.kit.overlays import document, encoded
 from tests.kit.ports import free_port
 
@@ -96,9 +96,9 @@ async def test_the_process_syncs_reports_status_and_exits_on_a_signal(
         *command(api, output, "--health-addr", f"127.0.0.1:{port}")
     )
     try:
-        await eventually(lambda: revision(output) == 42, "the first document")
+        await soon(lambda: revision(output) == 42, "the first document")
         await put(api, document([], revision=43, **LASTING))
-        await eventually(lambda: revision(output) == 43, "the second")
+        await soon(lambda: revision(output) == 43, "the second")
         async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}") as http:
             assert (await http.get("/readyz")).status_code == 200
             assert (await http.get("/status")).json()["revision"] == "43"

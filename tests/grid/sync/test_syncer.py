@@ -17,8 +17,8 @@ from grid.kube.api import CONFIG_MAP, KubeError
 from grid.sync import file, metrics
 from grid.sync.state import SyncOutcome
 from grid.sync.syncer import OverlaySource, OverlaySyncer
-from tests.kit.eventually import eventually
-from tests.kit.fake_kube import FakeKube
+from tests.grid.kit.fake_kube import FakeKube
+from tests.kit.eventually import soon
 from tests.kit.overlays import GENERATED_AT_S, candidate, document, encoded
 
 NAME, NAMESPACE, KEY = "grid-overlay-production-edge", "grid-system", "grid-config.json"
@@ -77,11 +77,11 @@ def unblock(path: Path) -> None:
 
 
 async def holds(path: Path, expected: int) -> None:
-    await eventually(lambda: revision(path) == expected, f"revision {expected} in the file")
+    await soon(lambda: revision(path) == expected, f"revision {expected} in the file")
 
 
 async def counts(made: OverlaySyncer, writes: int) -> None:
-    await eventually(lambda: made.metrics.writes.value("success") == writes, f"{writes} writes counted")
+    await soon(lambda: made.metrics.writes.value("success") == writes, f"{writes} writes counted")
 
 
 @pytest.fixture
@@ -105,7 +105,7 @@ async def test_a_bad_document_leaves_the_file_and_is_counted(output: Path) -> No
     async with running(syncer(kube, output)) as made:
         await holds(output, 42)
         await put(kube, "{")
-        await eventually(lambda: made.state.problem == "malformed_json", "the problem is said")
+        await soon(lambda: made.state.problem == "malformed_json", "the problem is said")
         assert revision(output) == 42
         await put(kube, numbered(44))
         await holds(output, 44)
@@ -134,7 +134,7 @@ async def test_a_deleted_configmap_leaves_the_file_until_it_is_back(output: Path
     async with running(syncer(kube, output)) as made:
         await holds(output, 42)
         await kube.delete(CONFIG_MAP, NAME, NAMESPACE)
-        await eventually(lambda: made.state.problem == "deleted", "its deletion is said")
+        await soon(lambda: made.state.problem == "deleted", "its deletion is said")
         assert revision(output) == 42
         await put(kube, numbered(43))
         await holds(output, 43)
@@ -148,7 +148,7 @@ async def test_a_deletion_missed_while_away_is_noticed(output: Path) -> None:
         await kube.delete(CONFIG_MAP, NAME, NAMESPACE)
         kube.compact()
         await kube.end_streams()
-        await eventually(lambda: made.state.problem == "deleted", "its deletion is said")
+        await soon(lambda: made.state.problem == "deleted", "its deletion is said")
         await put(kube, numbered(43))
         await holds(output, 43)
 
@@ -165,7 +165,7 @@ async def test_error_bursts_lose_no_updates(output: Path) -> None:
         ]
         kube.faults += [KubeError(410, "Expired"), KubeError(503, "ServiceUnavailable")]
         await kube.end_streams()
-        await eventually(lambda: not kube.faults, "every fault was met")
+        await soon(lambda: not kube.faults, "every fault was met")
         await put(kube, numbered(43))
         await holds(output, 43)
         await counts(made, 2)
@@ -205,10 +205,10 @@ async def test_a_failed_write_is_retried_without_an_event(output: Path) -> None:
         await holds(output, 42)
         block(output)
         await put(kube, numbered(43))
-        await eventually(lambda: made.metrics.writes.value("failure") > 1, "it fails")
+        await soon(lambda: made.metrics.writes.value("failure") > 1, "it fails")
         unblock(output)
         await holds(output, 43)
-        await eventually(lambda: not made.write_error, "it is well again")
+        await soon(lambda: not made.write_error, "it is well again")
 
 
 def slowed(call, seconds):
@@ -261,7 +261,7 @@ async def test_a_configmap_older_than_the_watch_cache_causes_no_410(tmp_path: Pa
     await kube.apply(CONFIG_MAP, {"metadata": {"name": "another", "namespace": NAMESPACE}})
     kube.compact()
     async with running(syncer(kube, output)) as made:
-        await eventually(lambda: ("watch", "ConfigMap", NAME) in kube.calls, "a watch")
+        await soon(lambda: ("watch", "ConfigMap", NAME) in kube.calls, "a watch")
         await put(kube, numbered(2))
         await holds(output, 2)
         assert made.metrics.reconnects.value("gone") == 0
@@ -273,7 +273,7 @@ async def test_a_future_overlay_is_written_once_the_clock_catches_up(tmp_path: P
     made = syncer(kube, output, recheck_s=0.01)
     made.now = lambda: GENERATED_AT_S - 100
     async with running(made):
-        await eventually(lambda: made.state.problem == "clock_skew", "the rejection")
+        await soon(lambda: made.state.problem == "clock_skew", "the rejection")
         assert revision(output) is None
         made.now = lambda: GENERATED_AT_S
         await holds(output, 1)

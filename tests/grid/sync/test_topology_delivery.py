@@ -11,8 +11,8 @@ from grid.reconcile.actions import WriteTopology
 from grid.reconcile.apply.topology import PodRefresher, apply_topology
 from grid.sync.syncer import OverlaySource
 from grid.sync.topology import TopologySyncer
-from tests.kit.embedded_api import SYSTEM, embedded_api, prepare
-from tests.kit.eventually import eventually
+from tests.grid.kit.embedded_api import SYSTEM, embedded_api, prepare
+from tests.kit.eventually import soon
 from tests.kit.topologies import backend, topology
 
 
@@ -41,14 +41,14 @@ async def test_the_file_follows_valid_topologies_and_is_repaired(kube, tmp_path)
     async with asyncio.TaskGroup() as group:
         task = group.create_task(syncer.run())
         await write(kube, good)
-        await eventually(file.exists, "the file is written")
+        await soon(file.exists, "the file is written")
         for data, why in ((b"{", "truncated"), (topology(network="other"), "another network")):
             await write(kube, data)
-            await eventually(lambda why=why: why in syncer.problem, why)
+            await soon(lambda why=why: why in syncer.problem, why)
             assert file.read_bytes() == good
         file.write_text("edited")
         await kube.delete(CONFIG_MAP, "t", SYSTEM)
-        await eventually(lambda: "missing" in syncer.problem and file.read_bytes() == good, "repaired")
+        await soon(lambda: "missing" in syncer.problem and file.read_bytes() == good, "repaired")
         task.cancel()
 
 

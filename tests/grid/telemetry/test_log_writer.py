@@ -6,7 +6,7 @@ import os
 from io import FileIO
 
 from grid.telemetry.log_writer import BackgroundLogWriter
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 
 
 async def test_a_stalled_reader_drops_lines_without_blocking() -> None:
@@ -22,7 +22,7 @@ async def test_a_stalled_reader_drops_lines_without_blocking() -> None:
             aside.write("last\n")
             return b"last\n" in (read.read(65536) or b"")
 
-        await eventually(comes_through, "it is heard again")
+        await soon(comes_through, "it is heard again")
         assert aside.drain()
 
 

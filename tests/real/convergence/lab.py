@@ -4,7 +4,7 @@ import json
 import re
 import secrets
 
-from tests.kit.forked_forge import ForkedForge
+from tests.forge.kit.forked_forge import ForkedForge
 from tests.real.convergence import model
 
 COREDNS = ("-n", "kube-system", "configmap", "coredns")

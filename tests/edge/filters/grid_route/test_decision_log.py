@@ -14,7 +14,7 @@ from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.faults import Cause
 from grid.contract.overlay import Candidate
 from grid.telemetry.logs import FIELDS
-from tests.kit.routing import candidate, overlay, snapshot
+from tests.edge.kit.routing import candidate, overlay, snapshot
 
 EAST, WEST = candidate("east-a"), candidate("west-a", 1)
 WORLD = snapshot(EAST, WEST)

@@ -6,7 +6,7 @@ from pydantic import ValidationError
 from edge.filters.grid_route.options import Options
 from edge.wire.faults import Cause, RemoteFault
 from tests.edge.filters.grid_route.test_filter import CLUSTERS, REFUSED, lab
-from tests.kit.filter_bench import run_end, run_reply
+from tests.edge.kit.filter_bench import run_end, run_reply
 
 __all__ = ["lab"]
 

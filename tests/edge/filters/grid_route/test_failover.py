@@ -13,7 +13,7 @@ from edge.routing.decision import Reason
 from edge.routing.health import BRIEFLY_S
 from edge.wire.faults import Cause, RemoteFault
 from tests.edge.filters.grid_route.test_filter import CLUSTERS, REFUSED, Lab, lab
-from tests.kit.filter_bench import field_of
+from tests.edge.kit.filter_bench import field_of
 from tests.kit.overlays import candidate
 
 __all__ = ["lab"]

@@ -17,7 +17,7 @@ from edge.filters.grid_route.filter import GridRoute
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.handler import Peer
 from grid.contract.digest import stable_id
-from tests.kit.filter_bench import FilterHarness, field_of, status_of
+from tests.edge.kit.filter_bench import FilterHarness, field_of, status_of
 from tests.kit.overlays import GENERATED_AT_S, candidate, document, encoded
 
 REFUSED = RemoteFault(Cause.REFUSED, unsent=True)

@@ -7,12 +7,19 @@ from contextlib import AsyncExitStack
 import pytest
 
 from edge.config.problems import ConfigRejected
+from tests.edge.kit.in_process_gateway import built, write
+from tests.edge.kit.redis_servers import (
+    LONG_WINDOW_S,
+    PATIENT,
+    front,
+    gateway_config,
+    json_reply,
+    redis_server,
+)
 from tests.kit.backends import backend
-from tests.kit.edges import built, write
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 from tests.kit.overlays import candidate, current, put
 from tests.kit.ports import dead_port
-from tests.kit.stores import LONG_WINDOW_S, PATIENT, front, gateway_config, json_reply, redis_server
 
 SITES = ("east", "west")
 
@@ -63,7 +70,7 @@ def stored(server) -> list[bytes]:
 
 
 async def written(server, count=1) -> None:
-    await eventually(lambda: len(stored(server)) == count, f"{count} bindings are stored")
+    await soon(lambda: len(stored(server)) == count, f"{count} bindings are stored")
 
 
 async def bound(gateway, expected: str) -> None:
@@ -71,7 +78,7 @@ async def bound(gateway, expected: str) -> None:
     routing = gateway.edge.readiness.routes()[0].routing
     stable_id = candidate(expected, cluster=expected)["stable_id"]
     rows = routing.bindings._rows
-    await eventually(lambda: [row.stable_id for row in rows.values()] == [stable_id], f"bound to {expected}")
+    await soon(lambda: [row.stable_id for row in rows.values()] == [stable_id], f"bound to {expected}")
 
 
 async def test_a_binding_holds_at_an_edge_that_prefers_another_site(start, server) -> None:
@@ -129,7 +136,7 @@ async def test_the_store_is_bounded_in_count_and_time(start, server) -> None:
     for number, gateway in enumerate(gateways * 3):
         assert await site(gateway, f"s{number}") == "east"
     sent = [each.edge.process.metrics.store_commands for each in gateways]
-    await eventually(lambda: sum(each.value("ok") for each in sent) >= 12, "six lookups and six writes")
+    await soon(lambda: sum(each.value("ok") for each in sent) >= 12, "six lookups and six writes")
     assert len(stored(server)) == 3
     assert all(0 < server.call("TTL", key) <= 125 for key in server.call("KEYS", "praxis:binding*"))
 

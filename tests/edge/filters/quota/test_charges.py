@@ -10,12 +10,12 @@ from contextlib import ExitStack
 import httpx
 import pytest
 
+from tests.edge.kit.gateway_process import gateway_process, until
+from tests.edge.kit.in_process_gateway import write
+from tests.edge.kit.model_apis import PATHS, Call
+from tests.edge.kit.redis_servers import PATIENT, json_reply, quota_config, redis_server
 from tests.kit.backends import backend
-from tests.kit.edges import write
-from tests.kit.model_apis import PATHS, Call
 from tests.kit.ports import free_port
-from tests.kit.stores import PATIENT, json_reply, quota_config, redis_server
-from tests.kit.workers import gateway_process, until
 
 LIMIT = 10**8
 SSE = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n"

@@ -12,14 +12,22 @@ from edge.config.problems import ConfigRejected
 from edge.filters.metering.meter import TokenMeter
 from edge.filters.metering.usage_event import UsageEventRemover
 from edge.filters.quota.filter import Quota
-from tests.kit import exchanges, simulators
+from tests.edge.kit import exchanges
+from tests.edge.kit.filter_bench import FilterHarness, on_body, run_reply, status_of
+from tests.edge.kit.in_process_gateway import built, write
+from tests.edge.kit.model_apis import Call, sse
+from tests.edge.kit.redis_servers import (
+    LONG_WINDOW_S,
+    USES_100,
+    front,
+    gateway_config,
+    json_reply,
+    quota_config,
+)
+from tests.kit import simulators
 from tests.kit.backends import backend
-from tests.kit.edges import built, write
-from tests.kit.eventually import eventually
-from tests.kit.filter_bench import FilterHarness, on_body, run_reply, status_of
-from tests.kit.model_apis import Call, sse
+from tests.kit.eventually import soon
 from tests.kit.ports import dead_port
-from tests.kit.stores import LONG_WINDOW_S, USES_100, front, gateway_config, json_reply, quota_config
 
 SSE = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\n"
 WORD = b'data: {"choices":[{"delta":{"content":"word"}}]}\n\n'
@@ -33,7 +41,7 @@ PROMPT = 4  # the estimate for "count to three"
 async def charged(gateway) -> tuple[float, float]:
     """Return the reported and estimated tokens once no request is running."""
     metrics = gateway.edge.process.metrics
-    await eventually(lambda: not metrics.active["main",].value, "requests have ended")
+    await soon(lambda: not metrics.active["main",].value, "requests have ended")
     return metrics.quota_tokens.value("reported"), metrics.quota_tokens.value("estimated")
 
 
@@ -159,7 +167,7 @@ async def test_a_running_request_holds_its_tokens_and_pays_its_prompt_if_it_hang
         front(tmp_path, quota_config(models.port, default={"tokens": 1000})) as gateway,
     ):
         _, writer = await gateway.send(max_tokens=500, n=2)
-        await eventually(lambda: len(models.received) == 1, "the provider has it")
+        await soon(lambda: len(models.received) == 1, "the provider has it")
         refused = await gateway.ask()
         assert (refused.status_code, refused.headers["retry-after"]) == (429, "1")
         writer.close()

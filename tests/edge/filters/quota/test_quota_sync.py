@@ -10,10 +10,10 @@ from contextlib import AsyncExitStack
 import pytest
 
 from edge.filters.quota.sync import _SCRIPT
+from tests.edge.kit.redis_servers import PATIENT, USES_100, front, quota_config, redis_server
 from tests.kit import release
 from tests.kit.backends import backend
-from tests.kit.eventually import eventually
-from tests.kit.stores import PATIENT, USES_100, front, quota_config, redis_server
+from tests.kit.eventually import soon
 
 
 @pytest.fixture
@@ -60,7 +60,7 @@ async def test_requests_within_the_batch_do_not_wait_and_are_written_together(st
     gateway = await start({"sync_interval_ms": 10_000}, default={"requests": 100_000})
     assert await gateway.statuses(50) == [200] * 50
     assert gateway.waits() == 1
-    await eventually(lambda: stored(server, "r:acme") == 50, "the store has all 50")
+    await soon(lambda: stored(server, "r:acme") == 50, "the store has all 50")
     assert gateway.edge.process.metrics.store_commands.value("ok") < 50
     (key,) = server.call("KEYS", "praxis:quota:*")
     assert server.call("TTL", key) > 0
@@ -69,10 +69,10 @@ async def test_requests_within_the_batch_do_not_wait_and_are_written_together(st
 async def test_tokens_used_at_one_gateway_count_at_a_new_one(start, server) -> None:
     first = await start(default={"tokens": 300})
     assert await first.statuses(2) == [200, 200]
-    await eventually(lambda: stored(server, "t:acme") == 200, "reservations are settled")
+    await soon(lambda: stored(server, "t:acme") == 200, "reservations are settled")
     second = await start(default={"tokens": 300})
     assert await second.statuses(2) == [200, 429]
-    await eventually(lambda: stored(server, "t:acme") == 300, "the second has settled")
+    await soon(lambda: stored(server, "t:acme") == 300, "the second has settled")
     assert await first.statuses(1) == [429]
 
 
@@ -89,7 +89,7 @@ async def test_a_lapsed_reservation_is_released_and_a_running_one_is_restored(tm
         front(tmp_path / "b", quota_config(models.port, store, default={"tokens": 1000})) as second,
     ):
         _, writer = await first.send(max_tokens=896)
-        await eventually(lambda: stored(server, "t:acme") == 900, "it is reserved")
+        await soon(lambda: stored(server, "t:acme") == 900, "it is reserved")
         (key,) = server.call("KEYS", "praxis:quota:*")
         assert server.call("EVAL", old_script, 1, key, "0" * 16, 600, "acme", 2, 300) == [1, 900]
         refused = await second.ask()
@@ -98,9 +98,9 @@ async def test_a_lapsed_reservation_is_released_and_a_running_one_is_restored(tm
         later = int(time.time()) + 60
         others = server.call("EVAL", _SCRIPT, 1, key, "1" * 16, 600, later, later, "acme", *[0] * 7)
         assert others[1:] == [300, 0]
-        await eventually(lambda: stored(server, "t:acme") == 1200, "its gateway is alive after all")
+        await soon(lambda: stored(server, "t:acme") == 1200, "its gateway is alive after all")
         writer.close()
-        await eventually(lambda: stored(server, "t:acme") == 304, "it is settled")
+        await soon(lambda: stored(server, "t:acme") == 304, "it is settled")
         assert server.call("EVAL", old_script, 1, key, "0" * 16, 600, "acme", 2, 300) == [1, 4]
         assert server.call("HGET", key, "leases") == b"{}"
 
@@ -116,14 +116,14 @@ async def test_a_store_that_lost_its_data_gets_back_the_share_of_a_stopped_gatew
     gateways = [await start(**options), await start(**options)]
     for total in (6, 8):
         assert [await each.statuses(1) for each in gateways] == [[200], [200]]
-        await eventually(lambda n=total: stored(server, "t:acme") == 100 * n, "all is settled")
+        await soon(lambda n=total: stored(server, "t:acme") == 100 * n, "all is settled")
         server.call("FLUSHALL")
 
         def restored(n=total) -> bool:
             totals = [stored(server, field) for field in ("claimedr:acme", "r:acme", "t:acme")]
             return totals == [n - 4, n, 100 * n]
 
-        await eventually(restored, "both have refilled it, and nothing counts twice")
+        await soon(restored, "both have refilled it, and nothing counts twice")
     assert await gateways[0].statuses(2) == [200, 429]
 
 
@@ -171,7 +171,7 @@ async def test_an_outage_has_the_configured_outcome_and_nothing_counts_twice(
     server.resume() if fault == "pause" else server.start()
     await gateway.sees_store(up=True)
     admitted = 2 + during.count(200)
-    await eventually(lambda: stored(server, "r:acme") == admitted, "the store has the true count")
+    await soon(lambda: stored(server, "r:acme") == admitted, "the store has the true count")
     other = await start(**options)
     assert (await other.statuses(3)).count(200) == 4 - admitted
 
@@ -191,12 +191,12 @@ async def test_a_waiting_request_stalls_no_other_and_may_hang_up(start, server) 
     server.pause()
     waiting = asyncio.ensure_future(gateway.ask())
     _, leaving = await gateway.send()
-    await eventually(lambda: len(gateway.edge.process.store.waiters) == 2, "both wait")
+    await soon(lambda: len(gateway.edge.process.store.waiters) == 2, "both wait")
     assert await gateway.statuses(5, "globex") == [200] * 5
     leaving.close()
-    await eventually(lambda: gateway.edge.process.metrics.active["main",].value == 1, "one has left")
+    await soon(lambda: gateway.edge.process.metrics.active["main",].value == 1, "one has left")
     assert not waiting.done()
     server.resume()
     assert (await waiting).status_code == 200
-    await eventually(lambda: stored(server, "t:acme") == 100, "the one that left used no tokens")
+    await soon(lambda: stored(server, "t:acme") == 100, "the one that left used no tokens")
     assert len(start.models.received) == 7

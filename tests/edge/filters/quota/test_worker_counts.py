@@ -11,11 +11,11 @@ import pytest
 from edge.filters.quota.state import Usage
 from edge.filters.quota.worker_counts import WorkerCounts
 from edge.shared_memory import SharedMemory
+from tests.edge.kit.gateway_process import gateway_process
+from tests.edge.kit.in_process_gateway import write
+from tests.edge.kit.redis_servers import USES_100, chat, quota_config
 from tests.kit.backends import backend
-from tests.kit.edges import write
 from tests.kit.ports import free_port
-from tests.kit.stores import USES_100, chat, quota_config
-from tests.kit.workers import gateway_process
 
 
 @pytest.mark.slow

@@ -5,8 +5,8 @@ from contextlib import closing
 import pytest
 
 from forge.api import open_lab
-from tests.kit.praxis_forge import Forge
-from tests.kit.processes import eventually
+from tests.forge.kit.praxis_forge import Forge
+from tests.kit.eventually import eventually
 
 LAB = """\
 apiVersion: forge.praxis.dev/v1alpha1

@@ -9,7 +9,7 @@ from forge.app.monitor.views import Item, ItemHealth, Run, RunningAction
 from forge.plan.faults import Fault, FaultMode
 from forge.state.activity import Activity, ActivityLog
 from forge.state.lock import LockHolder, current_holder, locked
-from tests.kit.labs import FakeLab, file
+from tests.forge.kit.fake_lab import FakeLab, file
 
 BEGUN = [
     Activity(10, "begin", "up", actions=3),

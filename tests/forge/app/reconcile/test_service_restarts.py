@@ -5,7 +5,7 @@ import time
 import pytest
 
 from forge.app.status import status
-from tests.kit.labs import FakeLab, file
+from tests.forge.kit.fake_lab import FakeLab, file
 
 
 @pytest.fixture

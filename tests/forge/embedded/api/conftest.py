@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.kit.embedded_cluster import EmbeddedCluster, running
+from tests.forge.kit.embedded_cluster import EmbeddedCluster, running
 
 
 @pytest.fixture(scope="module")

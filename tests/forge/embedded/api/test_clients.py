@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.kit.embedded_cluster import EmbeddedCluster, config_map
+from tests.forge.kit.embedded_cluster import EmbeddedCluster, config_map
 
 
 def _module(name: str) -> Any:

@@ -10,7 +10,7 @@ import httpx
 import pytest
 
 from forge.embedded.api.machinery import depth
-from tests.kit.embedded_cluster import APPLY, MERGE, EmbeddedCluster, definition, until
+from tests.forge.kit.embedded_cluster import APPLY, MERGE, EmbeddedCluster, definition, until
 
 THINGS = "/apis/lab.test/v1/namespaces/default/things"
 OPEN = {

@@ -9,7 +9,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.kit.embedded_cluster import EmbeddedCluster, config_map
+from tests.forge.kit.embedded_cluster import EmbeddedCluster, config_map
 
 pytestmark = pytest.mark.slow
 

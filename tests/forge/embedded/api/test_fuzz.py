@@ -14,8 +14,8 @@ from hypothesis import strategies as st
 from forge.embedded.api.cluster import SYSTEM
 from forge.embedded.api.handlers.messages import ApiRequest, ApiResponse
 from forge.embedded.api.handlers.paths import parse
-from tests.kit.embedded_cluster import config_map, definition
-from tests.kit.embedded_machine import InProcessApi
+from tests.forge.embedded.in_process_api import InProcessApi
+from tests.forge.kit.embedded_cluster import config_map, definition
 
 pytestmark = pytest.mark.slow
 

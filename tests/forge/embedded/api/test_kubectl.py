@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.embedded_cluster import EmbeddedCluster, running
-from tests.kit.kubectls import KUBECTLS
+from tests.forge.embedded.kubectls import KUBECTLS
+from tests.forge.kit.embedded_cluster import EmbeddedCluster, running
 
 CM = """
 apiVersion: v1

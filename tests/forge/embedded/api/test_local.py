@@ -10,8 +10,8 @@ import pytest
 
 from forge.embedded.api.local import LocalClient
 from forge.embedded.api.status import ApiError
-from tests.kit.embedded_cluster import config_map
-from tests.kit.embedded_machine import InProcessApi
+from tests.forge.embedded.in_process_api import InProcessApi
+from tests.forge.kit.embedded_cluster import config_map
 
 
 @pytest.fixture

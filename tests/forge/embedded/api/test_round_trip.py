@@ -16,8 +16,8 @@ from forge.embedded.api.cluster import SYSTEM
 from forge.embedded.api.handlers.messages import ApiRequest, ApiResponse
 from forge.embedded.api.handlers.paths import parse
 from tests.forge.embedded.api.test_fuzz import spoilt
+from tests.forge.embedded.in_process_api import InProcessApi
 from tests.forge.embedded.recorded import pairs
-from tests.kit.embedded_machine import InProcessApi
 
 pytestmark = pytest.mark.slow
 

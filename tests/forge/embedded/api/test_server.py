@@ -11,7 +11,7 @@ from typing import Any
 import httpx
 import pytest
 
-from tests.kit.embedded_cluster import MERGE, EmbeddedCluster, config_map, definition
+from tests.forge.kit.embedded_cluster import MERGE, EmbeddedCluster, config_map, definition
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 

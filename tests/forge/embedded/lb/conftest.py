@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.kit.embedded_node import KUBECTL, EmbeddedNode, running_node
-from tests.kit.skips import not_installed
+from tests.forge.kit.embedded_node import KUBECTL, EmbeddedNode, running_node
+from tests.plugins.skips import not_installed
 
 
 @pytest.fixture(scope="package")

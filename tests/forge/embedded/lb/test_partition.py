@@ -15,7 +15,7 @@ from forge.embedded.process.shapers import BLOCKED, DIRECT
 from forge.embedded.process.spec import ProcessSpec
 from forge.embedded.process.supervisor import Supervisor
 from forge.embedded.process.udp_relay import UdpRelay
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 from tests.kit.ports import free_port
 
 HOST = "127.0.0.1"
@@ -40,7 +40,7 @@ async def test_traffic_is_blocked_only_across_the_partition(tmp_path):
     try:
         argv = (sys.executable, "-c", POD, str(ports), str(service[1]))
         supervisor.create(ProcessSpec(name="pod.main", argv=argv, root=str(tmp_path / "root")))
-        await eventually(ports.exists, "the pod's child has bound its sockets")
+        await soon(ports.exists, "the pod's child has bound its sockets")
         inside = zip(("tcp", "udp"), map(int, ports.read_text().split()), strict=True)
         with socket.create_connection(service) as outside:
             clients = [

@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from tests.kit.embedded_cluster import definition
-from tests.kit.embedded_node import PORT, EmbeddedNode, deployment, eventually, fetch, pod, server, service
+from tests.forge.kit.embedded_cluster import definition
+from tests.forge.kit.embedded_node import PORT, EmbeddedNode, deployment, fetch, pod, server, service
+from tests.kit.eventually import eventually
 
 pytestmark = pytest.mark.slow
 

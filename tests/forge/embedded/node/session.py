@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from tests.kit.embedded_node import PORT
+from tests.forge.kit.embedded_node import PORT
 
 WEB = f"""
 apiVersion: apps/v1

@@ -10,11 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.embedded_node import (
+from tests.forge.kit.embedded_node import (
     KUBECTL,
     EmbeddedNode,
     deployment,
-    eventually,
     fetch,
     pod,
     running_node,
@@ -22,7 +21,8 @@ from tests.kit.embedded_node import (
     service,
     shell,
 )
-from tests.kit.skips import not_installed
+from tests.kit.eventually import eventually
+from tests.plugins.skips import not_installed
 
 pytestmark = pytest.mark.slow
 

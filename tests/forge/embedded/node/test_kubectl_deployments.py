@@ -7,7 +7,8 @@ import re
 
 import pytest
 
-from tests.kit.embedded_node import EmbeddedNode, deployment, eventually, server, shell
+from tests.forge.kit.embedded_node import EmbeddedNode, deployment, server, shell
+from tests.kit.eventually import eventually
 
 pytestmark = pytest.mark.slow
 

@@ -7,7 +7,8 @@ import subprocess
 
 import pytest
 
-from tests.kit.embedded_node import KUBECTL, EmbeddedNode, eventually, fetch, pod, server, shell
+from tests.forge.kit.embedded_node import KUBECTL, EmbeddedNode, fetch, pod, server, shell
+from tests.kit.eventually import eventually
 
 pytestmark = pytest.mark.slow
 

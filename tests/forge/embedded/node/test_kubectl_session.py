@@ -10,10 +10,10 @@ from collections.abc import Iterator, Sequence
 
 import pytest
 
+from tests.forge.embedded.kubectls import KUBECTLS
 from tests.forge.embedded.node import session
 from tests.forge.embedded.node.session import Step
-from tests.kit.embedded_node import EmbeddedNode, running_node
-from tests.kit.kubectls import KUBECTLS
+from tests.forge.kit.embedded_node import EmbeddedNode, running_node
 
 pytestmark = pytest.mark.slow
 

@@ -22,7 +22,8 @@ from forge.embedded.process import procfs, wire
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.spec import ProcessPhase, ProcessSpec, ProcessStatus
 from forge.errors import NotOurs, OperationFailed
-from tests.kit.processes import DEADLINE_S, STAY, eventually, is_gone, python, spec
+from tests.forge.kit.processes import DEADLINE_S, STAY, is_gone, python, spec
+from tests.kit.eventually import eventually
 
 SCOPE = "0011223344556677"
 

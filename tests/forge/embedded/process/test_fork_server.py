@@ -17,7 +17,8 @@ from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.spec import ProcessPhase, to_json
 from forge.embedded.process.supervisor import Supervisor
 from forge.errors import OperationFailed
-from tests.kit.processes import DEADLINE_S, eventually, is_gone, soon, spec
+from tests.forge.kit.processes import DEADLINE_S, is_gone, spec
+from tests.kit.eventually import eventually, soon
 from tests.kit.release import ROOT
 
 MODULE = """\
@@ -80,7 +81,7 @@ class Lab:
         return json.loads((await soon(lambda: self.lines(name)))[-1])
 
     async def exit_code(self, name):
-        return (await soon(lambda: self.supervisor.status(name), lambda s: s.pid is None)).exit_code
+        return (await soon(lambda: self.supervisor.status(name), passes=lambda s: s.pid is None)).exit_code
 
 
 @pytest.fixture

@@ -13,7 +13,8 @@ from hypothesis import strategies as st
 from forge.embedded.process import follow, logs
 from forge.embedded.process.follow import LogLine
 from forge.embedded.process.spec import LogBounds
-from tests.kit.processes import DEADLINE_S, eventually
+from tests.forge.kit.processes import DEADLINE_S
+from tests.kit.eventually import eventually
 
 NOW = 1_790_000_000.25
 LARGE = LogBounds()

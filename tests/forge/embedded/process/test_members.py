@@ -7,7 +7,7 @@ import signal
 import pytest
 
 from forge.embedded.process import members, procfs, spawn
-from tests.kit.processes import eventually
+from tests.kit.eventually import eventually
 
 DAEMON = "env -i setsid sh -c 'echo $$; exec sleep 600'"
 

@@ -15,7 +15,7 @@ from forge.embedded.process.client import SupervisorClient
 from forge.errors import ToolMissing
 from forge.host.embedded.host import EmbeddedHost
 from forge.plan.values import Owner
-from tests.kit.processes import DEADLINE_S
+from tests.forge.kit.processes import DEADLINE_S
 
 
 @pytest.fixture

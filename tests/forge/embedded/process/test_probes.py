@@ -25,7 +25,8 @@ from forge.embedded.process.supervised import ResolvedCommand
 from forge.errors import OperationFailed
 from forge.probes import network
 from forge.probes.result import ProbeResult
-from tests.kit.processes import is_gone, python, soon
+from tests.forge.kit.processes import is_gone, python
+from tests.kit.eventually import soon
 
 
 @contextlib.asynccontextmanager

@@ -11,7 +11,8 @@ import pytest
 
 from forge.embedded.process import procfs
 from forge.embedded.process.procfs import ProcessIdentity
-from tests.kit.processes import STAY, eventually, is_gone, python
+from tests.forge.kit.processes import STAY, is_gone, python
+from tests.kit.eventually import eventually
 
 
 @pytest.fixture

@@ -11,7 +11,8 @@ import pytest
 from forge.embedded.process import procfs, record
 from forge.embedded.process.record import ProcessRecord
 from forge.embedded.process.spec import ProcessPhase, ProcessStatus
-from tests.kit.processes import STAY, eventually, is_gone
+from tests.forge.kit.processes import STAY, is_gone
+from tests.kit.eventually import eventually
 
 SCOPE = f"test-{os.getpid()}"
 

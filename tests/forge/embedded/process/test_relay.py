@@ -14,8 +14,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 import pytest
 
 from forge.embedded.process.relay import Address, TcpRelay, open_listener
+from tests.forge.kit.processes import DEADLINE_S
+from tests.kit.eventually import eventually, soon
 from tests.kit.ports import dead_port, free_port
-from tests.kit.processes import DEADLINE_S, eventually, soon
 
 Talk = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 

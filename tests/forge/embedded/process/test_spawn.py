@@ -12,7 +12,8 @@ import pytest
 
 from forge.embedded.process import spawn
 from forge.errors import OperationFailed
-from tests.kit.processes import DEADLINE_S, eventually, is_gone, python
+from tests.forge.kit.processes import DEADLINE_S, is_gone, python
+from tests.kit.eventually import eventually
 
 PATH = os.environ["PATH"]
 

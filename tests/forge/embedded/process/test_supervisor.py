@@ -22,8 +22,9 @@ from forge.embedded.process.spec import (
 )
 from forge.embedded.process.supervisor import Supervisor
 from forge.errors import OperationFailed
+from tests.forge.kit.processes import DEADLINE_S, STAY, is_gone, python, spec
+from tests.kit.eventually import soon
 from tests.kit.ports import free_port
-from tests.kit.processes import DEADLINE_S, STAY, is_gone, python, soon, spec
 
 IGNORE = python(
     "import signal; signal.signal(15, signal.SIG_IGN); print('ready', flush=True); signal.pause()"
@@ -50,7 +51,7 @@ def texts(supervisor: Supervisor, name: str = "web") -> list[str]:
 
 
 async def reaches(supervisor: Supervisor, phase: ProcessPhase, name: str = "web") -> ProcessStatus:
-    return await soon(lambda: status(supervisor, name), lambda seen: seen.phase is phase)
+    return await soon(lambda: status(supervisor, name), passes=lambda seen: seen.phase is phase)
 
 
 async def test_a_process_runs_with_its_mounts_and_environment(supervisor: Supervisor, tmp_path: Path) -> None:
@@ -227,7 +228,7 @@ async def test_a_port_lost_during_backoff_is_reported_and_reclaimed(
     with open_listener("127.0.0.1", port):
         seen = await reaches(supervisor, ProcessPhase.RUNNING)
         assert (seen.detail, seen.ports) == (f"not published: 127.0.0.1:{port}: Address already in use", ())
-    seen = await soon(lambda: status(supervisor), lambda seen: bool(seen.ports))
+    seen = await soon(lambda: status(supervisor), passes=lambda seen: bool(seen.ports))
     assert (seen.detail, seen.pid) == ("", status(supervisor).pid)
 
 

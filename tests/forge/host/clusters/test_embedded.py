@@ -31,8 +31,8 @@ from forge.plan.allocate import block_layout
 from forge.plan.interfaces.clusters import ClusterAccess, Clusters
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Observed, Owner, Phase
-from tests.kit.clusters_contract import EAST, ClustersContract, Make, silent
-from tests.kit.host_contract import eventually
+from tests.forge.kit.clusters_contract import EAST, ClustersContract, Make, silent
+from tests.kit.eventually import eventually
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 

@@ -20,8 +20,8 @@ from forge.host.kube import kubeconfig
 from forge.plan.interfaces.clusters import Clusters
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Observed, Owner, Phase
-from tests.kit.clusters_contract import FINGERPRINT, recorded, silent
-from tests.kit.embedded_cluster import EmbeddedCluster, running
+from tests.forge.kit.clusters_contract import FINGERPRINT, recorded, silent
+from tests.forge.kit.embedded_cluster import EmbeddedCluster, running
 
 FAR = Key("cluster", "far")
 OWNER = Owner("lab", "0" * 32)

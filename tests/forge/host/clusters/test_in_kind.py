@@ -39,15 +39,15 @@ from forge.plan.resources import (
 from forge.plan.values import Key, Owner
 from forge.spec.images import qualify
 from tests.forge.host.clusters.conftest import SUBNET, an_owner, lab_network
+from tests.forge.kit.clusters_contract import FINGERPRINT, silent
+from tests.forge.kit.distribution import distribution, downloads
+from tests.forge.kit.small_registry import registry
 from tests.kind import fetch, metallb
 from tests.kind.fixtures import require_built_node
 from tests.kit import images as kit
-from tests.kit.clusters_contract import FINGERPRINT, silent
-from tests.kit.distribution import distribution, downloads
 from tests.kit.docker_api import DockerApi
 from tests.kit.docker_engine import new_name
-from tests.kit.host_contract import eventually
-from tests.kit.registry import registry
+from tests.kit.eventually import eventually
 
 
 @dataclass(frozen=True, slots=True)

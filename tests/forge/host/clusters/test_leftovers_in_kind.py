@@ -12,7 +12,7 @@ from forge.host.clusters.drivers import open_clusters
 from forge.host.clusters.kind import nodes
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Owner
-from tests.kit.clusters_contract import FINGERPRINT, silent
+from tests.forge.kit.clusters_contract import FINGERPRINT, silent
 from tests.kit.docker_api import DockerApi
 
 pytestmark = pytest.mark.kind

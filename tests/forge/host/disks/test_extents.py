@@ -11,7 +11,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from forge.host.disks import extents
-from tests.kit.disks import mounted_ext4, needs_loop_devices, require_ext4
+from tests.forge.kit.disks import mounted_ext4, needs_loop_devices, require_ext4
 
 BLOCK = 4096
 WRITES = ("write", "append", "O_SYNC", "O_DSYNC", "mmap", "msync")

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from forge.host.disks import loop
-from tests.kit.disks import mounted_ext4, needs_loop_devices
+from tests.forge.kit.disks import mounted_ext4, needs_loop_devices
 
 
 @pytest.fixture

@@ -10,7 +10,8 @@ import pytest
 from forge.errors import OperationFailed
 from forge.host.embedded import commands
 from forge.host.embedded.commands import ServiceCommand
-from tests.kit.processes import eventually, is_gone
+from tests.forge.kit.processes import is_gone
+from tests.kit.eventually import eventually
 
 
 def command(*argv: str, **env: str) -> ServiceCommand:

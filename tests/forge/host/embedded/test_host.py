@@ -32,7 +32,7 @@ from forge.plan.resources import (
     ServiceResource,
 )
 from forge.plan.values import Key, Owner, Phase
-from tests.kit.host_contract import (
+from tests.forge.kit.host_contract import (
     DEADLINE_S,
     FINGERPRINT,
     IMAGE,
@@ -41,13 +41,13 @@ from tests.kit.host_contract import (
     Lab,
     Programs,
     RealHostContract,
-    eventually,
     free_port,
     lab,
     listens,
     other_owner,
     program,
 )
+from tests.kit.eventually import eventually
 
 __all__ = ["free_port", "lab", "other_owner", "program"]
 

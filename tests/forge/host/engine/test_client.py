@@ -7,8 +7,8 @@ import pytest
 from forge.errors import Interrupted, OperationFailed, ToolMissing
 from forge.host.engine import Engine, logs
 from forge.plan.values import Key, Observed, Phase
-from tests.kit.praxis_forge import processes_with
-from tests.kit.processes import eventually
+from tests.forge.kit.praxis_forge import processes_with
+from tests.kit.eventually import eventually
 
 
 @pytest.fixture(autouse=True)

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from forge.host.engine.host import ContainerHost
+from tests.forge.host.docker_lab import IMAGE, host, image, make_service, network, owner
+from tests.forge.host.engine_contract import EngineContract
+from tests.forge.kit.host_contract import free_port, lab, other_owner, program
 from tests.kit.docker_engine import installed_docker
-from tests.kit.docker_lab import IMAGE, host, image, make_service, network, owner
-from tests.kit.engine_contract import EngineContract
-from tests.kit.host_contract import free_port, lab, other_owner, program
 from tests.kit.images import python_image
 
 __all__ = [

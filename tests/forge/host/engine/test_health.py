@@ -8,9 +8,10 @@ from pathlib import Path
 import pytest
 
 from forge.plan.resources import HealthCheck, PortBinding, ProbeType, Secret
-from tests.kit.desktop import block_host_to_bridge
-from tests.kit.docker_lab import attached, host, make_service, network, owner
-from tests.kit.host_contract import FINGERPRINT, NETWORK, eventually, free_port, lab, other_owner, program
+from tests.forge.host.docker_lab import attached, host, make_service, network, owner
+from tests.forge.kit.desktop import block_host_to_bridge
+from tests.forge.kit.host_contract import FINGERPRINT, NETWORK, free_port, lab, other_owner, program
+from tests.kit.eventually import eventually
 from tests.kit.images import import_tree, library_files, python_files, tar
 
 __all__ = ["free_port", "host", "lab", "make_service", "network", "other_owner", "owner", "program"]

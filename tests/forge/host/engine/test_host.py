@@ -36,23 +36,23 @@ from forge.plan.resources import (
     ServiceResource,
 )
 from forge.plan.values import Key, Owner, Phase
-from tests.kit.docker_api import DockerApi
-from tests.kit.docker_engine import installed_docker
-from tests.kit.docker_lab import BASE_NEXT, IMAGE, attached, host, image, make_service, network, owner
-from tests.kit.host_contract import (
+from tests.forge.host.docker_lab import BASE_NEXT, IMAGE, attached, host, image, make_service, network, owner
+from tests.forge.kit.host_contract import (
     FINGERPRINT,
     NETWORK,
     WEB,
     Lab,
     MakeService,
     Programs,
-    eventually,
     following,
     free_port,
     lab,
     other_owner,
     program,
 )
+from tests.kit.docker_api import DockerApi
+from tests.kit.docker_engine import installed_docker
+from tests.kit.eventually import eventually
 from tests.kit.images import import_tree, python_tree
 
 __all__ = [

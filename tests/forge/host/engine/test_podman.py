@@ -8,11 +8,11 @@ from forge.errors import OperationFailed
 from forge.host.engine.host import ContainerHost
 from forge.host.images.pull import ensure_image
 from forge.plan.resources import ImageResource
-from tests.kit.docker_lab import IMAGE, image, make_service, network, owner
-from tests.kit.engine_contract import EngineContract
-from tests.kit.host_contract import free_port, lab, other_owner, program
+from tests.forge.host.docker_lab import IMAGE, image, make_service, network, owner
+from tests.forge.host.engine_contract import EngineContract
+from tests.forge.kit.host_contract import free_port, lab, other_owner, program
+from tests.forge.kit.small_registry import registry
 from tests.kit.images import python_image
-from tests.kit.registry import registry
 
 __all__ = ["free_port", "image", "lab", "make_service", "network", "other_owner", "owner", "program"]
 

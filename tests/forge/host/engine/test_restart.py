@@ -15,19 +15,11 @@ from forge.host.engine import Engine
 from forge.host.engine.host import ContainerHost
 from forge.plan.resources import RestartPolicy
 from forge.plan.values import Observed, Phase
+from tests.forge.host.docker_lab import IMAGE, make_service, owner
+from tests.forge.kit.host_contract import Lab, MakeService, Programs, following, lab, other_owner, program
 from tests.kit import docker_engine
 from tests.kit.docker_engine import EngineHome, halt, launch
-from tests.kit.docker_lab import IMAGE, make_service, owner
-from tests.kit.host_contract import (
-    Lab,
-    MakeService,
-    Programs,
-    eventually,
-    following,
-    lab,
-    other_owner,
-    program,
-)
+from tests.kit.eventually import eventually
 from tests.kit.images import python_image
 
 __all__ = ["lab", "make_service", "other_owner", "owner", "program"]

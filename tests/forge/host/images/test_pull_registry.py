@@ -15,10 +15,10 @@ from forge.host.engine.host import ContainerHost
 from forge.host.images.pull import ensure_image
 from forge.plan.resources import ImageResource
 from forge.plan.values import Key
+from tests.forge.kit.small_registry import Registry, registry
 from tests.kit.docker_api import DockerApi
 from tests.kit.docker_engine import installed_docker  # noqa: F401 - a fixture
-from tests.kit.host_contract import eventually
-from tests.kit.registry import Registry, registry
+from tests.kit.eventually import eventually
 
 pytestmark = pytest.mark.docker
 

@@ -7,7 +7,7 @@ import pytest
 from forge.host.kube.api_resources import BUILTIN, ApiResource, ResourceIndex, split
 from forge.host.kube.apply_order import defined_kinds, group_by_rank
 from forge.threads import parallel_map
-from tests.kit.kube_contract import thing, widget_definition
+from tests.forge.kit.kube_contract import thing, widget_definition
 
 INDEX = ResourceIndex(
     [

@@ -12,8 +12,16 @@ import pytest
 from forge.errors import OperationFailed
 from forge.host.kube.client import KubernetesClient, open_kube
 from forge.plan.interfaces.clusters import ClusterAccess
-from tests.kit.embedded_cluster import EmbeddedCluster, running
-from tests.kit.kube_contract import DEADLINE_S, OWNER, KubeContract, apply, delete, thing, widget_definition
+from tests.forge.kit.embedded_cluster import EmbeddedCluster, running
+from tests.forge.kit.kube_contract import (
+    DEADLINE_S,
+    OWNER,
+    KubeContract,
+    apply,
+    delete,
+    thing,
+    widget_definition,
+)
 
 
 @pytest.fixture(scope="module")

@@ -19,7 +19,7 @@ from forge.host.kube.client import open_kube
 from forge.host.kube.kubeconfig import extract, read
 from forge.host.kube.session import ApiSession
 from forge.plan.interfaces.clusters import ClusterAccess
-from tests.kit.scripted_api import failure, scripted
+from tests.forge.host.scripted_api import failure, scripted
 
 V1 = "client.authentication.k8s.io/v1"
 CANARY = "canary-7d1f-token"

@@ -22,8 +22,8 @@ from forge.host.kube.kubeconfig import KubeContext
 from forge.host.kube.retry import ApiFailure, RetryBudget
 from forge.host.kube.session import ApiSession
 from forge.plan.objects import ObjectRef
-from tests.kit.kube_contract import OWNER, apply, delete, thing, widget_definition
-from tests.kit.scripted_api import ScriptedApi, failure, scripted
+from tests.forge.host.scripted_api import ScriptedApi, failure, scripted
+from tests.forge.kit.kube_contract import OWNER, apply, delete, thing, widget_definition
 
 NOTHING_THERE = failure(404, "not found", "NotFound")
 WEBHOOK = 'Internal error occurred: failed calling webhook "v.metallb.io": connect: connection refused'

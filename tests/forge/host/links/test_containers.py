@@ -13,8 +13,8 @@ from forge.host.links.containers import ContainerLinks
 from forge.plan.impairment import CUT
 from forge.plan.links import Topology
 from forge.plan.values import Key
+from tests.forge.kit.forked_forge import ForkedForge
 from tests.kit.docker_engine import new_name
-from tests.kit.forked_forge import ForkedForge
 from tests.kit.images import import_tree, library_files, tar
 
 pytestmark = [pytest.mark.docker, pytest.mark.long, pytest.mark.needs("tc", "busybox")]

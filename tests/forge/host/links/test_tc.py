@@ -10,7 +10,7 @@ import pytest
 from forge.host.engine import kernel
 from forge.host.links import tc
 from forge.plan.impairment import CUT, Impairment
-from tests.kit.tc_bench import AT, BALANCER, DB, EAST, NORTH, POD, WEB, WEST, Bench, results
+from tests.forge.host.tc_bench import AT, BALANCER, DB, EAST, NORTH, POD, WEB, WEST, Bench, results
 
 
 def isolated(script):

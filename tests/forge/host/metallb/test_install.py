@@ -16,7 +16,7 @@ from forge.errors import Interrupted, OperationFailed
 from forge.host.metallb.install import MetalLB
 from forge.plan.resources import BalancerResource, PinnedFile
 from forge.plan.values import Owner
-from tests.kit.fake_kube_api import FakeCluster, FakeKube
+from tests.forge.kit.fake_kube_api import FakeCluster, FakeKube
 
 OWNER = Owner("lab", "0" * 32)
 MANIFEST = Path(__file__).parents[3] / "kind" / "metallb.yaml"

@@ -16,8 +16,8 @@ from forge.host.metallb import keys
 from forge.host.metallb.install import MetalLB
 from forge.plan.resources import BalancerResource, PinnedFile
 from forge.plan.values import Owner
+from tests.forge.kit.fake_kube_api import FakeCluster, FakeKube
 from tests.kind import metallb
-from tests.kit.fake_kube_api import FakeCluster, FakeKube
 
 OWNER = Owner("lab", "0" * 32)
 COLD = metallb.manifest(cold_start=True)

@@ -18,7 +18,7 @@ from forge.errors import Interrupted, OperationFailed, ToolMissing
 from forge.host.tools.adapter import LabTools
 from forge.plan.interfaces.clusters import ClusterAccess
 from tests.kit.certs import Authority
-from tests.kit.embedded_node import eventually
+from tests.kit.eventually import eventually
 
 MANIFEST = b"kind: ConfigMap\n"
 SHA = hashlib.sha256(MANIFEST).hexdigest()

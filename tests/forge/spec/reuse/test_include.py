@@ -13,9 +13,9 @@ from forge.spec.load import load, load_text
 from forge.spec.problems import ConfigErrors
 from forge.spec.rules.paths import used_paths
 from forge.spec.show import config, show
+from tests.forge.kit import fake_lab
 from tests.forge.spec.reading import HEAD
 from tests.forge.spec.test_model import EVERYTHING
-from tests.kit import labs
 
 BASE = """\
 spec:
@@ -191,8 +191,8 @@ def test_show_keeps_the_inputs_of_included_files_hidden(lab):
 
 
 def test_watch_follows_included_files_even_before_they_exist(tmp_path):
-    fake, base = labs.FakeLab(tmp_path / "lab"), tmp_path / "lab/base.yaml"
-    fake.write(labs.HEAD + "include: [base.yaml]\n")
+    fake, base = fake_lab.FakeLab(tmp_path / "lab"), tmp_path / "lab/base.yaml"
+    fake.write(fake_lab.HEAD + "include: [base.yaml]\n")
     watcher, cancel = LabWatcher(fake.lab, fake.request), threading.Event()
     watchdog = threading.Timer(60, cancel.set)
     watchdog.start()
@@ -205,8 +205,8 @@ def test_watch_follows_included_files_even_before_they_exist(tmp_path):
 
 
 def test_down_keeps_volumes_if_an_included_file_does_not_load(tmp_path):
-    fake, base = labs.FakeLab(tmp_path / "lab"), tmp_path / "lab/base.yaml"
-    fake.write(labs.HEAD + "include: [base.yaml]\n")
+    fake, base = fake_lab.FakeLab(tmp_path / "lab"), tmp_path / "lab/base.yaml"
+    fake.write(fake_lab.HEAD + "include: [base.yaml]\n")
     base.write_text("spec: {volumes: [{name: data}]}")
     fake.up()
     base.write_text("spec: {volumes: [{name: data, keep: true}]")

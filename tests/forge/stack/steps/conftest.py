@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from forge.host.kube.client import KubernetesClient, open_kube
-from tests.kit.embedded_node import EmbeddedNode, running_node
-from tests.kit.fake_kube_api import FakeCluster, FakeKube
-from tests.kit.step_lab import StepLab, reach
+from tests.forge.kit.embedded_node import EmbeddedNode, running_node
+from tests.forge.kit.fake_kube_api import FakeCluster, FakeKube
+from tests.forge.stack.step_lab import StepLab, reach
 
 
 @pytest.fixture(scope="package")

@@ -17,9 +17,10 @@ import pytest
 from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.host.kube.client import open_kube
 from forge.plan.interfaces.clusters import ClusterAccess
-from tests.kit.embedded_node import PORT, eventually, fetch
-from tests.kit.kube_contract import deployment, thing, widget_definition
-from tests.kit.step_lab import StepLab
+from tests.forge.kit.embedded_node import PORT, fetch
+from tests.forge.kit.kube_contract import deployment, thing, widget_definition
+from tests.forge.stack.step_lab import StepLab
+from tests.kit.eventually import eventually
 
 CONFIG = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: %s}\ndata: {k: v}\n"
 

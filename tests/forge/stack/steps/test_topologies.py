@@ -16,10 +16,10 @@ from forge.plan.objects import Object
 from forge.spec.load import load
 from forge.spec.model import Environment
 from forge.stack.flatten import flatten
+from tests.forge.kit.embedded_node import PROGRAM, EmbeddedNode
+from tests.forge.kit.kube_contract import thing
 from tests.forge.spec.reading import SHARED
-from tests.kit.embedded_node import PROGRAM, EmbeddedNode
-from tests.kit.kube_contract import thing
-from tests.kit.step_lab import OWNER, StepLab
+from tests.forge.stack.step_lab import OWNER, StepLab
 
 TOOLS = ("helm", "url", "exec")
 APPLIED = {

@@ -21,9 +21,9 @@ from forge.plan.objects import StepOutput
 from forge.plan.values import Change, Observed, Phase, Verb
 from forge.stack import kind
 from forge.stack.flatten import flatten
-from tests.kit.fake_kube_api import FakeCluster, FakeKube
-from tests.kit.kube_contract import widget_definition
-from tests.kit.step_lab import StepLab
+from tests.forge.kit.fake_kube_api import FakeCluster, FakeKube
+from tests.forge.kit.kube_contract import widget_definition
+from tests.forge.stack.step_lab import StepLab
 
 Fake = tuple[StepLab, FakeCluster]
 

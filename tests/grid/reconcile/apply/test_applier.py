@@ -12,8 +12,8 @@ from grid.kube.api import GRID_SITE, Document, KubeError, ResourceKind
 from grid.reconcile.actions import Action, Emit, WriteOverlay, WriteStatus
 from grid.reconcile.apply.applier import ActionApplier
 from grid.reconcile.observe.observer import Observer
-from tests.kit.eventually import eventually
-from tests.kit.fake_kube import FakeKube
+from tests.grid.kit.fake_kube import FakeKube
+from tests.kit.eventually import soon
 
 
 @dataclass
@@ -72,7 +72,7 @@ async def test_objects_are_written_concurrently() -> None:
     await sites(kube, *names)
     async with asyncio.TaskGroup() as group:
         acting = group.create_task(applier(kube).apply([action for name in names for action in status(name)]))
-        await eventually(lambda: kube.at_once == 3, "three wait together")
+        await soon(lambda: kube.at_once == 3, "three wait together")
         kube.let.set()
     assert acting.result()
     assert kube.at_once == 3, "and no more than that"

@@ -10,10 +10,10 @@ from msgspec import msgpack
 from grid.crd.spend import SpendLedger
 from grid.mesh.spend_codec import ALL_TIME, SpendGossip, read_spend
 from grid.reconcile.decide.budgets.periods import DAY_S, period_at
+from tests.grid.kit.observed_states import lab, settle
 from tests.grid.reconcile.decide.test_spend import USD, report, reporting
+from tests.grid.reconcile.spend_mesh import MIDNIGHT, Mesh, at, policy
 from tests.kit import release
-from tests.kit.spend_mesh import MIDNIGHT, Mesh, at, policy
-from tests.kit.worlds import lab, settle
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from grid.reconcile.actions import RemoveSite, WriteSite
 from grid.reconcile.decide.discovery import TOMBSTONE_TTL_S, site_removals, site_writes
 from grid.reconcile.decide.sites import evaluate_site
 from grid.reconcile.observed_state import ObservedState
-from tests.kit.resources import network, resource, site
+from tests.grid.kit.resources import network, resource, site
 
 OPEN = {LABEL_AUTO_DISCOVER: "true"}
 FACTS = SiteMetadata("combined", "us-east", "1a", "us", "new.grid.internal")

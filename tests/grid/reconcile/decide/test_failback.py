@@ -10,8 +10,8 @@ from grid.contract.reasons import OverlayRejected
 from grid.mesh.model import Drain
 from grid.reconcile.observed_state import TlsResult
 from grid.scoring.health import ProviderPhase
+from tests.grid.kit.observed_states import NOW, VERIFIED, capacity, lab, settle
 from tests.kit.overlays import candidate, current
-from tests.kit.worlds import NOW, VERIFIED, capacity, lab, settle
 
 EAST, WEST = "provider-east", "provider-west"
 

@@ -14,10 +14,10 @@ from grid.crd.network import read_network
 from grid.crd.site import read_site
 from grid.mesh.gossip import GossipPublisher
 from grid.mesh.state_codec import decode_capacities, encode_capacities
+from tests.grid.kit.gossiped_providers import publish, receive
+from tests.grid.kit.observed_states import NOW, capacity, lab, provider_site, settle, with_provider
+from tests.grid.kit.resources import gateway, network, provider, site
 from tests.kit import release
-from tests.kit.capabilities import publish, receive
-from tests.kit.resources import gateway, network, provider, site
-from tests.kit.worlds import NOW, capacity, lab, provider_site, settle, with_provider
 
 EAST, EDGE = "provider-east", "edge-us-east"
 EU = {"sovereigntyZone": "eu"}

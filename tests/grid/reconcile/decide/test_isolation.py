@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from grid.mesh.model import Membership, SiteMember
-from tests.kit.worlds import NOW, lab, settle
+from tests.grid.kit.observed_states import NOW, lab, settle
 
 ALIVE, SUSPECT, DEAD = Membership.ALIVE, Membership.SUSPECT, Membership.DEAD
 SITES = ("provider-east", "provider-west")

@@ -13,9 +13,9 @@ from grid.scoring.explain import explain
 from grid.scoring.health import HealthState, ProviderPhase
 from grid.scoring.rank import RankingPolicy
 from grid.scoring.signals import Signals
-from tests.kit.capabilities import announce
-from tests.kit.resources import gateway, network, provider
-from tests.kit.worlds import IDLE, NOW, capacity, lab, settle, with_provider
+from tests.grid.kit.gossiped_providers import announce
+from tests.grid.kit.observed_states import IDLE, NOW, capacity, lab, settle, with_provider
+from tests.grid.kit.resources import gateway, network, provider
 
 EAST, WEST = "provider-east", "provider-west"
 FULL, SWAMPED = {"signals": Signals(0.0, 0.95)}, {"signals": Signals(0.69, 0.3), "waiting": 500}

@@ -9,7 +9,7 @@ import pytest
 
 from grid.mesh.model import Membership, MeshStatus, SiteMember
 from grid.reconcile.observed_state import ObservedState
-from tests.kit.worlds import NOW, lab, settle
+from tests.grid.kit.observed_states import NOW, lab, settle
 
 KEYED = {"tls": {"swimKeyRef": {"namespace": "grid-system", "name": "grid-swim-key"}}}
 RUNNING = MeshStatus(running=True, reason="Running")

@@ -21,7 +21,7 @@ from grid.scoring.distance import SiteLocation
 from grid.scoring.health import ProviderPhase
 from grid.scoring.offer import Freshness
 from grid.scoring.signals import Signals, Weights
-from tests.kit.worlds import NOW, capacity
+from tests.grid.kit.observed_states import NOW, capacity
 
 HERE = SiteContext(SiteLocation("provider-east"), verified=True)
 RULES = AdmissionRules(HysteresisPolicy(), "combined", Weights(), ttl_s=300.0)

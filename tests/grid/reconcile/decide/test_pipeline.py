@@ -23,8 +23,7 @@ from grid.reconcile.observe.stored_overlays import parse_overlay
 from grid.reconcile.observed_state import ObservedState, SiteProbe, StoredOverlay, TlsResult
 from grid.scoring.health import HealthState, ProviderPhase
 from grid.scoring.signals import Signals
-from tests.kit.resources import gateway, network, provider, site
-from tests.kit.worlds import (
+from tests.grid.kit.observed_states import (
     IDLE,
     NOW,
     TRUST,
@@ -36,6 +35,7 @@ from tests.kit.worlds import (
     settle,
     with_provider,
 )
+from tests.grid.kit.resources import gateway, network, provider, site
 
 EAST, WEST = "provider-east", "provider-west"
 BUSY = Signals(queue=0.95, kv_cache=0.2)

@@ -12,7 +12,7 @@ from grid.reconcile.decide import policy
 from grid.scoring.admission import HysteresisPolicy
 from grid.scoring.rank import RankingPolicy, RoutingOrder
 from grid.scoring.signals import PRESETS, Weights
-from tests.kit.resources import gateway, network
+from tests.grid.kit.resources import gateway, network
 
 
 def made(**spec: Any) -> GridNetwork:

@@ -19,7 +19,7 @@ from grid.reconcile.observed_state import MetricsSample, ObservedState
 from grid.reconcile.provider_settings import spec_warnings
 from grid.scoring.health import HealthState, ProbeResult, ProviderPhase
 from grid.scoring.signals import BackendKind, Signals
-from tests.kit.resources import network, provider, site
+from tests.grid.kit.resources import network, provider, site
 
 NETWORKS = {"production": read_network(network())}
 SITES = {

@@ -12,8 +12,8 @@ from grid.mesh.model import Drain, Membership, MeshStatus, SiteMember
 from grid.reconcile.actions import WriteStatus
 from grid.reconcile.observed_state import SiteProbe, TlsResult
 from grid.scoring.health import HealthState, ProviderPhase
-from tests.kit.resources import gateway, network, provider, site
-from tests.kit.worlds import NOW, VERIFIED, capacity, lab, provider_site, settle, with_provider
+from tests.grid.kit.observed_states import NOW, VERIFIED, capacity, lab, provider_site, settle, with_provider
+from tests.grid.kit.resources import gateway, network, provider, site
 
 EAST, WEST, EDGE = "provider-east", "provider-west", "edge-us-east"
 FAILING = HealthState(ProviderPhase.UNAVAILABLE, NOW, failures=3)

@@ -3,8 +3,8 @@
 from grid.crd.network import read_network
 from grid.reconcile.actions import Emit
 from grid.reconcile.decide.statuses.network import NetworkSummary, network_status
-from tests.kit.resources import network
-from tests.kit.spend_mesh import Mesh
+from tests.grid.kit.resources import network
+from tests.grid.reconcile.spend_mesh import Mesh
 
 
 def test_a_lost_ledger_causes_one_event():

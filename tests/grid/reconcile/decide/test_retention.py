@@ -9,9 +9,9 @@ import pytest
 from grid.mesh.model import Membership, MeshStatus, SiteMember
 from grid.reconcile.observed_state import SiteProbe, TlsResult
 from grid.scoring.health import HealthState, ProviderPhase
+from tests.grid.kit.observed_states import NOW, VERIFIED, capacity, lab, settle, with_provider
+from tests.grid.kit.resources import gateway, provider
 from tests.grid.reconcile.decide.test_pipeline import BUSY, EAST, UNREACHED, WEST, overlay, told
-from tests.kit.resources import gateway, provider
-from tests.kit.worlds import NOW, VERIFIED, capacity, lab, settle, with_provider
 
 WRONG_PIN = SiteProbe(TlsResult.PIN_MISMATCH, HealthState(ProviderPhase.AVAILABLE, NOW))
 

@@ -9,8 +9,8 @@ from grid.crd.site import read_site
 from grid.mesh.model import Membership, SiteMember
 from grid.mesh.site_trust import named_identity, revoked_by
 from grid.reconcile.decide.policy import spec_warnings
-from tests.kit.resources import network, site
-from tests.kit.worlds import NOW, lab, settle
+from tests.grid.kit.observed_states import NOW, lab, settle
+from tests.grid.kit.resources import network, site
 
 
 def revoking(*entries):

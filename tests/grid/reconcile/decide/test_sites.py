@@ -21,7 +21,7 @@ from grid.reconcile.observed_state import (
     TlsResult,
 )
 from grid.scoring.health import HealthState, ProviderPhase
-from tests.kit.resources import network, site
+from tests.grid.kit.resources import network, site
 
 PINS = {"canonicalFingerprints": ["ab" * 32]}
 ENDPOINT = {"address": "east:8443", "tls": {"serverName": "east.grid.internal"}}

@@ -21,9 +21,9 @@ from grid.reconcile.decide.budgets.sources import MAX_ENTRIES, MAX_SOURCES
 from grid.reconcile.decide.policy import spec_warnings
 from grid.reconcile.decide.spend import NetworkSpend, network_spend
 from grid.swim.messages import Lane
+from tests.grid.kit.observed_states import NOW, lab, settle
+from tests.grid.kit.resources import gateway, network
 from tests.kit import release
-from tests.kit.resources import gateway, network
-from tests.kit.worlds import NOW, lab, settle
 
 USD = 1_000_000
 

@@ -16,10 +16,10 @@ from grid.mesh.spend_codec import ALL_TIME, Receipt, SpendGossip, Stamp, read_sp
 from grid.reconcile.decide.budgets import history, receipts
 from grid.reconcile.decide.budgets.periods import DAY_S, LAG_S, period_at
 from grid.swim.messages import Lane
+from tests.grid.kit.observed_states import lab, settle
 from tests.grid.reconcile.decide.test_spend import USD, report, reporting
+from tests.grid.reconcile.spend_mesh import MIDNIGHT, Mesh, policy
 from tests.kit import release
-from tests.kit.spend_mesh import MIDNIGHT, Mesh, policy
-from tests.kit.worlds import lab, settle
 
 
 def test_a_new_ledger_stops_waiting_for_peers_that_never_answer():

@@ -16,8 +16,8 @@ from grid.reconcile.decide.statuses.provider import provider_status
 from grid.reconcile.decide.statuses.site import SiteGossip, site_status
 from grid.scoring.admission import initial_admission
 from grid.scoring.health import ProviderPhase
-from tests.kit.resources import network, provider, site
-from tests.kit.worlds import capacity
+from tests.grid.kit.observed_states import capacity
+from tests.grid.kit.resources import network, provider, site
 
 NOW = 1_784_980_800.0
 ACTIVE = SiteState("Active", "TlsVerified")

@@ -10,9 +10,9 @@ from grid.crd.site import read_site
 from grid.mesh.model import Drain
 from grid.reconcile.actions import WriteOverlay, WriteTopology
 from grid.reconcile.observed_state import TlsResult
-from tests.kit.resources import gateway, network, provider, site
+from tests.grid.kit.observed_states import VERIFIED, capacity, lab, provider_site, settle, with_provider
+from tests.grid.kit.resources import gateway, network, provider, site
 from tests.kit.topologies import backend, credential, hop, route
-from tests.kit.worlds import VERIFIED, capacity, lab, provider_site, settle, with_provider
 
 ON = {"enabled": True}
 CONSUMER, ROUTES = "praxis-consumer-config", "grid-routes-production"

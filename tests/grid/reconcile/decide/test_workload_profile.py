@@ -8,8 +8,8 @@ from grid.contract.overlay import Admission
 from grid.crd.network import read_network
 from grid.mesh.model import Drain
 from grid.scoring.health import ProviderPhase
-from tests.kit.resources import gateway, network
-from tests.kit.worlds import capacity, lab, settle
+from tests.grid.kit.observed_states import capacity, lab, settle
+from tests.grid.kit.resources import gateway, network
 
 
 @pytest.mark.parametrize(

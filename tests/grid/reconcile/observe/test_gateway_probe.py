@@ -20,12 +20,12 @@ from grid.reconcile.observe.identity import SiteIdentity
 from grid.reconcile.observe.tls_hello import presented_chain
 from grid.reconcile.observed_state import TlsResult
 from grid.scoring.health import ProviderPhase
+from tests.grid.kit.operators import identity
+from tests.grid.kit.resources import gateway, network, site
 from tests.kit import names
 from tests.kit.certs import Authority, Leaf, server_context
-from tests.kit.eventually import eventually
-from tests.kit.operators import identity
+from tests.kit.eventually import soon
 from tests.kit.ports import dead_port
-from tests.kit.resources import gateway, network, site
 
 SITE, NAME = "east", "east.grid.internal"
 STATUS = GatewayStatus(
@@ -172,9 +172,9 @@ async def test_reachability_is_lost_after_three_failures_and_proved_by_one_succe
         gateway_prober = GatewayProber(parties.ours, lambda: 1.0, lambda: None, lambda: 0.0, every_s=0.01)
         async with serving(server_context(parties.theirs)) as port:
             gateway_prober.sync(group, {(SITE, ("", "")): at(port, pin(parties.theirs))})
-            await eventually(lambda: "east" in gateway_prober.site_probes, "a first probe")
+            await soon(lambda: "east" in gateway_prober.site_probes, "a first probe")
             assert gateway_prober.site_probes["east"].health.phase is ProviderPhase.AVAILABLE
-        await eventually(
+        await soon(
             lambda: gateway_prober.site_probes["east"].health.phase is ProviderPhase.UNAVAILABLE, "it is lost"
         )
         assert gateway_prober.site_probes["east"].found is TlsResult.CONNECTION_FAILED

@@ -15,9 +15,9 @@ from grid.crd.site import GridSite, read_site
 from grid.reconcile.observe.identity import SiteIdentity
 from grid.reconcile.observe.probe_credentials import ProbeCredentials
 from grid.reconcile.observed_state import TlsResult
+from tests.grid.kit.operators import identity
+from tests.grid.kit.resources import site
 from tests.kit.certs import Authority, Leaf
-from tests.kit.operators import identity
-from tests.kit.resources import site
 
 NOW = 1_784_980_800.0
 LONG_AGO, NEVER = 1_500_000_000.0, 4_000_000_000.0

@@ -6,7 +6,7 @@ from grid.crd.metric_selectors import parse_selector
 from grid.crd.provider import MetricsConfig, read_provider
 from grid.reconcile.observe.metrics_parser import read_exposition
 from grid.reconcile.provider_settings import spec_warnings
-from tests.kit.resources import provider
+from tests.grid.kit.resources import provider
 
 TRITON = """\
 nv_trt_llm_request_metrics{model="m",request_type="waiting",version="1"} 2

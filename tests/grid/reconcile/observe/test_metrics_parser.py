@@ -12,7 +12,7 @@ from grid.crd.provider import MetricsConfig
 from grid.reconcile.observe.metrics_parser import MAX_BYTES, ScrapeRejected, read_exposition
 from grid.reconcile.observed_state import ScrapeReason
 from grid.scoring.signals import Signals
-from tests.kit.skips import CORPUS
+from tests.plugins.skips import CORPUS
 
 SHARED = CORPUS / "data" / "prometheus"
 

@@ -22,12 +22,12 @@ from grid.reconcile.observe.probe_credentials import ProbeCredentials
 from grid.scoring.concurrency import SUSTAINED_SCRAPES
 from grid.scoring.health import HealthThresholds, ProbeResult, ProviderPhase
 from grid.scoring.signals import Signals
+from tests.grid.kit.operators import identity
+from tests.grid.kit.resources import network, provider
 from tests.kit.backends import backend
 from tests.kit.certs import Authority, server_context
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 from tests.kit.names import silent_first
-from tests.kit.operators import identity
-from tests.kit.resources import network, provider
 
 ONCE = HealthThresholds(failures=1, successes=1)
 Answer = Callable[[asyncio.StreamWriter], Awaitable[None]]
@@ -93,7 +93,7 @@ async def asking(**wanted: ProviderProbe) -> AsyncIterator[ProviderScraper]:
             group, {(name, "metrics" if probe.config else "health"): probe for name, probe in wanted.items()}
         )
         try:
-            await eventually(scraper.has_synced, "everything asked once")
+            await soon(scraper.has_synced, "everything asked once")
             yield scraper
         finally:
             scraper.stop()
@@ -124,7 +124,7 @@ def metrics(url: str, timeout_s: float = 5.0) -> ProviderProbe:
 )
 async def test_health(answer: Answer, phase: ProviderPhase) -> None:
     async with serving(answer) as url, asking(p=health(url, 0.5)) as scraper:
-        await eventually(lambda: scraper.health["p"].phase is phase, f"{phase}")
+        await soon(lambda: scraper.health["p"].phase is phase, f"{phase}")
 
 
 async def test_a_name_is_checked_at_the_address_that_answers():
@@ -210,7 +210,7 @@ async def test_a_p99_is_that_of_the_requests_between_two_scrapes() -> None:
 
         scraper = ProviderScraper(http, lambda: 7.0, keep, lambda: 0.0)
         scraper.sync(group, {("p", "metrics"): metrics(url)})
-        await eventually(lambda: len(found) >= 3, "three readings")
+        await soon(lambda: len(found) >= 3, "three readings")
         scraper.stop()
     assert [round(found[number] or 0) for number in (1, 2, 3)] == [991, 99, 99]
 
@@ -221,7 +221,7 @@ async def test_a_timestamped_sample_keeps_its_age_and_counts_once() -> None:
     async with serving(said("200 OK", body)) as url, session() as http, asyncio.TaskGroup() as group:
         scraper = ProviderScraper(http, lambda: 7.0, lambda: None, lambda: 0.0, outcomes.append)
         scraper.sync(group, {("p", "metrics"): metrics(url)})
-        await eventually(lambda: outcomes.count("ok") >= 3, "three scrapes")
+        await soon(lambda: outcomes.count("ok") >= 3, "three scrapes")
         assert (scraper.readings["p"].at, scraper.readings["p"].number) == (3.0, 1)
         scraper.stop()
 
@@ -237,7 +237,7 @@ async def test_only_consecutive_scrape_failures_are_reported() -> None:
     async with serving(answer) as url, session() as http, asyncio.TaskGroup() as group:
         scraper = ProviderScraper(http, lambda: 7.0, lambda: None, lambda: 0.0)
         scraper.sync(group, {("p", "metrics"): metrics(url)})
-        await eventually(lambda: len(seen) >= 8, "eight scrapes")
+        await soon(lambda: len(seen) >= 8, "eight scrapes")
         scraper.stop()
     assert seen[:8] == [{}, {}, {}, {}, {}, {}, {"p": "malformed"}, {}]
 
@@ -259,7 +259,7 @@ async def test_a_hanging_target_does_not_block_others() -> None:
     ):
         scraper = ProviderScraper(http, lambda: 7.0, lambda: None, lambda: 0.0)
         scraper.sync(group, {("a", "metrics"): metrics(stuck, 60.0), ("b", "metrics"): metrics(quick)})
-        await eventually(
+        await soon(
             lambda: scraper.readings.get("b") is not None and scraper.readings["b"].number >= 3, "rounds"
         )
         assert not scraper.has_synced()
@@ -274,7 +274,7 @@ async def test_removed_targets_are_forgotten() -> None:
     ):
         scraper = ProviderScraper(http, lambda: 7.0, lambda: None, lambda: 0.0)
         scraper.sync(group, {("a", "metrics"): metrics(url), ("b", "health"): health(url)})
-        await eventually(scraper.has_synced, "both asked")
+        await soon(scraper.has_synced, "both asked")
         scraper.sync(group, {("b", "health"): health(url)})
         assert (set(scraper.health), set(scraper.readings)) == ({"b"}, set())
         scraper.stop()
@@ -291,7 +291,7 @@ async def test_only_changed_results_trigger_a_reconcile() -> None:
             http, lambda: 7.0, lambda: woken.append(scraper.health["p"].successes), lambda: 0.0
         )
         scraper.sync(group, {("p", "health"): ProviderProbe(url, 0.001, 5.0, HealthThresholds(3, 2))})
-        await eventually(lambda: "p" in scraper.health and scraper.health["p"].successes > 10, "many rounds")
+        await soon(lambda: "p" in scraper.health and scraper.health["p"].successes > 10, "many rounds")
         scraper.stop()
     assert woken == [1, 2], "the first answer, and the one that made it healthy"
 
@@ -320,7 +320,7 @@ async def test_probes_over_the_grids_tls(
         scraper = ProviderScraper(http, lambda: 7.0, lambda: None, lambda: 0.0, credentials=mine)
         probe = dataclasses.replace(health(url), tls=EndpointTls.model_validate(tls))
         scraper.sync(group, {("p", "health"): probe})
-        await eventually(scraper.has_synced, "asked once")
+        await soon(scraper.has_synced, "asked once")
         result = scraper.health["p"]
         scraper.stop()
     assert result.phase is phase
@@ -332,7 +332,7 @@ async def test_an_untrusted_certificate_is_distinguished_from_no_response(tmp_pa
         serving(said("200 OK"), context) as url,
         asking(p=health(url), q=dataclasses.replace(metrics(url), sets_health=False)) as scraper,
     ):
-        await eventually(lambda: "q" in scraper.scrape_errors(), "three scrapes in a row")
+        await soon(lambda: "q" in scraper.scrape_errors(), "three scrapes in a row")
         assert (scraper.health["p"].phase, scraper.health["p"].last) == (
             ProviderPhase.UNAVAILABLE,
             ProbeResult.UNTRUSTED,
@@ -399,7 +399,7 @@ async def test_results_last_only_as_long_as_their_target(change: str, signals: l
 async def test_scrapes_with_a_queue_show_the_concurrency(waiting, learned):
     page = f"vllm:num_requests_running 4\nvllm:num_requests_waiting {waiting}\n".encode()
     async with serving(said("200 OK", page)) as url, asking(p=metrics(url)) as scraper:
-        await eventually(lambda: scraper.readings["p"].number >= SUSTAINED_SCRAPES, "a sustained queue")
+        await soon(lambda: scraper.readings["p"].number >= SUSTAINED_SCRAPES, "a sustained queue")
         sample = scraper.readings["p"]
         assert (sample.waiting, sample.running, sample.learned_concurrency) == (waiting, 4, learned)
 

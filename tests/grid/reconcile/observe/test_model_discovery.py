@@ -14,8 +14,8 @@ from grid.reconcile.observe.metrics_scraper import session
 from grid.reconcile.observe.model_discovery import ModelDiscoverer, offered_names
 from grid.reconcile.observe.model_lists import ListedModel, ListUnreadable, list_url
 from grid.reconcile.observed_state import DiscoveredModels, ObservedState
-from tests.kit.broken_sites import model_server
-from tests.kit.resources import network, provider
+from tests.grid.kit.broken_sites import model_server
+from tests.grid.kit.resources import network, provider
 
 DISCOVERY = {"models": [], "modelDiscovery": {"openAiModels": {}}}
 

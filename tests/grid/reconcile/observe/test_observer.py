@@ -10,10 +10,10 @@ from grid.reconcile.observe.gateway_probe import GatewayProber
 from grid.reconcile.observe.identity import SiteIdentity
 from grid.reconcile.observe.metrics_scraper import ProviderScraper, session
 from grid.reconcile.observe.observer import Observer
-from tests.kit.eventually import eventually
-from tests.kit.fake_kube import FakeKube
-from tests.kit.null_mesh import NullMesh
-from tests.kit.resources import gateway, network
+from tests.grid.kit.fake_kube import FakeKube
+from tests.grid.kit.resources import gateway, network
+from tests.grid.reconcile.null_mesh import NullMesh
+from tests.kit.eventually import soon
 
 SYSTEM = "grid-system"
 
@@ -38,9 +38,9 @@ async def test_a_forbidden_namespace_is_unwatched_once_it_has_no_gateway(
             return {name for name, reflector in observer.configmaps.items() if reflector.forbidden}
 
         observer.start(group)
-        await eventually(lambda: forbidden() == {"shut"}, "it is not let in")
+        await soon(lambda: forbidden() == {"shut"}, "it is not let in")
         await kube.apply(GRID_NETWORK, network("production", gateway("a")))
-        await eventually(lambda: forbidden() == set(), "it asks no more")
+        await soon(lambda: forbidden() == set(), "it asks no more")
         assert set(observer.configmaps) == {SYSTEM}
         for task in asyncio.all_tasks() - {asyncio.current_task()}:
             task.cancel()

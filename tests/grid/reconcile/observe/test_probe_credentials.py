@@ -12,10 +12,10 @@ from grid.crd.base import SecretRef
 from grid.crd.provider import read_provider
 from grid.reconcile.observe.metrics_scraper import ProviderScraper, provider_probes, session
 from grid.reconcile.observe.probe_credentials import ProbeCredentials
+from tests.grid.kit.observed_states import NOW, lab, settle, with_provider
+from tests.grid.kit.resources import provider
 from tests.kit.certs import Authority, server_context
-from tests.kit.eventually import eventually
-from tests.kit.resources import provider
-from tests.kit.worlds import NOW, lab, settle, with_provider
+from tests.kit.eventually import soon
 
 SECRET = {"namespace": "grid-system", "name": "grid-probe-credentials"}
 
@@ -44,7 +44,7 @@ async def test_a_token_and_a_private_ca_are_used_and_follow_rotation(tmp_path):
         return web.Response(status=200 if allowed else 401, text="tgi_queue_size 0\n")
 
     async def error_is(reason):
-        await eventually(lambda: scraper.scrape_errors().get("p") == reason, f"scrape error {reason}")
+        await soon(lambda: scraper.scrape_errors().get("p") == reason, f"scrape error {reason}")
 
     authority, wrong = Authority(tmp_path, "engine-ca"), Authority(tmp_path, "ca")
     authority.leaf("operator", file="tls")
@@ -62,7 +62,7 @@ async def test_a_token_and_a_private_ca_are_used_and_follow_rotation(tmp_path):
         authority.path.replace(wrong.path)
         await error_is("refused")
         (tmp_path / "token").write_text("right\n")
-        await eventually(lambda: status(document, scraper).phase == "Available", "successful scrapes")
+        await soon(lambda: status(document, scraper).phase == "Available", "successful scrapes")
 
 
 @pytest.mark.parametrize(
@@ -90,7 +90,7 @@ async def test_an_empty_page_means_idle_only_for_tgi(tmp_path, kind, queue):
     async with RawTestServer(empty) as server:
         document = provider("p", endpoint=str(server.make_url("")), providerKind=kind, metricsConfig={})
         async with scraping(tmp_path, document) as scraper:
-            await eventually(scraper.has_synced, "a scrape")
+            await soon(scraper.has_synced, "a scrape")
             assert scraper.readings["p"].signals.queue == queue
 
 
@@ -112,12 +112,12 @@ async def test_llama_cpp_is_open_when_idle_and_scores_lower_with_a_queue(llama_c
             await reply.read()
 
     async with scraping(tmp_path, document, anonymous) as scraper:
-        await eventually(lambda: scraper.scrape_errors() == {"anonymous": "refused"}, "a 401")
-        await eventually(lambda: status(document, scraper).admission.reason == "open", "an open provider")
+        await soon(lambda: scraper.scrape_errors() == {"anonymous": "refused"}, "a 401")
+        await soon(lambda: status(document, scraper).admission.reason == "open", "an open provider")
         idle = score()
         async with asyncio.TaskGroup() as group:
             requests = [group.create_task(generate()) for _ in range(5)]
-            await eventually(lambda: score() == pytest.approx(idle - 0.7), "four waiting requests")
+            await soon(lambda: score() == pytest.approx(idle - 0.7), "four waiting requests")
             for request in requests:
                 request.cancel()
-        await eventually(lambda: score() == idle, "an empty queue")
+        await soon(lambda: score() == idle, "an empty queue")

@@ -19,7 +19,7 @@ from grid.reconcile.observe.tls_hello import read_chain
 from grid.reconcile.observed_state import TlsResult
 from tests.grid.reconcile.observe.test_gateway_probe import NAME, SITE, Parties, at, pin
 from tests.kit.certs import server_context
-from tests.kit.eventually import eventually
+from tests.kit.eventually import soon
 
 NOW = 1_800_000_000.0
 EXPIRY = 1_577_836_800.0 + 20_000 * 86_400  # of the test certificates
@@ -110,7 +110,7 @@ async def test_a_hung_gateway_costs_one_timeout_and_recovers_by_a_handshake(scen
     with monkeypatch.context() as patch:
         patch.setattr(probe_schedule, "TIMEOUT_S", 0.05)
         assert (await scene.probe(), scene.handshakes) == ({TlsResult.CONNECT_TIMEOUT}, 1)
-    await eventually(lambda: scene.gateway.connections == 4, "the hung connection")
+    await soon(lambda: scene.gateway.connections == 4, "the hung connection")
     scene.gateway.contexts = (scene.context,)
     assert (await scene.probe(3), scene.handshakes) == ({TlsResult.VERIFIED}, 2)
 
@@ -149,9 +149,9 @@ async def test_the_first_probe_after_a_pin_is_revoked_fails(scene):
             scene.ours, lambda: NOW, lambda: seen.append(prober.site_probes[SITE].found), lambda: 0.0, 0.01
         )
         prober.sync(group, {key: scene.target})
-        await eventually(lambda: scene.gateway.connections > 3, "some probes")
+        await soon(lambda: scene.gateway.connections > 3, "some probes")
         prober.sync(group, {key: dataclasses.replace(scene.target, pins=("00" * 32,))})
-        await eventually(lambda: len(seen) > 1, "a probe with the new pins")
+        await soon(lambda: len(seen) > 1, "a probe with the new pins")
         prober.stop()
     assert seen[:2] == [TlsResult.VERIFIED, TlsResult.PIN_MISMATCH]
 

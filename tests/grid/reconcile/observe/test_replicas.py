@@ -16,12 +16,12 @@ from grid.reconcile.observe.metrics_scraper import ProviderScraper, provider_pro
 from grid.reconcile.observe.probe_credentials import ProbeCredentials
 from grid.reconcile.observe.replica_load import ReplicaHistory, combine, concurrency, with_counters
 from grid.reconcile.observe.replicas import ReplicaFinder, ready_addresses, service_name
+from tests.grid.kit.fake_kube import FakeKube
+from tests.grid.kit.observed_states import NOW, lab, with_provider
+from tests.grid.kit.operators import identity
+from tests.grid.kit.resources import network, provider
 from tests.kit.certs import Authority, server_context
-from tests.kit.eventually import eventually
-from tests.kit.fake_kube import FakeKube
-from tests.kit.operators import identity
-from tests.kit.resources import network, provider
-from tests.kit.worlds import NOW, lab, with_provider
+from tests.kit.eventually import soon
 
 SYSTEM = "grid-system"
 
@@ -82,9 +82,7 @@ async def scrape(pages, *, kube=None, cluster_ip="127.0.0.1", served=None, crede
                 http, lambda: NOW, lambda: None, lambda: 0, credentials=credentials, replicas=finder
             )
             scraper.sync(group, provider_probes([declared], networks))
-            await eventually(
-                lambda: "p" in scraper.readings and scraper.readings["p"].number > 1, "two scrapes"
-            )
+            await soon(lambda: "p" in scraper.readings and scraper.readings["p"].number > 1, "two scrapes")
             sample = scraper.readings["p"]
             scraper.stop()
     return sample, [requests for _, requests in servers]

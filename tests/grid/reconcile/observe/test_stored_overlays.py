@@ -7,7 +7,7 @@ import pytest
 from grid.contract.names import OVERLAY_KEY
 from grid.reconcile.apply.manifests import configmap
 from grid.reconcile.observe.stored_overlays import StoredOverlayReader
-from tests.kit.worlds import lab, settle
+from tests.grid.kit.observed_states import lab, settle
 
 
 def test_only_untracked_overlays_are_parsed() -> None:

@@ -11,8 +11,8 @@ import pytest
 from forge.embedded.api import status
 from forge.embedded.api.auth.rbac import AccessRequest, allows
 from forge.embedded.api.cluster import ANONYMOUS, User
-from tests.kit.embedded_cluster import APPLY, MERGE, config_map
-from tests.kit.embedded_machine import MAPS, InProcessApi
+from tests.forge.embedded.in_process_api import MAPS, InProcessApi
+from tests.forge.kit.embedded_cluster import APPLY, MERGE, config_map
 
 BOT = User("system:serviceaccount:default:bot", ("system:serviceaccounts", "system:authenticated"))
 RBAC = "/apis/rbac.authorization.k8s.io/v1"

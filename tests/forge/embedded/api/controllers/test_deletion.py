@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from forge.embedded.api.handlers.messages import StreamingResponse
-from tests.kit.embedded_cluster import config_map, definition
-from tests.kit.embedded_machine import MAPS, InProcessApi
+from tests.forge.embedded.in_process_api import MAPS, InProcessApi
+from tests.forge.kit.embedded_cluster import config_map, definition
 
 HOLD = ["lab.test/hold"]
 OBJECT = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}

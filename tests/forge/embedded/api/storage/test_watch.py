@@ -17,7 +17,7 @@ from forge.embedded.api.handlers.messages import ApiRequest, StreamingResponse
 from forge.embedded.api.handlers.paths import parse
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.storage.watch import QUEUE_BYTES, QUEUE_LIMIT, Sink
-from tests.kit.embedded_machine import MAPS, InProcessApi
+from tests.forge.embedded.in_process_api import MAPS, InProcessApi
 
 NAMES = ["a", "b", "c"]
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from forge.embedded.node.controllers.node_lifecycle import NOT_READY, UNREACHABLE, NodeLifecycleController
-from tests.kit.embedded_machine import InProcessApi
+from tests.forge.embedded.in_process_api import InProcessApi
 
 NODES = "/api/v1/nodes"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"

@@ -23,11 +23,11 @@ from forge.host.kube import kubeconfig
 from forge.plan.interfaces.clusters import ClusterAccess, Clusters
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Owner, Phase
+from tests.forge.kit.clusters_contract import EAST, FINGERPRINT, ClustersContract, Make, silent
+from tests.forge.kit.desktop import block_host_to_bridge
 from tests.kit import docker_engine
-from tests.kit.clusters_contract import EAST, FINGERPRINT, ClustersContract, Make, silent
-from tests.kit.desktop import block_host_to_bridge
 from tests.kit.docker_api import DockerApi
-from tests.kit.host_contract import eventually
+from tests.kit.eventually import eventually
 
 pytestmark = pytest.mark.kind
 

@@ -10,8 +10,8 @@ from forge.host.clusters.state_files import ClusterDirectory
 from forge.host.clusters.targets import ClusterTarget
 from forge.host.kube.kubeconfig import KubeContext
 from forge.plan.values import Key, Owner, Phase
+from tests.edge.kit.two_hops import response
 from tests.kit.backends import backend
-from tests.kit.two_hops import response
 
 
 @pytest.mark.slow

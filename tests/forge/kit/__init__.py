@@ -1,0 +1,1 @@
+"""Support code that Forge's tests share."""

@@ -1,0 +1,1 @@
+"""Support code that Grid's tests share."""
