@@ -19,6 +19,7 @@ theme:
   name: material
   font: false
   features: [navigation.tabs, navigation.sections, content.code.copy]
+extra_css: [tables.css]
 markdown_extensions:
   - pymdownx.superfences
   - toc:
@@ -28,31 +29,19 @@ nav:
   - Home: index.md
   - Forge:
       - Guides:
-          - guides/forge/first-test.md
-          - guides/forge/compose.md
+          - guides/forge/tutorial.md
+          - guides/forge/services.md
+          - guides/forge/clusters.md
+          - guides/forge/stacks.md
           - guides/forge/configuration.md
           - guides/forge/cli.md
           - guides/forge/images.md
-          - guides/forge/kind-and-helm.md
-          - guides/forge/flat-network.md
-          - guides/forge/data-and-secrets.md
-          - guides/forge/from-a-script.md
           - guides/forge/faults.md
-          - guides/forge/sweep.md
           - guides/forge/failover-tests.md
-          - guides/forge/histories.md
-          - guides/forge/findings.md
-          - guides/forge/disk-faults.md
-          - guides/forge/ui.md
+          - guides/forge/runtimes.md
       - Reference:
           - reference/forge-yaml.md
-          - reference/compose.md
-          - reference/stacks.md
-          - reference/forge-behaviour.md
           - reference/python.md
-          - reference/platforms.md
-          - reference/embedded.md
-          - reference/kubeconfig.md
   - Gateway:
       - Guides:
           - guides/gateway/standalone-gateway.md

@@ -38,10 +38,12 @@ from grid.sync.main import main as sync_main
 from grid.sync.metrics import SyncMetrics
 from grid.telemetry.metrics import Metrics
 from tests.forge.kit.command_tree import commands_of
+from tests.kit.guides import anchor
 
 ROOT = Path(__file__).parents[1]
 FIELDS = ("Field", "Type", "Default", "Description")
 ARGUMENTS = ("Argument", "Default", "Description")
+STEPS_PATH = "spec.stacks.*.steps[]"
 TYPER_PROGRAMS = {"praxis-forge": app, "grid-e2e": e2e}
 FILTERS_INTRO = """\
 Every filter also takes the [common settings](gateway-config.md#filterentry). Filters of the *head* phase run
@@ -196,17 +198,61 @@ class WithFactoryDefaults(GenerateJsonSchema):
         return factory() if factory else super().get_default_value(schema)
 
 
+def types_by_path(node, definitions, path, found):
+    """Add to *found* the first path at which forge.yaml has each type, parents before their fields."""
+    for one in variants(node, {}):
+        name = one.get("$ref", "").rpartition("/")[2]
+        if name and name not in found:
+            found[name] = path
+            types_by_path(definitions[name], definitions, path, found)
+        if "items" in one:
+            types_by_path(one["items"], definitions, f"{path}[]", found)
+        if values := map_values(one):
+            types_by_path(values, definitions, f"{path}.*", found)
+        for key, field in sorted(one.get("properties", {}).items()):
+            types_by_path(field, definitions, f"{path}.{key}".lstrip("."), found)
+
+
+def forge_yaml_titles(schema):
+    """The title of each type's section, in the order of the page."""
+    definitions = schema["$defs"]
+    steps = {}
+    for shape in STEP_TYPES:
+        steps[shape.__name__] = definitions[shape.__name__]["properties"]["type"]["const"]
+    titles = {"Environment": "Top level"}
+    paths = dict.fromkeys(steps, STEPS_PATH)  # known already, so that `for-each` does not claim them
+    types_by_path(schema, definitions, "", paths)
+    for name in steps:
+        types_by_path(definitions[name], definitions, STEPS_PATH, paths)
+    for name in sorted(paths, key=lambda name: (paths[name], steps.get(name))):
+        titles[name] = f"`{paths[name]}`"
+        if name in steps:
+            titles[name] += f": {steps[name]}"
+    return titles | {"Reuse": "Any list entry"}
+
+
+def link_to_sections(text, titles):
+    """Point the links to types at the sections that have those types."""
+    for name, title in titles.items():
+        text = text.replace(f"[{name}](#{name.lower()})", f"[{name}](#{anchor(title)})")
+    return text
+
+
 def forge_yaml():
+    yield "The sections are ordered by path. `[]` is an entry of a list, and `*` is a name that you choose."
     schema = forge_schema()
+    nodes = {"Environment": schema, **schema["$defs"]}
+    titles = forge_yaml_titles(schema)
+    assert titles.keys() == nodes.keys()
     templated_fields = {shape.__name__: shape.TEMPLATED for shape in STEP_TYPES}
-    for name, node in {"Environment": schema, **schema["$defs"]}.items():
-        text = node.get("description")
+    for name, title in titles.items():
+        text = nodes[name].get("description")
         if templated := templated_fields.get(name):
             text += f" Templates work in {', '.join(f'`{to_camel(field)}`' for field in templated)}."
-        rows = fields(node, {}, linked=schema["$defs"])
+        rows = fields(nodes[name], {}, linked=schema["$defs"])
         if name == "Reuse":  # alternatives, of which each requires its own key
             rows = [(key, kind, "", about) for key, kind, _, about in rows]
-        yield section(name, text, FIELDS, rows)
+        yield link_to_sections(section(title, text, FIELDS, rows), titles)
 
 
 def crds():
@@ -347,7 +393,7 @@ def members(owner):
 
 
 def python_api():
-    yield "`forge.api` and the pytest plugin. [Test failover with pytest](../guides/forge/failover-tests.md) introduces them."
+    yield "`forge.api` and the pytest plugin. [Fault tests with pytest](../guides/forge/failover-tests.md) introduces them."
     yield "A duration is seconds, or text such as `500ms` or `1m30s`. Failures are the exceptions of `forge.errors`."
     fixtures = [(f"`{name}`", getattr(plugin, name).__doc__) for name in ("lab", "module_lab")]
     parser = pytest.Parser(_ispytest=True)

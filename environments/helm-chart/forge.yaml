@@ -1,5 +1,5 @@
 # A Helm chart on a two-node KIND cluster, serving ./site at http://127.0.0.1:18091/.
-# See docs/guides/forge/kind-and-helm.md.
+# See docs/guides/forge/clusters.md.
 apiVersion: forge.praxis.dev/v1alpha1
 kind: Environment
 metadata:

@@ -10,8 +10,22 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 
 
+def read(page: str | Path) -> str:
+    """The text of a page. With `PAGE#anchor`, the text from that `##` heading to the next."""
+    path, _, wanted = str(page).partition("#")
+    text = (ROOT / path).read_text("utf-8")
+    if not wanted:
+        return text
+    (found,) = (part for part in text.split("\n## ") if anchor(part.partition("\n")[0]) == wanted)
+    return found
+
+
+def anchor(heading: str) -> str:
+    return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
+
+
 def blocks(page: str | Path, language: str) -> list[str]:
-    found = re.findall(rf"(?ms)^ *```{language}\n(.*?)^ *```", (ROOT / page).read_text("utf-8"))
+    found = re.findall(rf"(?ms)^ *```{language}\n(.*?)^ *```", read(page))
     return [textwrap.dedent(block) for block in found]
 
 

@@ -69,5 +69,5 @@ def test_the_unsafe_setting_is_red_and_the_safe_one_green(request, monkeypatch, 
 
 def test_the_guide_quotes_the_template(tmp_path):
     example = template_files("postgres-failover", tmp_path / "forge.yaml")[tmp_path / "test_postgres.py"]
-    (quoted,) = blocks("docs/guides/forge/findings.md", "python")
+    (quoted,) = blocks("docs/guides/forge/failover-tests.md#examples-with-real-databases", "python")
     assert all(function in example.decode() for function in quoted.split("\n\n\n"))
