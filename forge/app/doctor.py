@@ -127,7 +127,7 @@ def _facts(lab: Lab, host: Host, desired_state: DesiredState | None, state: Stat
         engine=engine,
         engine_error=engine_error,
         state_writable=machine.not_writable((lab.state_dir, host_directory())),
-        missing_programs=_missing_programs(desired_state),
+        missing_programs=_missing_programs(lab, desired_state),
         missing_images=(*_missing_images(host, desired_state), *node_images) if engine else (),
         kind_error=kind_error,
         held_ports=_port_conflicts(host, desired_state, state) if engine else (),
@@ -145,15 +145,19 @@ def _engine(host: Host) -> tuple[str | None, str]:
         return None, error.why or error.what
 
 
-def _missing_programs(desired_state: DesiredState | None) -> dict[str, str] | None:
+def _missing_programs(lab: Lab, desired_state: DesiredState | None) -> dict[str, str] | None:
     """Return the service programs that the embedded runtime would not find."""
     if desired_state is None or traits_of(desired_state.runtime).runs_images:
         return None
     # From the file: a service whose arguments read a value that `up` generates has no resource yet.
     spec = desired_state.spec.spec
-    processes = {image.name: image.process or () for image in spec.images}
-    commands = {s.name: processes.get(s.image) or s.args for s in spec.services}
-    wanted = [(argv[0], f"service {name}") for name, argv in commands.items() if argv and "{{" not in argv[0]]
+    wanted = []
+    for service in spec.services:
+        program = next(iter(spec.argv_of(service)), "")
+        if "/" in program and not service.image:
+            program = str(lab.root / (service.working_dir or "") / program)
+        if program and "{{" not in program:
+            wanted.append((program, f"service {service.name}"))
     return machine.missing_programs(wanted, str(Path(sys.executable).parent))
 
 

@@ -227,10 +227,20 @@ def choose_runtime(
     """Choose the runtime from the flag, the file, the state or auto-detection, in that order.
 
     *spec* is None if the file is unreadable. *pull* lets `auto` pull node images, and cancels the pull.
-    Raises UsageError FG0403 if the lab is up on another runtime.
+    Raises UsageError FG0403 if the lab is up on another runtime, and FG0128 if an engine cannot run it.
     """
     asked = lab.options.runtime or (spec.runtime.provider if spec is not None else "auto")
     current = state.runtime if state is not None and state.resources else ""
+    runtime = current if asked == "auto" else asked
+    if spec is not None and spec.imageless and runtime not in ("", "embedded"):
+        other_way = "use --runtime embedded" if current != runtime else "run `praxis-forge down` first"
+        raise UsageError(
+            "FG0128",
+            f"the {runtime} runtime cannot run {', '.join(spec.imageless)}",
+            why="a service without an image is a process on this machine, which needs the embedded runtime",
+            hint=f"give each service an image, or {other_way}",
+            changed=False,
+        )
     if asked == "auto":
         return current or _detect_runtime(spec, note, pull)
     if current and asked != current:
@@ -245,6 +255,9 @@ def choose_runtime(
 
 def _detect_runtime(spec: EnvironmentSpec | None, note: Callable[[str], None], pull: Cancel | None) -> str:
     """Choose docker unless the engine, kind or a node image is unavailable, and report the reason."""
+    if spec is not None and spec.imageless:
+        note(f"runtime: embedded (service {spec.imageless[0]} has no image)")
+        return "embedded"
     with IMPORT_LOCK:
         from forge.host.engine import Engine
 
@@ -282,8 +295,7 @@ def _detect_runtime(spec: EnvironmentSpec | None, note: Callable[[str], None], p
 
 def _has_processes(spec: EnvironmentSpec) -> bool:
     """Whether every service has a command for the embedded runtime."""
-    mapped = {image.name for image in spec.images if image.process is not None}
-    return all(service.image in mapped for service in spec.services)
+    return all(spec.process_of(service) is not None for service in spec.services)
 
 
 def open_host(runtime: str, state_dir: Path) -> Host:

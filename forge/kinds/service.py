@@ -137,9 +137,9 @@ def _resource(service: Service, spec: Environment, context: PlanContext) -> Serv
         name=service.name,
         container=f"{name}-{service.name}",
         image=service.image,
-        process=None if image is None else image.process,
+        process=spec.spec.process_of(service),
         pull=PullPolicy.MISSING if image is None else PullPolicy(image.pull),
-        args=service.args,
+        args=service.arguments,
         env={key: Secret(value) for key, value in service.env.items()},
         mounts=tuple(_mount(volume, spec, context) for volume in service.volumes),
         ports=port_bindings(service, context.allocation.ports),
@@ -152,6 +152,7 @@ def _resource(service: Service, spec: Environment, context: PlanContext) -> Serv
         entrypoint=service.entrypoint,
         user=service.user,
         working_dir=service.working_dir,
+        folder=None if service.image else context.root,
         shm_bytes=service.shm_size,
         hostname=service.hostname,
         aliases=service.aliases or (),
@@ -209,13 +210,8 @@ def _health(check: HealthCheckSpec) -> HealthCheck:
 
 def _refuse_unmapped(spec: Environment) -> None:
     """Raise UsageError FG0501, listing every service that has no command for the embedded runtime."""
-    processes = {image.name: image.process for image in spec.spec.images if image.process is not None}
-    idle = [
-        s
-        for s in spec.spec.services
-        if s.auto_start and not (s.args or (processes.get(s.image) if s.entrypoint is None else s.entrypoint))
-    ]
-    unmapped = [s for s in spec.spec.services if s.auto_start and s.image not in processes]
+    idle = [s for s in spec.spec.services if s.auto_start and not spec.spec.argv_of(s)]
+    unmapped = [s for s in spec.spec.services if s.auto_start and spec.spec.process_of(s) is None]
     if not (idle or unmapped):
         return
     lines = [f"image {s.image!r} of service {s.name!r} has no process" for s in unmapped]
@@ -227,7 +223,8 @@ def _refuse_unmapped(spec: Environment) -> None:
         "FG0501",
         "not every service can run on the embedded runtime",
         why="\n".join(lines),
-        hint=f"map the image to a command under spec.images, {example}, or use --runtime docker",
+        hint="give the service a command and no image, "
+        f"map the image to a command under spec.images, {example}, or use --runtime docker",
         changed=False,
     )
 

@@ -8,6 +8,8 @@ from pathlib import PurePosixPath
 
 from forge.spec.services import Service
 
+LAB_FOLDER = "."
+
 
 @dataclass(frozen=True, slots=True)
 class FolderWriter:
@@ -19,8 +21,10 @@ class FolderWriter:
 
 
 def writable_sources(service: Service) -> list[str]:
-    """Return the paths of this machine that a service mounts for writing, as forge.yaml spells them."""
+    """Return the paths that a service runs in or mounts for writing, as forge.yaml spells them."""
     sources = [volume.source for volume in service.volumes if volume.source and not volume.read_only]
+    if not service.image:
+        sources.append(LAB_FOLDER)
     return list(dict.fromkeys(map(posixpath.normpath, sources)))
 
 

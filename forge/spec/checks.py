@@ -71,6 +71,7 @@ RULES: tuple[Callable[[Environment, Source], Iterable[Problem]], ...] = (
     link_ends.ends_can_be_linked,
     templates.templates_are_in_rendered_fields,
     variables.compose_variables_are_not_expanded,
+    variables.variables_in_commands_have_a_shell,
     variables.secret_inputs_stay_out_of_arguments,
 )
 FILE_RULES: tuple[Callable[[Environment, Source, Files], Iterable[Problem]], ...] = (

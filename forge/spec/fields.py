@@ -16,11 +16,13 @@ from pydantic import (
     BeforeValidator,
     ConfigDict,
     Field,
+    GetJsonSchemaHandler,
     Strict,
     WithJsonSchema,
     model_validator,
 )
 from pydantic.alias_generators import to_camel
+from pydantic.json_schema import JsonSchemaValue
 from pydantic_core import PydanticCustomError
 
 DEFAULT_ZONE = "forge.test"
@@ -55,6 +57,15 @@ _DNS_LABEL = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
 def field_error(code: LiteralString, message: str, help: str = "") -> PydanticCustomError:  # noqa: A002 - matches Problem.help
     """Build a validation error with a code, a message and a hint."""
     return PydanticCustomError(code, "{text}", {"text": message, "help": help})
+
+
+def or_string(schema: JsonSchemaValue, handler: GetJsonSchemaHandler, description: str) -> JsonSchemaValue:
+    """Extend a model's JSON Schema with its short form."""
+    target = handler.resolve_ref_schema(schema)
+    keys = ("type", "properties", "patternProperties", "required", "additionalProperties")
+    full = {key: target.pop(key) for key in keys if key in target}
+    target["anyOf"] = [{"type": "string", "description": description}, full]
+    return schema
 
 
 def _label(value: str) -> str:

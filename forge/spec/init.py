@@ -1,11 +1,14 @@
-"""The forge.yaml that `config init` writes: two services for any runtime, or a Compose file's include."""
+"""The forge.yaml that `config init` writes: a starter, a Compose file's include, or a Procfile's services."""
 
 from __future__ import annotations
 
 import json
 import re
+from typing import Any
 
+from forge.spec.model import API_VERSION
 from forge.spec.parser.scalars import resolve
+from forge.spec.show import yaml_text
 
 _STARTER = """\
 # A lab for praxis-forge: two small web servers, one waiting for the other.
@@ -95,6 +98,20 @@ include:
 spec:
   wait: true  # `up` fails unless everything becomes ready
 """
+
+_FROM_PROCFILE = """\
+# A lab for praxis-forge, with the processes of the Procfile. They run in this folder.
+#
+#   praxis-forge up         start them
+#   praxis-forge logs       show their output
+#   praxis-forge down       end them
+"""
+
+
+def procfile_starter(name: str, services: list[dict[str, Any]]) -> str:
+    """Return a forge.yaml with the services of a Procfile."""
+    header = {"apiVersion": API_VERSION, "kind": "Environment", "metadata": {"name": name}}
+    return _FROM_PROCFILE + yaml_text({**header, "spec": {"wait": True, "services": services}})
 
 
 def compose_starter(name: str, file: str) -> str:

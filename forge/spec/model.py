@@ -178,6 +178,22 @@ class EnvironmentSpec(SpecModel):
     )
 
     @property
+    def imageless(self) -> list[str]:
+        """The names of the services that only the embedded runtime can run."""
+        return [service.name for service in self.services if not service.image]
+
+    def process_of(self, service: Service) -> tuple[str, ...] | None:
+        """What stands in for a service's image on the embedded runtime; None if it needs a container."""
+        if not service.image:
+            return ()
+        return next((image.process for image in self.images if image.name == service.image), None)
+
+    def argv_of(self, service: Service) -> tuple[str, ...]:
+        """A service's whole command on the embedded runtime."""
+        leading = self.process_of(service) if service.entrypoint is None else service.entrypoint
+        return (*(leading or ()), *service.arguments)
+
+    @property
     def servers(self) -> set[str]:
         """The names of the services that must keep running, unlike those that others await as jobs."""
         jobs: set[str] = set()

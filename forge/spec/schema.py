@@ -70,6 +70,10 @@ def schema(*, partial: bool = False) -> dict[str, Any]:
         made["required"].remove("spec")
         made["if"] = {"not": {"required": ["include"]}}
         made["then"] = {"required": ["spec"]}
+        service = made["$defs"]["Service"]
+        service["required"].remove("image")
+        service["if"] = {"not": {"required": ["command"]}}
+        service["then"] = {"required": ["image"]}
     made["$defs"]["EnvironmentSpec"]["properties"]["lists"] = _LISTS
     made["$defs"]["Stack"]["properties"]["extends"] = _ENTRY_KEYS["extends"]
     made["$defs"]["Reuse"] = _REUSE

@@ -3,16 +3,25 @@
 from __future__ import annotations
 
 import re
-import shlex
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from operator import not_
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import AfterValidator, BeforeValidator, Field, GetJsonSchemaHandler, model_validator
+from pydantic import (
+    AfterValidator,
+    BeforeValidator,
+    Field,
+    GetJsonSchemaHandler,
+    ValidationInfo,
+    field_validator,
+    model_validator,
+)
 from pydantic.json_schema import JsonSchemaValue
 from pydantic_core import CoreSchema
 
+from forge.spec.commands import Arguments, Command, Entrypoint
 from forge.spec.container_settings import ContainerSettings
+from forge.spec.dependencies import Condition, Dependencies, Dependency
 from forge.spec.fields import (
     QUOTED_NUMBER,
     AbsolutePath,
@@ -33,13 +42,13 @@ from forge.spec.fields import (
     SpecModel,
     Text,
     field_error,
+    or_string,
     seconds,
 )
 from forge.spec.port_ranges import MAX_RANGE_PORTS
 
-Condition = Literal["started", "healthy", "completed"]
-
-
+_NO_IMAGE = object()
+"""Stands for an omitted image. An empty one, as from an input, must not run a command on this machine."""
 _SHORT_VOLUME = re.compile(r"([^:]+):([^:]+)(?::(ro|rw))?")
 _SHORT_PORT = re.compile(r"(?:(?:\[?(.+?)\]?:)?([0-9]{0,9}):)?([0-9]{1,9})(?:/(\w+))?")
 _LONG_PORT = {"target": "container", "published": "host", "host_ip": "bindAddress"}
@@ -48,14 +57,6 @@ _PORT_NOTES = ("name", "mode", "app_protocol")
 MountOption = Literal["z", "Z", "nocopy", "shared", "slave", "private", "rshared", "rslave", "rprivate"]
 
 
-def _split_command(value: object) -> object:
-    try:
-        return shlex.split(value) if isinstance(value, str) else value
-    except ValueError:
-        raise field_error("FG0104", "the command has an unclosed quote", "write it as a list") from None
-
-
-_COMMAND_STRING = BeforeValidator(_split_command, json_schema_input_type=str | list[str])
 _SINGLE_PATH = BeforeValidator(
     lambda v: [v] if isinstance(v, str) else v, json_schema_input_type=str | list[str]
 )
@@ -68,38 +69,6 @@ def _disk_size(size: int) -> int:
             "FG0104", "a volume's size must be at least 16m", "write it with a unit, such as 256m"
         )
     return size
-
-
-def _or_string(schema: JsonSchemaValue, handler: GetJsonSchemaHandler, description: str) -> JsonSchemaValue:
-    """Extend a model's JSON Schema with its short form."""
-    target = handler.resolve_ref_schema(schema)
-    keys = ("type", "properties", "patternProperties", "required", "additionalProperties")
-    full = {key: target.pop(key) for key in keys if key in target}
-    target["anyOf"] = [{"type": "string", "description": description}, full]
-    return schema
-
-
-class Dependency(SpecModel):
-    """A service this one waits for. A plain name is short for an object with only that name."""
-
-    name: Label = Field(description="The service to wait for.")
-    condition: Condition | None = Field(
-        default=None,
-        description=(
-            "State to wait for: started, healthy (its health check passes) or completed (it exited with"
-            " 0). Defaults to healthy if the service has a health check and healthGate, otherwise "
-            "started."
-        ),
-    )
-
-    @model_validator(mode="before")
-    @classmethod
-    def _from_name(cls, value: Any) -> Any:
-        return {"name": value} if isinstance(value, str) else value
-
-    @classmethod
-    def __get_pydantic_json_schema__(cls, core: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
-        return _or_string(handler(core), handler, "The service to wait for.")
 
 
 class PortMapping(SpecModel):
@@ -138,7 +107,7 @@ class PortMapping(SpecModel):
 
     @classmethod
     def __get_pydantic_json_schema__(cls, core: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
-        schema = _or_string(handler(core), handler, "[[ADDRESS:][HOST]:]CONTAINER[/udp]; ports may be ranges")
+        schema = or_string(handler(core), handler, "[[ADDRESS:][HOST]:]CONTAINER[/udp]; ports may be ranges")
         handler.resolve_ref_schema(schema)["anyOf"] += [
             {"type": "integer", "description": "The port in the container."},
             {"type": "object", "required": ["target"], "description": "Compose's long form."},
@@ -197,7 +166,7 @@ class Volume(SpecModel):
 
     @classmethod
     def __get_pydantic_json_schema__(cls, core: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
-        return _or_string(handler(core), handler, "NAME:TARGET[:ro], ./PATH:TARGET[:ro] or /PATH:TARGET[:ro]")
+        return or_string(handler(core), handler, "NAME:TARGET[:ro], ./PATH:TARGET[:ro] or /PATH:TARGET[:ro]")
 
     @model_validator(mode="after")
     def _has_one_source(self) -> Self:
@@ -219,7 +188,7 @@ class HealthCheck(SpecModel):
     )
     port: Port | None = Field(default=None, description="Port inside the service; for tcp and http.")
     path: Text = Field(default="/", pattern="^/", description="Request path, starting with /; for http.")
-    command: tuple[Text, ...] = Field(default=(), description="Command and arguments; for exec.")
+    command: tuple[EnvValue, ...] = Field(default=(), description="Command and arguments; for exec.")
     interval: Duration = Field(default="1s", description="Time between two checks.")
     timeout: Duration = Field(default="1s", description="Time one check may take.")
     retries: Annotated[Integer, Field(ge=1, le=300)] = Field(
@@ -256,13 +225,27 @@ class _CommonSettings(SpecModel):
     """The fields of a service on every runtime. As the last base class, it comes first in the schema."""
 
     name: Label = Field(description="Name, unique in the file. Its container is <environment>-<name>.")
-    image: ImageName = Field(description="Image reference; spec.images can build it or map it to a command.")
+    image: ImageName = Field(
+        exclude_if=not_,
+        description="Image reference; spec.images can build it or map it to a command. "
+        "Without one, `command` runs as a process on this machine.",
+    )
+    command: Command = Field(
+        default=(),
+        repr=False,
+        exclude_if=not_,
+        description="A list, or a string that is split into words without a shell; may use templates. "
+        "With an image, it replaces the image's command, as in Compose.",
+    )
     auto_start: Flag = Field(default=True, description="Whether `up` starts it.")
     network: Literal["environment", "host", "none"] = Field(
         default="none",
-        description="environment: the lab's own network. host: this machine's. none: the engine's default.",
+        description="environment: the lab's own network. host: this machine's. none: the engine's default. "
+        "With `command`, the default is environment.",
     )
-    depends_on: tuple[Dependency, ...] = Field(default=(), description="Services to start first.")
+    depends_on: Dependencies = Field(
+        default=(), description="Services to start first: a list, one name, or a mapping as in Compose."
+    )
     ports: tuple[PortMapping, ...] = Field(default=(), description="Ports published on this machine.")
     volumes: tuple[Volume, ...] = Field(default=(), description="Files, directories and volumes to mount.")
     env: Mapping[ContainerVariable, EnvValue] = Field(
@@ -274,22 +257,22 @@ class _CommonSettings(SpecModel):
     secrets: Mapping[ContainerVariable, SecretName] = Field(
         default_factory=dict, description="Variables that receive the value of an entry in spec.secrets."
     )
-    entrypoint: Annotated[tuple[Text, ...], _COMMAND_STRING] | None = Field(
+    entrypoint: Entrypoint | None = Field(
         default=None, repr=False, description="Replaces the image's entrypoint; on embedded, its `process`."
     )
     user: Annotated[Text, Field(pattern=r"^\w[\w.-]*(:\w[\w.-]*)?$"), _NUMERIC_ID] | None = Field(
         default=None, description="USER[:GROUP] of the container, as names or ids."
     )
-    working_dir: AbsolutePath | None = Field(
-        default=None, description="Directory in which it starts. Defaults to the image's."
+    working_dir: MountSource | None = Field(
+        default=None,
+        description="Directory in which it starts. Defaults to the image's. "
+        "Without an image, it defaults to the lab's folder, and may be relative.",
     )
     shm_size: Size | None = Field(
         default=None,
         description="Size of /dev/shm in bytes, or as 256m or 1g. Embedded services share this machine's.",
     )
-    args: Annotated[tuple[Annotated[Text, Field(max_length=131_071)], ...], Field(max_length=1024)] = Field(
-        default=(), repr=False, description="Arguments; may use templates."
-    )
+    args: Arguments = Field(default=(), repr=False, description="Arguments for the image; may use templates.")
     restart: Literal["no", "on-failure", "always", "unless-stopped"] = Field(
         default="no", description="Restart policy."
     )
@@ -317,13 +300,42 @@ class _CommonSettings(SpecModel):
 class Service(ContainerSettings, _CommonSettings):
     """A container or process that runs outside the clusters."""
 
+    @model_validator(mode="before")
+    @classmethod
+    def _defaults_of_a_command(cls, value: Any) -> Any:
+        if isinstance(value, dict) and "command" in value:
+            return {"image": _NO_IMAGE, "network": "environment", **value}
+        return value
+
+    @field_validator("image", mode="wrap")
+    @classmethod
+    def _omitted_image(cls, value: object, validate: Callable[[object], str]) -> str:
+        return "" if value is _NO_IMAGE else validate(value)
+
+    @field_validator("working_dir")
+    @classmethod
+    def _absolute_in_an_image(cls, value: str | None, info: ValidationInfo) -> str | None:
+        if value and info.data.get("image") and not value.startswith("/"):
+            raise field_error("FG0112", "must be an absolute path inside the service")
+        return value
+
     @model_validator(mode="after")
     def _settings_take_effect(self) -> Self:
+        if not (self.image or self.command):
+            raise field_error("FG0105", "the command is empty", "name a program, or add an image")
+        if self.command and self.args:
+            help_ = "move the args to the end of command; `args: null` removes inherited ones"
+            raise field_error("FG0104", "a service takes either command or args", help_)
         if self.max_restarts and self.restart != "on-failure":
             raise field_error("FG0104", "maxRestarts needs restart: on-failure")
         if (self.aliases or self.address) and self.network != "environment":
             raise field_error("FG0104", "a service with aliases or an address needs network: environment")
         return self
+
+    @property
+    def arguments(self) -> tuple[str, ...]:
+        """The words that follow its entrypoint, if it has one."""
+        return self.command or self.args
 
     @property
     def bind_sources(self) -> dict[int, str]:

@@ -238,7 +238,7 @@ def texts(value: object) -> Iterator[str]:
             if "{{" in value:
                 yield value
         case Service():
-            yield from texts([*value.args, *value.env.values()])
+            yield from texts([*value.arguments, *value.env.values()])
         case Mapping():
             yield from (t for inner in value.values() for t in texts(inner))
         case list() | tuple():

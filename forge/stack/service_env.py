@@ -24,13 +24,15 @@ def secret_path(name: str) -> str:
 def service_env(service: Service, files: Files) -> dict[str, str]:
     """Raises OperationFailed FG0732 for a missing file, and UsageError FG0104 for a malformed one."""
     env = dict(pair for path in service.env_file for pair in read_env_file(path, files))
-    secrets = {key: _text(secret_path(name), files).rstrip("\r\n") for key, name in service.secrets.items()}
+    secrets = {
+        key: read_text(secret_path(name), files).rstrip("\r\n") for key, name in service.secrets.items()
+    }
     return {**env, **service.env, **secrets}
 
 
 def read_env_file(path: str, files: Files) -> Iterator[tuple[str, str]]:
     """Yield names and values. `$` is not expanded, and errors never quote a line."""
-    for binding in parse_stream(io.StringIO(_text(path, files), newline=None)):
+    for binding in parse_stream(io.StringIO(read_text(path, files), newline=None)):
         if binding.key is not None and binding.value is not None:
             yield binding.key, binding.value
         elif binding.error or binding.key is not None:
@@ -40,7 +42,7 @@ def read_env_file(path: str, files: Files) -> Iterator[tuple[str, str]]:
             raise UsageError("FG0104", f"{path}:{line}: expected NAME=value", hint=hint, changed=False)
 
 
-def _text(path: str, files: Files) -> str:
+def read_text(path: str, files: Files) -> str:
     data = files.read(path)
     try:
         text = data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig")

@@ -175,12 +175,13 @@ def render_file(path: str, values: Scope, files: Files) -> bytes:
 
 
 def render_service(service: Service, environment: Environment, facts: RuntimeFacts) -> Service:
-    """Render a service's args and env, with `cluster` taken from fromCluster. Raises TemplateFailed."""
+    """Render a service's arguments and env, with `cluster` taken from fromCluster. Raises TemplateFailed."""
     cluster = next((c for c in environment.spec.clusters if c.name == service.from_cluster), None)
     values = scope(environment, facts, cluster)
     args = tuple(render(arg, values) for arg in service.args)
+    command = tuple(render(word, values) for word in service.command)
     env = {key: render(value, values) for key, value in service.env.items()}
-    return service.model_copy(update={"args": args, "env": env})
+    return service.model_copy(update={"args": args, "command": command, "env": env})
 
 
 def should_run(when: str | None, values: Scope) -> bool:

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from forge.api.rounds import Rounds
-from forge.plan.folders import is_in_state, writable_sources
+from forge.plan.folders import LAB_FOLDER, is_in_state, writable_sources
 from forge.sweep.workloads import Workload, lasting_volumes, loss_with_pod
 
 _MAX_FILES = 20_000
@@ -76,8 +76,8 @@ class FreshLab:
                 path = lab.config.parent / source
                 if is_in_state(source):
                     path = lab.state_dir.joinpath(*Path(source).parts[1:])
-                if may_have_changed(path, since):
-                    yield f"the mounted path {source}"
+                if may_have_changed(path, since, skipped=lab.state_dir):
+                    yield "the lab's folder" if source == LAB_FOLDER else f"the mounted path {source}"
 
     def _data_in_clusters(self) -> Iterator[str]:
         for workload in self._workloads:
@@ -89,7 +89,7 @@ class FreshLab:
                 yield f"the volume {volume} of {workload.target}"
 
 
-def may_have_changed(path: Path, since: float) -> bool:
+def may_have_changed(path: Path, since: float, skipped: Path | None = None) -> bool:
     """Whether a file or a folder was written since then. One that is unreadable or huge may have been."""
     unvisited = [str(path.resolve())]
     try:
@@ -101,7 +101,7 @@ def may_have_changed(path: Path, since: float) -> bool:
             if status.st_ctime >= since:
                 return True
             if stat.S_ISDIR(status.st_mode):
-                unvisited += [entry.path for entry in os.scandir(current)]
+                unvisited += [entry.path for entry in os.scandir(current) if Path(entry.path) != skipped]
     except OSError:
         return True
     return True

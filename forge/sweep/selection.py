@@ -19,7 +19,7 @@ class Experiment:
     skip_reason: why the sweep leaves it out. is_outage_expected: `--expect` names it.
     aliases: further names of a service, such as its name in a Compose file.
     pod: the one of the workload's `pods` that it hits, or `any`.
-    has_twin: another pod, or a service with the same image, might take over.
+    has_twin: another pod, or a service with the same image or likewise without one, might take over.
     """
 
     fault: str

@@ -75,13 +75,16 @@ def init(
         str | None, Option(metavar="NAME", help="Copy an example environment, such as two-clusters.")
     ] = None,
 ) -> None:
-    """Write a forge.yaml: for a Compose file, a starter or a template."""
+    """Write a forge.yaml: starter, template, Compose or Procfile."""
+    from forge.app.procfile import lab_from_procfile
     from forge.app.templates import find_compose_file, is_compose, template_files, write_new_files
     from forge.spec.init import compose_starter, name_from, starter
+    from forge.spec.procfile import PROCFILE
 
     config = flags.config or Path("forge.yaml")  # never the lab of a parent folder
     compose_file = None
-    if is_compose(config):  # it is the file to include, and even --force must not overwrite it
+    names_procfile = config.name == PROCFILE
+    if names_procfile or is_compose(config):  # it is the file to read, and even --force must not overwrite it
         compose_file = config.name
         config = config.with_name("forge.yaml")
         flags = replace(flags, config=config if config.parent != Path() else None)
@@ -94,6 +97,9 @@ def init(
             others = {path.relative_to(lab.config.parent).parts[0] for path in files if path != lab.config}
             if others:
                 summary += f", with {', '.join(sorted(others))}"
+        elif names_procfile or (compose_file is None and (lab.root / PROCFILE).is_file()):
+            files = {lab.config: lab_from_procfile(lab, name).encode()}
+            summary += f", with the processes of {PROCFILE}"
         elif compose_file is not None:
             files = {lab.config: compose_starter(name, compose_file).encode()}
             summary += f", which includes {compose_file}"

@@ -50,7 +50,7 @@ def process_spec(
         argv=(*(service.process if service.entrypoint is None else service.entrypoint), *service.args),
         root=f"{settings.runtime}/{service.name}/root",
         env={**settings.environ, "POD_IP": service_address, **env},
-        cwd=service.working_dir and posixpath.normpath(service.working_dir).lstrip("/"),
+        cwd=_working_dir(service),
         address=service_address,
         mounts=tuple(BindMount(m.source, m.target, m.create) for m in service.mounts),
         publish=tuple(
@@ -70,6 +70,13 @@ def process_spec(
             "published": _describe_ports(service.ports, service_address),
         },
     )
+
+
+def _working_dir(service: ServiceResource) -> str | None:
+    if service.folder is None:
+        return service.working_dir and posixpath.normpath(service.working_dir).lstrip("/")
+    # With "/." in front, a lab in /data/shop is not taken for a path in a mount at /data.
+    return posixpath.join(f"/.{service.folder}", service.working_dir or "")
 
 
 def observe_service(status: ProcessStatus) -> Observed:

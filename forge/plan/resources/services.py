@@ -110,6 +110,7 @@ class ServiceResource:
     address: its lab network address, if attached; always set on embedded. inherit_host_group: add the state
     directory's group to the process. hostname: None for its name, which is not hashed, so that containers
     of earlier releases stay. flags: further ones for `docker create`. peers: the lab's names and addresses.
+    folder: the lab's, where a service without an image runs. It is the user's, and is never cleared.
     """
 
     name: str
@@ -140,6 +141,7 @@ class ServiceResource:
     flags: tuple[str, ...] = field(default=(), repr=False, metadata=HASHED_IF_SET)
     compose_defaults: bool = field(default=False, metadata=HASHED_IF_SET)
     peers: tuple[str, ...] = field(default=(), repr=False, compare=False, metadata=NOT_HASHED)
+    folder: str | None = field(default=None, metadata=HASHED_IF_SET)
 
     @property
     def platform(self) -> str | None:

@@ -11,15 +11,11 @@ from forge.spec.compose.keys import RENAMED
 from forge.spec.compose.mounts import mount_fields
 from forge.spec.compose.networks import network_fields
 from forge.spec.compose.project import Fields, Project, lab_name, nested
+from forge.spec.dependencies import COMPOSE_CONDITIONS
 from forge.spec.files import Files
 
 _MAX_REPLICAS = 250
 """A lab's default subnet has no more addresses for services."""
-_CONDITIONS = {
-    "service_started": "started",
-    "service_healthy": "healthy",
-    "service_completed_successfully": "completed",
-}
 _RESOLVER_KEYS = ("dns", "dns_opt", "dns_search")
 _SWARM_RESTART = {"none": "no", "any": "always"}
 
@@ -95,7 +91,7 @@ def _dependencies(service: Fields, project: Project) -> list[Fields]:
         if name not in project.section("services"):  # it is optional, and its profile is off
             continue
         for replica in _replica_names(name, project):
-            dependencies.append({"name": replica, "condition": _CONDITIONS[dependency["condition"]]})
+            dependencies.append({"name": replica, "condition": COMPOSE_CONDITIONS[dependency["condition"]]})
     return dependencies
 
 

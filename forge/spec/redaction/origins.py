@@ -71,7 +71,11 @@ def _known_inputs(loaded: Loaded) -> KnownValues:
     spec = loaded.environment.spec
     private, marked = loaded.private_inputs, {entry.name for entry in spec.inputs if entry.secret}
     known = KnownValues(public=set(loaded.inputs.values()) - set(private.values()))
-    known.names = {loaded.environment.metadata.name, *spec.stacks, *(s.image for s in spec.services)}
+    known.names = {
+        loaded.environment.metadata.name,
+        *spec.stacks,
+        *(s.image for s in spec.services if s.image),
+    }
     for entries in (spec.clusters, spec.services, spec.images, spec.volumes):
         known.names.update(entry.name for entry in entries)
     known.names.update(cluster.node_image for cluster in spec.clusters if cluster.node_image)

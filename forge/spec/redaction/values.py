@@ -26,7 +26,10 @@ _VALUE_ENDINGS = frozenset({"key", "keys", "value", "hash", "data", "json", "bas
 _PUBLIC_KEYS = frozenset({"public", "pub", "topology", "label", "partition", "sort", "cache", "routing"})
 """What comes before `key` in names that hold no secret."""
 _BARE_FLAG = re.compile(rf"--?[\w-]*{_WORD}", re.IGNORECASE)
-_ASSIGNED = re.compile(rf"({_WORD})=(?!\{{\{{|\$\{{env:)(\"[^\"]*\"|'[^']*'|[^\s&;|\"']+)", re.IGNORECASE)
+_BEFORE_SECRET = rf"{_WORD}=|(?<![\w-]){_BARE_FLAG.pattern}[ \t]+(?!-)"
+_ASSIGNED = re.compile(
+    rf"({_BEFORE_SECRET})(?!\{{\{{|\$\{{env:)(\"[^\"]*\"|'[^']*'|[^\s&;|\"']+)", re.IGNORECASE
+)
 _AUTHORIZATION = re.compile(r"\b(Bearer|Basic)\s+[\w+/=.~-]+", re.IGNORECASE)
 _ONE_TEMPLATE = re.compile(r"\{\{[^{}]*\}\}|\$\{env:\w+\}")
 _PUBLIC = (("spec", "secrets"), ("spec", "certificates"))  # they hold names, never a secret itself
@@ -87,5 +90,5 @@ def _list(items: list[object], path: Path, *, secret: bool) -> list[object]:
 def _text(value: str, *, secret: bool) -> str:
     if secret:
         return value if not value or _ONE_TEMPLATE.fullmatch(value) else MASK
-    value = _ASSIGNED.sub(rf"\1={MASK}", value)
+    value = _ASSIGNED.sub(rf"\1{MASK}", value)
     return _AUTHORIZATION.sub(rf"\1 {MASK}", without_userinfo(value))

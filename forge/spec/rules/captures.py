@@ -96,7 +96,7 @@ def secrets_stay_out_of_arguments(
 
     def is_argument(path: Path) -> bool:
         if path[:2] == ("spec", "services"):
-            return path[3:4] == ("args",)
+            return path[3:4] in (("args",), ("command",))
         return path[:-2] in commands and path[-2] in ("command", "unless", "undo")
 
     exposed = {

@@ -11,16 +11,29 @@ from forge.spec.source import Source
 
 
 def images_have_a_process_without_an_engine(environment: Environment, source: Source) -> Iterator[Problem]:
-    """Warn about images without a `process` on embedded. Not an error, since --runtime may override it."""
-    if environment.spec.runtime.provider != "embedded":
+    """An error beside a service without an image. Otherwise a warning, since --runtime may name an engine."""
+    spec = environment.spec
+    if source.is_damaged(("spec", "images")):
         return
-    mapped = {image.name for image in environment.spec.images if image.process is not None}
-    unsure = source.is_damaged(("spec", "images"))
-    for index, service in enumerate(environment.spec.services):
-        if service.auto_start and service.image not in mapped and not unsure:
+    has_broken_image = any(
+        source.is_damaged(("spec", "services", i, "image")) for i in range(len(spec.services))
+    )
+    imageless = [] if has_broken_image else spec.imageless
+    for index, service in enumerate(spec.services):
+        if spec.process_of(service) is not None:
+            continue
+        path = ("spec", "services", index, "image")
+        if imageless:
+            message = (
+                f'"{service.name}" is a container and "{imageless[0]}" is a process on this machine, '
+                "and the two cannot share a network"
+            )
+            help_ = f"give {', '.join(imageless)} an image, or give {service.name} a command and no image"
+            yield source.problem("FG0128", message, path, help=help_)
+        elif service.auto_start and spec.runtime.provider == "embedded":
             message = f'the image of "{service.name}" has no `process` for the embedded runtime'
             help_ = "add it to spec.images with a process; [] runs the arguments of the service"
-            yield source.warning("FG0128", message, ("spec", "services", index, "image"), help=help_)
+            yield source.warning("FG0128", message, path, help=help_)
 
 
 def pushes_have_a_cluster(environment: Environment, source: Source) -> Iterator[Problem]:

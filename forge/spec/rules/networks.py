@@ -31,7 +31,7 @@ def named_services_share_a_network(environment: Environment, source: Source) -> 
 
 
 def _named_hosts(service: Service) -> set[str]:
-    words = {*service.args, *(service.entrypoint or ()), *service.env.values()}
+    words = {*service.arguments, *(service.entrypoint or ()), *service.env.values()}
     hosts = {value for name, value in service.env.items() if _HOST_VARIABLE.search(name)}
     hosts.update(dependency.name for dependency in service.depends_on if dependency.name in words)
     for word in words:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from forge.spec.dependencies import Dependency
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
 from forge.spec.rules.graph import find_cycles
-from forge.spec.services import Dependency, Service
+from forge.spec.services import Service
 from forge.spec.source import Source
 from forge.spec.suggestions import did_you_mean
 

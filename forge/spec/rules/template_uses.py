@@ -226,7 +226,7 @@ def _in_services(environment: Environment, shared: dict[str, object]) -> Iterato
         if service.from_cluster is not None:
             known = clusters.get(service.from_cluster)
             scope = {**shared, **(_cluster(known) if known else {"cluster": Unknown.ANY})}
-        for key, value in (("env", service.env), ("args", service.args)):
+        for key, value in (("env", service.env), ("args", service.args), ("command", service.command)):
             for path, text in texts(value, ("spec", "services", index, key)):
                 if "{{" in text:
                     yield TemplateUse(path, text, scope)

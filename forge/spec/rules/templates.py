@@ -66,6 +66,7 @@ def _unrendered(environment: Environment) -> Iterator[tuple[Path, str]]:
             if path[3] not in (
                 "env",
                 "args",
+                "command",
                 "files",
                 "labels",
             ):  # the last two often hold other tools' templates

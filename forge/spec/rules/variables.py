@@ -12,6 +12,7 @@ from forge.spec.source import Source
 
 _INPUT = re.compile(r"(?<!\$)\$\{env:(\w+)\}")
 _COMPOSE_VARIABLE = re.compile(r"\$\{(?!env:)([A-Za-z_]\w*)(?:\}|:?[-?+])")
+_SHELL_VARIABLE = re.compile(r"\$\{?(\w+)")
 _ARGUMENT_FIELDS = frozenset({"args", "entrypoint", "command", "unless", "undo", "process"})
 _FREE_FORM_FIELDS = frozenset({"env", "values", "data", "properties", "build"})
 
@@ -24,12 +25,24 @@ def compose_variables_are_not_expanded(_: Environment, source: Source) -> Iterat
             names = _COMPOSE_VARIABLE.findall(node.written or str(node.value))
             if _is_argument(path):
                 names = [name for name in names if not _has_variable(service, name)]
-            if names:
+            if names and not (path[3:4] == ("command",) and _is_own_script(service)):
                 message = f"${{{names[0]}}} is passed on as it is"
                 help_ = f"write ${{env:{names[0]}}} and declare it in spec.inputs"
                 if _is_argument(path):
                     help_ += f"; for the service's own shell, write ${names[0]}"
                 yield source.raw_problem("FG0172", message, path, help=help_, severity=Severity.WARNING)
+
+
+def variables_in_commands_have_a_shell(environment: Environment, source: Source) -> Iterator[Problem]:
+    """Warn about `--port $PORT`. A word with spaces may be a script, and an entrypoint may be a shell."""
+    for index, service in enumerate(environment.spec.services):
+        words = [word for word in service.command if len(word.split()) == 1]
+        names = _SHELL_VARIABLE.findall(" ".join(words))
+        known = [name for name in names if name in ("POD_IP", *service.env, *service.secrets)]
+        if known and not service.entrypoint and not service.command[0].endswith("sh"):
+            message = f"${known[0]} is passed on as it is, because the command runs without a shell"
+            path = ("spec", "services", index, "command")
+            yield source.warning("FG0172", message, path, help="write sh -c '...'")
 
 
 def secret_inputs_stay_out_of_arguments(environment: Environment, source: Source) -> Iterator[Problem]:
@@ -48,6 +61,12 @@ def secret_inputs_stay_out_of_arguments(environment: Environment, source: Source
 def _is_argument(path: Path) -> bool:
     fields = path[3:]  # below the entry's own position or name
     return not _ARGUMENT_FIELDS.isdisjoint(fields) and _FREE_FORM_FIELDS.isdisjoint(fields)
+
+
+def _is_own_script(service: Node) -> bool:
+    """Whether its command is a line for this machine's shell, as in a Procfile."""
+    flag = at(service, ("command", 1))
+    return child(service, "image") is None and isinstance(flag, ScalarNode) and flag.value == "-c"
 
 
 def _has_variable(service: Node, name: str) -> bool:

@@ -86,7 +86,7 @@ spec:
       after: [east/all]
       fromCluster: east
     - {name: api, image: api, healthCheck: {type: exec, command: [check], interval: 1s, timeout: 1s, retries: 1}}
-    - {name: init, image: api}
+    - {name: init, command: migrate, image: api}
     - {name: tuned, image: web, network: environment, composeDefaults: true, restart: on-failure, maxRestarts: 2,
        hostname: h, domainName: d, aliases: [a_b], address: 172.30.64.9, extraHosts: ["a:10.0.0.1"], expose: [80],
        dns: [10.0.0.2], dnsSearch: [a], dnsOptions: [rotate], labels: {a: 1}, init: true, tty: true, stdinOpen: true,

@@ -96,7 +96,7 @@ def test_the_schema_accepts_valid_configs(made: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize(
-    "service", [{"name": "a"}, {"name": "a", "image": "x", "bogus": 1}, {"name": "a", "image": "x", "restart": "x"},
+    "service", [{"image": "x"}, {"name": "a", "image": "x", "bogus": 1}, {"name": "a", "image": "x", "restart": "x"},
                 {"name": "a", "image": "x", "dependsOn": [{"nome": "b"}]}, {"name": "a", "image": "x", "dependsOn": [1]}],
 )  # fmt: skip
 def test_the_schema_rejects_invalid_configs(service: dict[str, object], made: dict[str, Any]) -> None:

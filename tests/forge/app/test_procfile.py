@@ -1,0 +1,43 @@
+"""The lab that `config init` writes beside a Procfile."""
+
+import pytest
+
+from forge.app.lab import LabOptions, find
+from forge.app.procfile import lab_from_procfile
+from forge.errors import UsageError
+from forge.spec.load import load_text
+
+
+def written(folder, procfile, encoding="utf-8"):
+    (folder / "Procfile").write_bytes(procfile.encode(encoding))
+    return lab_from_procfile(find(LabOptions(folder)), "2026")
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_each_entry_is_a_shell_line_with_its_own_port(tmp_path, encoding):
+    text = "web: a 'b: c' && d\r\n\r\n# old: x\r\nMail_Worker:e\r\nrelease: f\r\napi: g ${PORT} ${N:-2}"
+    loaded = load_text(written(tmp_path, text, encoding))
+    web, worker, release, api = services = loaded.environment.spec.services
+    assert web.command == ("sh", "-c", "a 'b: c' && d")
+    assert (worker.name, worker.env, worker.ports) == ("mail-worker", {"PORT": "5100"}, ())
+    assert [port.host for port in (*web.ports, *api.ports)] == [5000, 5300]
+    assert [one for one in services if not one.depends_on] == [release]
+    assert web.depends_on[0].condition == "completed"
+    assert loaded.warnings == ()
+
+
+def test_only_the_port_is_copied_from_the_env_file(tmp_path):
+    (tmp_path / ".env").write_text("export PORT=3000\nKEY=hunter2\n")
+    text = written(tmp_path, "web: a")
+    (web,) = load_text(text).environment.spec.services
+    assert (web.env, web.env_file) == ({"PORT": "3000"}, (".env",))
+    assert "hunter2" not in text
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [("a: x\nweb x", "Procfile:2: expected"), ("a_b: x\na-b: y", "Procfile:2: two"), ("# x", "no processes")],
+)
+def test_no_process_is_lost_silently(tmp_path, text, words):
+    with pytest.raises(UsageError, match=words):
+        written(tmp_path, text)
