@@ -10,9 +10,18 @@ validation:
   unrecognized_links: warn
   anchors: warn
 hooks: [docs/source_links.py]
-# guides/install-grid.md is a link at the path that the released charts name.
-exclude_docs: |
+# Released charts and templates name these paths, so each has a link to its topic.
+not_in_nav: |
+  /guides/forge/kind-and-helm.md
+  /guides/gateway/monitoring.md
+  /guides/grid/container-image.md
+  /guides/image.md
   /guides/install-grid.md
+  /guides/kind-and-helm.md
+  /guides/monitoring.md
+  /image.md
+  /monitoring.md
+exclude_docs: |
   *.py
   __pycache__/
 theme:
@@ -45,57 +54,42 @@ nav:
   - Gateway:
       - Guides:
           - guides/gateway/standalone-gateway.md
+          - guides/gateway/routing.md
           - guides/gateway/budgets.md
           - guides/gateway/operations.md
-          - guides/gateway/busy-providers.md
-          - guides/gateway/server-health.md
-          - guides/gateway/jwt.md
-          - guides/gateway/mcp.md
-          - guides/gateway/monitoring.md
+          - guides/gateway/full-form.md
       - Reference:
           - reference/gateway-short-form.md
-          - reference/gateway.md
           - reference/gateway-config.md
           - reference/filters.md
-          - reference/shared-state.md
-          - reference/gateway-behaviour.md
   - Grid:
       - Guides:
           - guides/grid/without-kubernetes.md
           - guides/grid/install-grid.md
-          - guides/grid/fit-your-cluster.md
-          - guides/grid/container-image.md
+          - guides/grid/providers.md
           - guides/grid/operations.md
-          - guides/grid/production.md
-          - guides/grid/first-lab.md
-          - guides/grid/own-models.md
-          - guides/grid/benchmark.md
+          - guides/grid/labs.md
       - Reference:
           - reference/crds.md
-          - reference/providers.md
-          - reference/gossip.md
-          - reference/consumer-config.md
-          - reference/grid-behaviour.md
-          - reference/verifier.md
-          - reference/simulator.md
   - General:
       - Guides:
           - guides/troubleshooting.md
           - upgrading.md
+          - performance.md
       - Reference:
           - reference/commands.md
           - reference/environment.md
           - reference/metrics.md
-          - compatibility.md
-          - performance.md
   - Internals:
       - architecture/overview.md
       - architecture/forge.md
       - architecture/embedded.md
       - architecture/routing.md
+      - architecture/server-health.md
       - architecture/edge-wire.md
       - architecture/mesh.md
       - architecture/overlay-contract.md
       - architecture/auth.md
       - architecture/external-ingress.md
+      - architecture/verifier.md
       - testing.md

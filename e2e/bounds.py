@@ -8,7 +8,7 @@ from enum import StrEnum
 
 
 class Bound(StrEnum):
-    """docs/reference/verifier.md says where each measurement starts and ends."""
+    """docs/architecture/verifier.md says where each measurement starts and ends."""
 
     REQUEST = "request"
     CONVERGENCE = "convergence"

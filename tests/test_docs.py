@@ -9,16 +9,18 @@ from pathlib import Path
 
 import pytest
 
+from tests.kit import guides
+
 ROOT = Path(__file__).parents[1]
 PATTERNS = ("README.md", "CONTRIBUTING.md", "SECURITY.md", "docs/**/*.md", "environments/*/README.md")
-PAGES = sorted(page for pattern in PATTERNS for page in ROOT.glob(pattern) if not page.is_symlink())
+PAGES = sorted(page for pattern in PATTERNS for page in ROOT.glob(pattern))
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 
 
 def anchors(page: Path) -> set[str]:
     headings = re.findall(r"(?m)^#+ (.+)", page.read_text("utf-8"))
     explicit = set(re.findall(r'<a (?:id|name)="([\w-]+)"', page.read_text("utf-8")))
-    return explicit | {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+    return explicit | {guides.anchor(heading) for heading in headings}
 
 
 @each_page

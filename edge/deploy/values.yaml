@@ -42,7 +42,7 @@ prometheusRule: {enabled: false, labels: {}, alertLabels: {}}  # the alerts in r
 image: praxis-grid/praxis:dev
 imagePullSecrets: []
 replicas: 2                 # with autoscaling, the minimum
-# Targets are averages per pod, and 0 turns one off. A metrics adapter must serve them: see docs/guides/gateway/monitoring.md.
+# Targets are averages per pod, and 0 turns one off. A metrics adapter must serve them: see docs/guides/gateway/operations.md.
 autoscaling: {enabled: false, maxReplicas: 10, openStreams: 500, queueLength: 128, firstTokenMs: 0}
 nodeSelector: {}
 tolerations: []

@@ -1,4 +1,4 @@
-"""What each attempt's outcome shows about its server. docs/reference/gateway.md has the same table.
+"""What each attempt's outcome shows about its server. See docs/architecture/server-health.md.
 
 `edge.routing.health` and the circuit breaker both read these results. The failed request itself moves to
 another candidate only if no backend has worked on it (`RemoteFault.unsent`).

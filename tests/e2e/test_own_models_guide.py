@@ -1,4 +1,4 @@
-"""The commands of docs/guides/grid/own-models.md put a real llama.cpp behind the edge."""
+"""The commands of docs/guides/grid/labs.md put a real llama.cpp behind the edge."""
 
 import os
 import re
@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.kit.grid_labs import ROOT, brought_up, copied
+from tests.e2e.kit.grid_labs import brought_up, copied
 from tests.kind import fetch
+from tests.kit.guides import read
 from tests.kit.ports import free_port
 
 pytestmark = [pytest.mark.llama, pytest.mark.long]
@@ -19,7 +20,7 @@ pytestmark = [pytest.mark.llama, pytest.mark.long]
 def test_own_server_answers_and_then_the_api(llama_cpp, tmp_path):
     """The guide starts one server. The fixture's server requires a key, so it plays the API."""
     with brought_up(copied(tmp_path), "embedded") as lab:
-        guide = (ROOT / "docs/guides/grid/own-models.md").read_text()
+        guide = read("docs/guides/grid/labs.md#add-your-own-model")
         values = {
             "8080": free_port(),
             "8443": lab.public().port,

@@ -13,12 +13,13 @@ from edge.config.model import FilterEntry, Gateway
 from edge.filters.registry import FILTERS
 from edge.simulator.faults import KINDS
 from tests.edge.kit.in_process_gateway import built, write
+from tests.kit.guides import read
 
 DOCS = Path(__file__).parents[2] / "docs" / "reference"
 
 
 def test_the_whole_file_loads(tmp_path: Path) -> None:
-    found = re.search(r"```yaml\n(.*?)```", (DOCS / "gateway.md").read_text(), re.DOTALL)
+    found = re.search(r"```yaml\n(.*?)```", read("docs/guides/gateway/full-form.md"), re.DOTALL)
     assert found is not None
     assert set(built(write(tmp_path, found[1])).clusters) == {"models"}
 
@@ -32,7 +33,7 @@ def test_the_reference_has_every_filter_and_option() -> None:
 
 
 def test_the_options_common_to_all_filters_are_named() -> None:
-    text = (DOCS / "gateway.md").read_text()
+    text = read("docs/guides/gateway/full-form.md")
     assert [key for key in FilterEntry.model_fields if key != "filter" and f"`{key}`" not in text] == []
 
 
@@ -58,5 +59,5 @@ def _models(annotation: object) -> Iterator[type[BaseModel]]:
 
 
 def test_every_fault_is_named() -> None:
-    text = (DOCS / "simulator.md").read_text()
+    text = read("docs/guides/grid/labs.md#the-simulator")
     assert all(f"| `{kind}` |" in text for kind in KINDS)

@@ -30,8 +30,8 @@ def blocks(page: str | Path, language: str) -> list[str]:
 
 
 def first_lab() -> tuple[str, str, str]:
-    """Split the first-lab guide into its first command, the tour and the removal."""
-    *tour, remove = blocks("docs/guides/grid/first-lab.md", "sh")
+    """Split the tour of the grid's lab into its first command, the rest and the removal."""
+    *tour, remove = blocks("docs/guides/grid/labs.md#start-it-and-break-it", "sh")
     init, _, rest = "".join(tour).partition("\n")
     return init, rest, remove
 

@@ -17,7 +17,7 @@ def lint(text):
 def test_workflows_are_valid():
     ours = [path.read_text() for path in (ROOT / ".github/workflows").iterdir()]
     assert ours
-    (guide,) = (block for block in blocks("docs/guides/grid/first-lab.md", "yaml") if "runs-on" in block)
+    (guide,) = (block for block in blocks("docs/guides/grid/labs.md", "yaml") if "runs-on" in block)
     for text in (*ours, guide):
         assert (done := lint(text)).returncode == 0, done.stdout
         assert lint(text.replace("jobs:", "job:")).returncode == 1

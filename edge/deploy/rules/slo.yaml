@@ -1,4 +1,4 @@
-# Service level indicators and burn-rate alerts. docs/guides/gateway/monitoring.md states the objectives.
+# Service level indicators and burn-rate alerts. docs/guides/gateway/operations.md states the objectives.
 groups:
   - name: praxis-slo
     rules:

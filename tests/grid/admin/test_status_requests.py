@@ -88,7 +88,7 @@ def test_every_model_of_another_site_has_a_row(east, server):
 
 @pytest.mark.long
 def test_the_guides_server_with_a_key_is_served_and_discovered(tmp_path):
-    _, secret, fields = blocks("docs/guides/grid/without-kubernetes.md", "yaml")
+    secret, fields = blocks("docs/guides/grid/providers.md#a-server-with-a-key", "yaml")
     with model_server() as server:
         server.key = "THE-SERVERS-KEY"
         admin(tmp_path, f"init home --host {BLOCK}.3 --model m={server.url}")
