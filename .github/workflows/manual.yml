@@ -2,12 +2,15 @@ name: manual
 on:
   push:
     branches: [main]
+  workflow_dispatch:
 permissions:
   contents: read
 concurrency:
   group: manual
 jobs:
   publish:
+    # To publish, choose GitHub Actions as the source under Settings > Pages.
+    if: github.event.repository.has_pages
     runs-on: ubuntu-24.04
     permissions:
       contents: read
