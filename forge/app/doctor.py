@@ -19,7 +19,14 @@ from forge.host.system import machine
 from forge.plan.impairment import LinkResource
 from forge.plan.interfaces.host import Host, PortHolder
 from forge.plan.links import needed_modules, paths_of
-from forge.plan.reports.doctor import DoctorFinding, HostFacts, HostRequirements, Severity, diagnose
+from forge.plan.reports.doctor import (
+    DoctorFinding,
+    HostFacts,
+    HostRequirements,
+    Severity,
+    diagnose,
+    needs_selinux_label,
+)
 from forge.plan.reports.memory import memory_needed
 from forge.plan.resources import Driver, ImageResource, ServiceResource
 from forge.plan.runtimes import traits_of
@@ -67,7 +74,9 @@ def doctor(
     modules = frozenset(
         m for one in links if isinstance(one, LinkResource) for m in needed_modules(paths_of(one))
     )
-    needs = HostRequirements(runtime, services, memory, modules, _kind_nodes(lab, runtime))
+    declared = desired_state.spec.spec.services if desired_state else ()
+    unlabelled = tuple(service.name for service in declared if needs_selinux_label(service))
+    needs = HostRequirements(runtime, services, memory, modules, _kind_nodes(lab, runtime), unlabelled)
     return DoctorReport(runtime, diagnose(_with_engine_machine(facts, host), needs), error)
 
 
@@ -135,6 +144,7 @@ def _facts(lab: Lab, host: Host, desired_state: DesiredState | None, state: Stat
         if engine
         else None,
         service_links_error=why_services_cannot_link() if engine and host.runtime == "embedded" else "",
+        has_selinux=engine is not None and host.has_selinux(),
     )
 
 

@@ -22,7 +22,7 @@ MODULES: Final = (NETEM, "sch_htb", "cls_u32", "ifb", "sch_ingress", "act_mirred
 """The kernel modules that containers need. The last three serve only traffic from a service to a cluster."""
 MODULES_FIX: Final = (
     "install them, as with linux-modules-extra on Ubuntu or kernel-modules-extra on Fedora, "
-    "or use --runtime embedded"
+    f"and load them with `sudo modprobe -a {' '.join(MODULES)}`; or use --runtime embedded"
 )
 
 Paths = Mapping[tuple[Key, Key], Impairment]

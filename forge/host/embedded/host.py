@@ -91,6 +91,9 @@ class EmbeddedHost:
     def other_machine(self) -> None:
         return None
 
+    def has_selinux(self) -> bool:
+        return False
+
     def observe(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
         linux.require()
         found = {o.key: o for o in self._networks(owner, set(wanted.values()))}

@@ -58,6 +58,11 @@ class ContainerHost:
                 return EngineMachine(int(memory), int(cgroup.removeprefix("v")))
         return None
 
+    def has_selinux(self) -> bool:
+        if self._engine.is_podman:
+            return self._engine.info("{{.Host.Security.SELinuxEnabled}}") == "true"
+        return "name=selinux" in self._engine.info("{{.SecurityOptions}}")
+
     def observe(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
         engine = self._engine
         names = [name for key, name in wanted.items() if key.kind == "service"]

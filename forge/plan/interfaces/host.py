@@ -93,6 +93,10 @@ class Host(Protocol):
         """Describe the machine that runs the services, unless it is this one."""
         ...
 
+    def has_selinux(self) -> bool:
+        """Whether services may read only the mounted files that SELinux has labelled for containers."""
+        ...
+
     def observe(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
         """Return resources that have the owner's label or a desired name, without starting anything.
 

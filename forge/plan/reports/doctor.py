@@ -9,6 +9,7 @@ from enum import StrEnum
 from forge.plan.interfaces.host import PortHolder
 from forge.plan.links import MODULES_FIX, NETEM
 from forge.plan.resources import ImageResource, PullPolicy
+from forge.spec.services import Service
 
 
 class Severity(StrEnum):
@@ -58,6 +59,7 @@ class HostFacts:
     held_ports: tuple[PortHolder, ...] = ()
     missing_modules: frozenset[str] | None = None
     service_links_error: str = ""
+    has_selinux: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +67,7 @@ class HostRequirements:
     """A lab's runtime, service count, and the bytes of memory needed by resources not yet running.
 
     modules: the kernel modules that its links need. nodes: those of its KIND clusters.
+    unlabelled: the services with mounts that SELinux may deny them.
     """
 
     runtime: str
@@ -72,6 +75,7 @@ class HostRequirements:
     memory: int = 0
     modules: frozenset[str] = frozenset()
     nodes: int = 0
+    unlabelled: tuple[str, ...] = ()
 
 
 _MIB = 1024 * 1024
@@ -96,6 +100,8 @@ def diagnose(facts: HostFacts, needs: HostRequirements) -> tuple[DoctorFinding, 
     findings.append(_files(facts, needs))
     findings.append(_inotify(facts, needs))
     findings.append(_cgroup(facts, needs))
+    if facts.has_selinux:
+        findings.append(_selinux(needs))
     findings.append(_links(facts, needs))
     findings.append(_faults(facts, needs))
     return tuple(findings)
@@ -236,6 +242,27 @@ def _cgroup(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
         Severity.WARNING,
         "version 1",
         "newer Kubernetes nodes refuse it; boot with systemd.unified_cgroup_hierarchy=1",
+    )
+
+
+def needs_selinux_label(service: Service) -> bool:
+    """Whether a confined service mounts host files that the engine is not told to relabel."""
+    if service.privileged or {"label=disable", "label:disable"} & set(service.security_options or ()):
+        return False
+    return any(mount.source and {"z", "Z"}.isdisjoint(mount.options) for mount in service.volumes)
+
+
+def _selinux(needs: HostRequirements) -> DoctorFinding:
+    if not needs.unlabelled:
+        return DoctorFinding(
+            "selinux", Severity.OK, "the engine uses SELinux; no service's mount lacks a label"
+        )
+    return DoctorFinding(
+        "selinux",
+        Severity.WARNING,
+        f"the engine uses SELinux, which may deny these services their mounts: {', '.join(needs.unlabelled)}",
+        "add `options: [z]` to mounts of the lab's own files (`:z` in Compose), "
+        "or `securityOptions: [label=disable]` to the service",
     )
 
 

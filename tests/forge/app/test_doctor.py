@@ -70,6 +70,32 @@ def test_the_inotify_limit_must_fit_the_number_of_nodes(lab, monkeypatch, worker
     assert finding(lab, "inotify").severity == severity
 
 
+@pytest.mark.parametrize(
+    ("fields", "severity"),
+    [
+        pytest.param("volumes: ['.:/app:ro']", "warning", id="a plain mount"),
+        pytest.param("volumes: [{source: ., target: /app, options: [z]}]", "ok", id="a relabelled mount"),
+        pytest.param(
+            "volumes: ['.:/app'], securityOptions: [label=disable]", "ok", id="an unconfined service"
+        ),
+        pytest.param("volumes: ['data:/data']", "ok", id="a named volume"),
+    ],
+)
+def test_selinux_is_a_warning_for_mounts_that_it_may_deny(lab, monkeypatch, fields, severity):
+    lab.write(f"{HEAD}  volumes: [{{name: data}}]\n  services: [{{name: web, image: app, {fields}}}]\n")
+    assert "selinux" not in [one.check for one in doctor(lab.lab, lab.notes.append, lab.open_host).findings]
+    monkeypatch.setattr(FakeHost, "has_selinux", lambda _: True)
+    found = finding(lab, "selinux")
+    assert found.severity == severity
+    assert found.found.endswith(": web") == (severity == "warning")
+
+
+def test_missing_modules_must_also_be_loaded(lab, monkeypatch):
+    monkeypatch.setattr(FakeHost, "missing_modules", lambda *_: frozenset({"sch_netem"}))
+    lab.write(file("name: web"))
+    assert "modprobe -a sch_netem" in finding(lab, "links").fix
+
+
 def test_an_engine_in_a_vm_is_judged_by_the_vm(lab, monkeypatch):
     monkeypatch.setattr(FakeHost, "other_machine", lambda _: EngineMachine(memory=2**30, cgroup=2))
     lab.write(HEAD + "  clusters: [{name: a}, {name: b}]\n")

@@ -116,6 +116,9 @@ class FakeHost:
     def other_machine(self):
         return None
 
+    def has_selinux(self) -> bool:
+        return False
+
     def observe(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
         names = {(key.kind, name): key for key, name in wanted.items()}
         with self.machine.lock:

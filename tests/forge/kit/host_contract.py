@@ -240,6 +240,7 @@ class HostContract:
         assert lab.host.runtime in ("docker", "podman", "embedded")
         assert lab.host.describe()
         assert "\n" not in lab.host.describe()
+        assert Path("/sys/fs/selinux/enforce").exists() or not lab.host.has_selinux()
 
     def test_a_new_host_has_no_resources(self, lab: Lab, network: NetworkResource) -> None:
         assert lab.host.observe(lab.owner, {NETWORK: network.name, WEB: "no-such-container"}) == {}

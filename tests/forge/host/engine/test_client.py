@@ -6,6 +6,7 @@ import pytest
 
 from forge.errors import Interrupted, OperationFailed, ToolMissing
 from forge.host.engine import Engine, logs
+from forge.host.engine.host import ContainerHost
 from forge.plan.values import Key, Observed, Phase
 from tests.forge.kit.praxis_forge import processes_with
 from tests.kit.eventually import eventually
@@ -45,6 +46,12 @@ def scripted(tmp_path, monkeypatch):
 def test_which_addresses_are_remote(monkeypatch, address, remote_host):
     monkeypatch.setenv("DOCKER_HOST", address)
     assert Engine().remote_host == remote_host
+
+
+@pytest.mark.parametrize(("option", "expected"), [("selinux", True), ("apparmor", False)])
+def test_selinux_is_read_from_the_engines_security_options(scripted, tmp_path, option, expected):
+    engine = scripted(f"echo '[name=seccomp,profile=builtin name={option} name=cgroupns]'")
+    assert ContainerHost(tmp_path, engine).has_selinux() is expected
 
 
 def test_ssh_is_refused_by_name(monkeypatch, scripted):
