@@ -110,17 +110,22 @@ def _refuse_foreign(owner: Owner, wanted: Mapping[Key, Desired], observed: Mappi
         return
     key, live = foreign[0]
     rest = [f"{k}: {_describe_owner(t, owner)}" for k, t in foreign[1:]]
-    hint = "rename it in forge.yaml, or remove the existing one yourself"
-    if key.traits.is_storage and live.owner is not None and live.owner.environment == owner.environment:
-        hint = f"set `keep: true` on it to reuse its data; to start empty, delete {wanted[key].name} yourself"
     raise NotOurs(
         "FG0417",
         f"cannot manage {key}",
         why=f"{wanted[key].name!r} exists and {_describe_owner(live, owner)}",
-        hint=hint,
+        hint=_conflict_hint(wanted[key], live, owner),
         changed=False,
         detail=tuple(rest),
     )
+
+
+def _conflict_hint(wanted: Desired, live: Observed, owner: Owner) -> str:
+    is_same_name = live.owner is not None and live.owner.environment == owner.environment
+    if wanted.key.traits.is_storage and is_same_name:
+        return f"set `keep: true` on it to reuse its data; to start empty, delete {wanted.name} yourself"
+    setting = "spec.runtime.clusterPrefix" if wanted.key.traits.is_cluster else "metadata.name"
+    return f"run this lab beside it with `--name NAME`, change {setting}, or remove the existing one yourself"
 
 
 def _refuse_resized(wanted: Mapping[Key, Desired], observed: Mapping[Key, Observed]) -> None:

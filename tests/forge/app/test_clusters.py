@@ -134,9 +134,10 @@ def test_a_foreign_cluster_with_the_same_name_aborts_before_any_change(lab: Fake
     shutil.copy(METALLB, other.folder / "metallb.yaml")
     other.up()
     calls = list(lab.fleet.calls)
-    with pytest.raises(NotOurs, match="forge-east"):
+    with pytest.raises(NotOurs, match="forge-east") as refused:
         lab.up()
     assert lab.fleet.calls == calls
+    assert "clusterPrefix" in refused.value.hint
 
 
 @pytest.mark.slow

@@ -149,6 +149,7 @@ def test_a_name_conflict_is_refused(owner: Owner | None, why: str) -> None:
         diff(ME, [WEB], {svc("web"): live(WEB, owner=owner)}, {})
     assert raised.value.exit_code == 8
     assert why in raised.value.why
+    assert "--name" in raised.value.hint
 
 
 def test_all_name_conflicts_are_reported_together() -> None:
