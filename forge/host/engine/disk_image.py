@@ -20,10 +20,7 @@ IMAGE: Final = "localhost/praxis-forge-disk:1"
 """It has only the modules and programs that loop.py uses, so a new one there needs a new tag."""
 
 PYTHON_OPTIONS: Final = ("-I", "-S", "-Xutf8", "-c")
-_CONTAINERFILE: Final = b"""FROM docker.io/library/alpine:3.22
-RUN apk add --no-cache python3 e2fsprogs util-linux
-ENTRYPOINT ["python3"]
-"""
+_ON_ALPINE: Final = ("RUN apk add --no-cache python3 e2fsprogs util-linux", 'ENTRYPOINT ["python3"]')
 _LIST_MODULES: Final = """
 import sys
 exec(sys.argv[1], {"__name__": "loop"})
@@ -47,7 +44,7 @@ def ensure(engine: Engine) -> str:
         if engine.image_id(IMAGE) or _import_local(engine):
             return IMAGE
         try:
-            engine.run("build", f"--tag={IMAGE}", "-", stdin=_CONTAINERFILE)
+            local_image.build_from_alpine(engine, IMAGE, *_ON_ALPINE)
         except EngineError as error:
             raise OperationFailed(
                 "FG0841",

@@ -1,4 +1,4 @@
-"""Pack this machine's programs as an image's files, so that Forge's helper images need no registry."""
+"""The sources of Forge's helper images: this machine's programs, which need no registry, or else Alpine's."""
 
 from __future__ import annotations
 
@@ -13,8 +13,12 @@ from pathlib import Path
 from typing import Final
 
 from forge.host import command
+from forge.host.engine.client import Engine
 
 _LDD_S: Final = 30.0
+_BUILD_S: Final = 1800.0
+"""Unlike the engine's other commands, a build waits for downloads."""
+_ALPINE: Final = "docker.io/library/alpine:3.22"
 
 
 def program_files(programs: Sequence[str], others: Iterable[Path] = ()) -> dict[str, Path]:
@@ -45,3 +49,9 @@ def archive(files: dict[str, Path]) -> bytes:
             entry.mode = 0o755
             tar.addfile(entry, io.BytesIO(data))
     return buffer.getvalue()
+
+
+def build_from_alpine(engine: Engine, tag: str, *instructions: str) -> None:
+    """Build an image from Containerfile instructions. Raises EngineError."""
+    recipe = "\n".join((f"FROM {_ALPINE}", *instructions))
+    engine.run("build", f"--tag={tag}", "-", stdin=recipe.encode(), timeout_s=_BUILD_S)

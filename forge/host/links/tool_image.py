@@ -10,7 +10,6 @@ from forge.host.engine import Engine, EngineError, kernel, local_image
 
 IMAGE: Final = "localhost/praxis-forge-tc:1"
 _PROGRAMS: Final = ("sh", "ip", "tc")
-_CONTAINERFILE: Final = b"FROM docker.io/library/alpine:3.22\nRUN apk add --no-cache iproute2\n"
 
 
 def ensure(engine: Engine) -> str:
@@ -29,7 +28,7 @@ def ensure(engine: Engine) -> str:
         with suppress(EngineError):  # the engine runs on another architecture
             engine.run("image", "rm", IMAGE)
     try:
-        engine.run("build", f"--tag={IMAGE}", "-", stdin=_CONTAINERFILE)
+        local_image.build_from_alpine(engine, IMAGE, "RUN apk add --no-cache iproute2")
     except EngineError as error:
         raise UsageError(
             "FG0826",
