@@ -224,6 +224,21 @@ def test_a_disk_that_was_left_shut_down_or_unmounted_is_mounted_again(forge):
     assert run(forge, f"{GROW}; print(open('synced').read())") == "old"
 
 
+@pytest.mark.parametrize("forge", ON_ENGINES_LONG, indirect=True)
+def test_a_restore_blames_the_disk_while_another_process_holds_it(forge, request):
+    forge("up")
+    run(forge, WRITE_SYNCED)
+    engine = request.getfixturevalue(forge.environ["FORGE_RUNTIME"])
+    pid = engine.run("container", "inspect", "--format={{.State.Pid}}", f"{forge.folder.name}-a")
+    with Path("/proc", pid, "root/data/synced").open():
+        forge("fault", "power-loss", "a")
+        refusal = forge("fault", "restore", "a", check=1).stderr
+    assert "FG0841" in refusal
+    assert "another process still uses it" in refusal
+    forge("fault", "restore", "a")
+    assert run(forge, f"{GROW}; print(open('synced').read())") == "old"
+
+
 USERS_TEST = """
 from pathlib import Path
 

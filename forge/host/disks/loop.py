@@ -107,8 +107,12 @@ def mount(folder: Path, image: Path) -> None:
     unmount(folder, image)
     folder.mkdir(mode=0o700)
     _run("mount", "-t", "ext4", "-o", f"loop,{MOUNT_OPTIONS}", str(image), str(folder))
+    _require_usable(folder)
+
+
+def _require_usable(folder: Path) -> None:
     if not is_usable(folder):
-        raise OSError(f"{image} was shut down, and another process still uses it")
+        raise OSError("its file system was shut down, and another process still uses it")
 
 
 def unmount(folder: Path, image: Path) -> None:
@@ -133,6 +137,18 @@ def attach(image: Path, link: Path) -> None:
         link.symlink_to(devices[0])
 
 
+def require_mountable(folder: Path, device: Path) -> None:
+    """Fail if a new mount would join a file system that was shut down. It is tried at *folder*."""
+    if not _is_in_use(str(device)):
+        return
+    folder.mkdir()
+    _run("mount", "-t", "ext4", "-o", MOUNT_OPTIONS, str(device), str(folder))
+    try:
+        _require_usable(folder)
+    finally:
+        _run("umount", str(folder))
+
+
 def detach(image: Path, link: Path) -> None:
     """Free the image's loop device. Fails while it is mounted."""
     devices = _devices(image)
@@ -146,15 +162,20 @@ def detach(image: Path, link: Path) -> None:
 def _await_unused(device: str) -> None:
     """The kernel releases a device a moment after its last container has gone."""
     deadline = time.monotonic() + _BUSY_S
-    while True:
-        try:
-            os.close(os.open(device, os.O_RDONLY | os.O_EXCL))
-        except OSError as error:
-            if error.errno != errno.EBUSY or time.monotonic() > deadline:
-                raise
-            time.sleep(0.05)
-        else:
-            return
+    while _is_in_use(device):
+        if time.monotonic() > deadline:
+            raise OSError(errno.EBUSY, os.strerror(errno.EBUSY), device)
+        time.sleep(0.05)
+
+
+def _is_in_use(device: str) -> bool:
+    try:
+        os.close(os.open(device, os.O_RDONLY | os.O_EXCL))
+    except OSError as error:
+        if error.errno != errno.EBUSY:
+            raise
+        return True
+    return False
 
 
 def _devices(image: Path) -> list[str]:
@@ -222,6 +243,7 @@ def main(arguments: list[str]) -> None:
             create(image, int(size), folder, 0o755)
         case ["attach", link]:
             attach(image, Path(link))
+            require_mountable(folder, Path(link))
         case ["detach", link]:
             detach(image, Path(link))
         case ["fill"]:

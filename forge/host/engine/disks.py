@@ -162,5 +162,5 @@ def _store(name: str) -> str:
 
 
 def _failure(what: str, why: str) -> OperationFailed:
-    hint = "check that the engine allows privileged containers, and that no other container uses the volume"
+    hint = "check that the engine allows privileged containers, and that nothing else uses the volume"
     return OperationFailed("FG0841", what, why=_PYTHON_NOISE.sub("", why).strip(), hint=hint)
