@@ -59,18 +59,30 @@ def is_compose(file: Path) -> bool:
 
 
 def write_new_files(files: dict[Path, bytes], *, force: bool) -> None:
-    """Write the files. Without *force*, raises UsageError FG0415 before any write if one exists."""
+    """Write the files, forge.yaml first. Without *force*, raises UsageError FG0415 if one exists."""
     try:
         if not force and (taken := next((p for p in files if p.exists() or p.is_symlink()), None)):
             hint = "use --force to overwrite it, or choose another path with --config"
             raise UsageError("FG0415", f"{taken} already exists", hint=hint, changed=False)
-        for index, (path, data) in enumerate(files.items()):
-            if index:  # the first is forge.yaml, whose directory must exist
-                path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_bytes(data)
+        config, *others = files
+        config.write_bytes(files[config])
+        for path in others:
+            _write_public(path, files[path])
     except OSError as error:
         what = f"cannot write {error.filename or next(iter(files))}"
         raise OperationFailed("FG0416", what, why=error.strerror or str(error)) from error
+
+
+def _write_public(path: Path, data: bytes) -> None:
+    """Let an image's user read what is new, whatever the umask. What exists keeps its mode."""
+    for folder in reversed(path.parents):
+        if not folder.exists():
+            folder.mkdir()
+            folder.chmod(folder.stat().st_mode | 0o055)
+    if not path.exists():
+        path.touch()
+        path.chmod(path.stat().st_mode | 0o044)
+    path.write_bytes(data)
 
 
 def _into_source(text: bytes) -> bytes:
