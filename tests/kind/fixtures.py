@@ -62,7 +62,7 @@ def prepare(engine: DockerApi) -> Kind:
     env = {
         "DOCKER_HOST": f"unix://{engine.socket_path}",
         "DOCKER_CONFIG": str(with_buildx(Path(engine.socket_path).with_name("client"))),
-        "FORGE_KIND": str(fetch.kind("trixie")),
+        "FORGE_KIND": str(fetch.kind("sid" if official.is_chosen() else "trixie")),  # not older than the node
         "PATH": f"{fetch.kubernetes()}{os.pathsep}{os.environ['PATH']}",
     }
     return Kind(env)

@@ -18,8 +18,8 @@ from forge.host.tools.downloads import download
 from forge.kinds.load_balancer import METALLB
 from tests.kind import fetch, image
 
-NODE = "docker.io/kindest/node@sha256:08497ee19eace7b4b5348db5c6a1591d7752b164530a36f855cb0f2bdcbadd48"
-"""v1.34.3, the Kubernetes version of the built node."""
+NODE = "docker.io/kindest/node@sha256:02722c2dedddcfc00febf5d27fbeb9b7b2c14294c82109ff4a85d89ac9ba3256"
+"""v1.34.8 of kind 0.32: the built node's minor version of Kubernetes, with containerd 2.3."""
 
 _PROBE = ["curl", "--silent", "--head", "--max-time", "3", "https://registry-1.docker.io/v2/"]
 
