@@ -203,6 +203,8 @@ def _command(home: EngineHome) -> list[str]:
         f"--userland-proxy-path={_PROXY}",
         *(f"--{name}={home.path / file}" for name, file in own.items()),
         *("--iptables=false", "--ip6tables=false", "--ip-forward=false", "--ip-masq=false"),
+        # The machine's name servers are out of reach, so a name from outside a lab must fail without a wait.
+        *("--dns=127.0.0.1", "--dns-search=."),
     ]
 
 
