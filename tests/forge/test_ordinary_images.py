@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 
@@ -11,7 +12,7 @@ import pytest
 
 from forge.host.engine import Engine
 from tests.forge.kit.forked_forge import UserForge
-from tests.forge.kit.server_images import nginx_image, postgres_image
+from tests.forge.kit.server_images import nginx_image, postgres_image, redis_image
 from tests.kind import fetch
 from tests.kit.docker_engine import USER, new_name
 from tests.kit.eventually import eventually
@@ -56,8 +57,10 @@ def test_postgresql_and_nginx_survive_edits_and_keep_their_rows(lab, docker):
     postgres_image(docker, "postgres:test")
     nginx_image(docker, "nginx:test")
     port, wait = free_port(), {"interval": "200ms", "timeout": "10s", "retries": 300}
-    ready = {"type": "exec", "command": ["pg_isready", "-U", "postgres"], **wait}
+    ready = {"type": "exec", "command": ["pg_isready", "-h", "127.0.0.1", "-U", "postgres"], **wait}
     db = {"name": "db", "image": "postgres:test", "network": "environment", "healthCheck": ready}
+    db["env"] = {"POSTGRES_PASSWORD": "made-up"}
+    db["volumes"] = ["./schema:/docker-entrypoint-initdb.d:ro"]
     web = {
         "name": "web",
         "image": "docker.io/nginx:test",
@@ -70,11 +73,12 @@ def test_postgresql_and_nginx_survive_edits_and_keep_their_rows(lab, docker):
         return lab("service", "exec", "db", "--", "psql", "-U", "postgres", "-Atc", statement).stdout.strip()
 
     lab.put("conf/nginx.conf", NGINX % "one")
+    lab.put("schema/orders.sql", "create table orders (item text);")
     lab.write(services=[db, web])
     lab("up")
     assert (lab.folder / ".forge/state.json").stat().st_uid == USER
     assert httpx.get(f"http://127.0.0.1:{port}", trust_env=False).text == "one"
-    sql("create table orders as select 'kept' as item")
+    sql("insert into orders values ('kept')")
 
     lab.put("conf/nginx.conf", NGINX % "two")
     lab.write(services=[db | {"args": ["-c", "max_connections=42"], "env": {"PGAPPNAME": "shop"}}, web])
@@ -82,6 +86,15 @@ def test_postgresql_and_nginx_survive_edits_and_keep_their_rows(lab, docker):
     assert httpx.get(f"http://127.0.0.1:{port}", trust_env=False).text == "two"
     assert sql("select item, current_setting('max_connections') from orders") == "kept|42"
     lab("plan", "--detailed-exitcode")
+
+
+def test_a_template_comes_up_under_a_strict_umask(lab, docker):
+    redis_image(docker, "redis:7.2")
+    lab.folder.mkdir()
+    init = [sys.executable, "-m", "forge", "config", "init", "--template=redis-sentinel"]
+    subprocess.run(init, cwd=lab.folder, env=lab.environ, umask=0o027, check=True)
+    lab("up")
+    assert (lab.folder / "forge.yaml").stat().st_mode & 0o777 == 0o640
 
 
 def test_only_a_build_with_new_content_replaces_a_service(lab, docker, tmp_path):

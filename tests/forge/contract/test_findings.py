@@ -14,7 +14,7 @@ from forge.app.templates import template_files, write_new_files
 from tests.forge.kit import user_pytest
 from tests.forge.kit.praxis_forge import Forge, processes_left
 from tests.forge.kit.runtime_labs import runtime_environ
-from tests.forge.kit.server_images import postgres_image, program_image
+from tests.forge.kit.server_images import postgres_image, program_image, redis_image
 from tests.kind import fetch
 from tests.kit.docker_engine import USER
 from tests.kit.guides import blocks
@@ -22,7 +22,7 @@ from tests.kit.guides import blocks
 IMAGES = {
     "postgres-failover": lambda docker: postgres_image(docker, "postgres:15"),
     "etcd-reads": lambda docker: program_image(docker, "quay.io/coreos/etcd:v3.6.5", str(etcd())),
-    "redis-sentinel": lambda docker: program_image(docker, "redis:7.2", "sh", "redis-server"),
+    "redis-sentinel": lambda docker: redis_image(docker, "redis:7.2"),
 }
 MARKS = {"postgres-failover": "lost", "etcd-reads": "stale", "redis-sentinel": "lost"}
 CORE = [("postgres-failover", "embedded")]

@@ -12,7 +12,7 @@ from redis import Redis
 from forge.api import Read, register_operations
 from forge.app.templates import template_files, write_new_files
 from tests.forge.kit.runtime_labs import running_lab, write_lab
-from tests.forge.kit.server_images import postgres_image, program_image
+from tests.forge.kit.server_images import postgres_image, redis_image
 
 pytestmark = pytest.mark.docker
 
@@ -92,7 +92,7 @@ def test_redis_cluster_knows_its_peers_and_notices_a_partition(request, tmp_path
     write_lab(tmp_path, images=[{"name": "redis:7.2", "process": []}], services=services)
 
     def make_image(docker):
-        program_image(docker, "redis:7.2", "redis-server")
+        redis_image(docker, "redis:7.2")
 
     with running_lab(request, runtime, tmp_path, make_image) as lab, ExitStack() as opened:
         nodes = {name: opened.enter_context(Redis(*lab.address(name), protocol=2)) for name in NODES}

@@ -1,11 +1,13 @@
-"""nginx and PostgreSQL images from this machine's Debian packages, which start as the official ones do.
+"""Stand-ins for the official nginx, PostgreSQL and Redis images, from this machine's Debian packages.
 
-Both start as root, prepare their own folders and then switch user.
+Each has the original's volume, command and stop signal, and a script from `entrypoints` that starts it alike.
 """
 
 from __future__ import annotations
 
+import json
 import shutil
+from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
@@ -13,35 +15,79 @@ import pytest
 from forge.host.engine import Engine
 from tests.kit.images import import_tree, library_files, tar
 
-_USERS = "root:x:0:0::/:/bin/sh\nnobody:x:65534:65534::/:/bin/sh\npostgres:x:999:999::/tmp:/bin/sh\n"
-_GROUPS = "root:x:0:\nnogroup:x:65534:\npostgres:x:999:\n"
-_DATA = "/var/lib/postgresql/data"
-_START_POSTGRES = """#!/bin/sh -e
-if [ "$(id -u)" = 0 ]; then
-  chown postgres "$PGDATA" /var/run/postgresql
-  exec setpriv --reuid postgres --regid postgres --clear-groups "$0" "$@"
-fi
-if [ ! -e "$PGDATA/PG_VERSION" ]; then
-  initdb --no-sync --auth=trust
-  echo "listen_addresses = '*'" >>"$PGDATA/postgresql.conf"
-  echo "host all all all ${POSTGRES_HOST_AUTH_METHOD:-scram-sha-256}" >>"$PGDATA/pg_hba.conf"
-fi
-exec postgres "$@"
+_USERS = """\
+root:x:0:0::/:/bin/sh
+nobody:x:65534:65534::/:/bin/sh
+postgres:x:999:999::/tmp:/bin/sh
+redis:x:998:998::/tmp:/bin/sh
 """
+_GROUPS = "root:x:0:\nnogroup:x:65534:\npostgres:x:999:\nredis:x:998:\n"
+_DATA = "/var/lib/postgresql/data"
+_ENTRYPOINT = "/docker-entrypoint.sh"
+_NGINX_CONF = b"pid /var/lib/nginx/pid; events {} http { access_log off; include conf.d/*.conf; }\n"
+_DEFAULT_SITE = b"server { listen 80; root /usr/share/nginx/html; }\n"
+
+
+@dataclass(frozen=True)
+class StandIn:
+    """An image that can be imported into an engine, or published with its `tree` and `settings`."""
+
+    name: str
+    files: dict[str, Path | bytes]
+    command: tuple[str, ...]
+    stop_signal: str = "SIGTERM"
+    env: tuple[str, ...] = ("PATH=/bin",)
+    volumes: tuple[str, ...] = ()
+    working_dir: str = "/"
+
+    def tree(self) -> bytes:
+        script = Path(__file__).with_name("entrypoints") / f"{self.name}.sh"
+        return _tree(self.files | _programs("sh", "cat", "id", "chown", "setpriv") | {_ENTRYPOINT: script})
+
+    def settings(self) -> dict[str, object]:
+        return {
+            "Entrypoint": [_ENTRYPOINT],
+            "Cmd": self.command,
+            "StopSignal": self.stop_signal,
+            "Env": self.env,
+            "Volumes": {path: {} for path in self.volumes},
+            "WorkingDir": self.working_dir,
+        }
+
+    def import_into(self, engine: Engine, tag: str) -> None:
+        changes = [f'ENTRYPOINT ["{_ENTRYPOINT}"]', f"CMD {json.dumps(self.command)}"]
+        changes += [f"STOPSIGNAL {self.stop_signal}", f"WORKDIR {self.working_dir}"]
+        changes += [f"ENV {variable}" for variable in self.env]
+        changes += [f"VOLUME {path}" for path in self.volumes]
+        import_tree(engine, tag, self.tree(), *changes)
+
+
+def nginx() -> StandIn:
+    files = _programs("nginx") | {
+        "/var/lib/nginx/.keep": b"",
+        "/etc/nginx/nginx.conf": _NGINX_CONF,
+        "/etc/nginx/conf.d/default.conf": _DEFAULT_SITE,
+    }
+    return StandIn("nginx", files, ("nginx", "-e", "stderr", "-g", "daemon off;"), "SIGQUIT")
+
+
+def redis() -> StandIn:
+    files = _programs("redis-server", "redis-cli")
+    return StandIn("redis", files, ("redis-server",), volumes=("/data",), working_dir="/data")
 
 
 def nginx_image(engine: Engine, tag: str) -> None:
-    """It reads /etc/nginx/nginx.conf, which the caller mounts."""
-    files = _programs("nginx") | {"/var/lib/nginx/.keep": b""}
-    import_tree(engine, tag, _tree(files), 'CMD ["nginx", "-e", "stderr", "-g", "daemon off;"]')
+    nginx().import_into(engine, tag)
+
+
+def redis_image(engine: Engine, tag: str) -> None:
+    redis().import_into(engine, tag)
 
 
 def postgres_image(engine: Engine, tag: str) -> None:
-    """It keeps its data in a volume that the image declares, and trusts local connections."""
     home, files = postgres_files()
-    files["/start"] = _START_POSTGRES.encode()
-    changes = (f"ENV PATH={home}/bin:/bin PGDATA={_DATA} TZ=GMT", f"VOLUME {_DATA}", "STOPSIGNAL SIGINT")
-    import_tree(engine, tag, _tree(files), *changes, 'ENTRYPOINT ["/start"]')
+    env = (f"PATH={home}/bin:/bin", f"PGDATA={_DATA}", "TZ=GMT")
+    StandIn("postgres", files, ("postgres",), "SIGINT", env, (_DATA,)).import_into(engine, tag)
 
 
 def postgres_files() -> tuple[Path, dict[str, Path | bytes]]:

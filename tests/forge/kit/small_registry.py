@@ -1,4 +1,4 @@
-"""A pull-only image registry on loopback with one small image.
+"""A pull-only image registry on loopback with one small image, and any that a test publishes.
 
 Serves the read side of the OCI distribution API: `/v2/`, manifests by tag or digest, and blobs. A login
 enables HTTP Basic auth. With `hold` set, it sends half of the layer and then trickles data.
@@ -19,10 +19,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+from tests.kit.images import tar
+
 _MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
 _INDEX = "application/vnd.docker.distribution.manifest.list.v2+json"
 _CONFIG = "application/vnd.docker.container.image.v1+json"
 _LAYER = "application/vnd.docker.image.rootfs.diff.tar.gzip"
+_OCI = "application/vnd.oci.image"
 _NOISE = 3 * 1024 * 1024
 _DRIP = 48 * 1024
 
@@ -56,6 +59,49 @@ class Registry:
         self.ended = threading.Event()
         self._sending = 0
         self._lock = threading.Lock()
+
+    def publish(self, name: str, tree: bytes, settings: dict[str, object]) -> str:
+        """Add an image as Docker Hub serves official ones: an OCI index with an attestation for each platform.
+
+        Every platform has this machine's programs, so all of them run. The file /platform names each.
+        """
+        entries = []
+        for architecture in ("arm64", "amd64"):
+            layers = [tree, tar({"/platform": architecture.encode()})]
+            stored = [
+                self._add_blob(f"{_OCI}.layer.v1.tar+gzip", gzip.compress(one, 0, mtime=0)) for one in layers
+            ]
+            image = self._add_manifest(
+                {"os": "linux", "architecture": architecture}, settings, layers, stored
+            )
+            statement = json.dumps({"subject": image["digest"]}).encode()
+            stored = [self._add_blob("application/vnd.in-toto+json", statement)]
+            attestation = self._add_manifest(
+                {"os": "unknown", "architecture": "unknown"}, {}, [statement], stored
+            )
+            attestation["annotations"] = {
+                "vnd.docker.reference.type": "attestation-manifest",
+                "vnd.docker.reference.digest": image["digest"],
+            }
+            entries += [image, attestation]
+        index = json.dumps(
+            {"schemaVersion": 2, "mediaType": f"{_OCI}.index.v1+json", "manifests": entries}
+        ).encode()
+        self.manifests |= {name: index, _digest(index): index}
+        return f"127.0.0.1:{self.port}/official:{name}"
+
+    def _add_blob(self, kind: str, content: bytes) -> dict[str, object]:
+        self.blobs[_digest(content)] = content
+        return _descriptor(kind, content)
+
+    def _add_manifest(self, platform: dict, settings: dict, layers: list[bytes], stored: list[dict]) -> dict:
+        rootfs = {"type": "layers", "diff_ids": [_digest(layer) for layer in layers]}
+        config = json.dumps({**platform, "config": settings, "rootfs": rootfs}).encode()
+        kind = f"{_OCI}.manifest.v1+json"
+        parts = {"config": self._add_blob(f"{_OCI}.config.v1+json", config), "layers": stored}
+        manifest = json.dumps({"schemaVersion": 2, "mediaType": kind, **parts}).encode()
+        self.manifests[_digest(manifest)] = manifest
+        return _descriptor(kind, manifest) | {"platform": platform}
 
     @property
     def sending(self) -> int:
@@ -147,7 +193,7 @@ def _handler(it: Registry) -> type[BaseHTTPRequestHandler]:
             self.send_header("Docker-Distribution-Api-Version", "registry/2.0")
             if status == 401:
                 self.send_header("WWW-Authenticate", it.challenge)
-            if kind in (_MANIFEST, _INDEX):
+            if status == 200 and "/manifests/" in self.path:
                 self.send_header("Docker-Content-Digest", _digest(body))
             self.send_header("Content-Type", kind)
             self.send_header("Content-Length", str(len(body)))

@@ -8,7 +8,7 @@ import pytest
 
 from tests.forge.kit.compose import compose_environ
 from tests.forge.kit.praxis_forge import Forge
-from tests.forge.kit.server_images import nginx_image, postgres_image, program_image
+from tests.forge.kit.server_images import nginx_image, postgres_image, redis_image
 from tests.forge.kit.sweeps import outcome_by_hand
 from tests.kit import praxis_image, wheelhouse
 from tests.kit.guides import blocks
@@ -22,7 +22,7 @@ SURVIVED = ("unaffected", "recovered")
 def environ(docker, tmp_path_factory):
     nginx_image(docker, "nginx:1.28")
     postgres_image(docker, "postgres:17")
-    program_image(docker, "redis:7", "redis-server")
+    redis_image(docker, "redis:7")
     packages = {}
     for name in {"psycopg-binary"} | wheelhouse.needed("psycopg") | wheelhouse.needed("redis"):
         packages.update(wheelhouse.installed_files(metadata.distribution(name)))
