@@ -27,9 +27,11 @@ from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import ActionEvent, RunOutcome
 from forge.plan.resources import ServiceResource
+from forge.plan.runtimes import traits_of
 from forge.plan.values import Key, Owner, Plan, Verb
 from forge.stack import kind as step
 from forge.state.model import State
+from forge.threads import IMPORT_LOCK
 
 DEFAULT_PARALLEL = 8
 """Concurrent actions. They mostly wait for the engine, so eight keep two cores busy."""
@@ -102,18 +104,24 @@ def plan(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS) 
     missing = _unsupported(prepared) or _missing_tool(prepared) or folder_in_use(prepared)
     if missing is not None:
         note(f"warning: {missing.what}: {missing.why}; `up` will refuse to start")
-    _preflight(prepared, note)
+    _preflight(lab, prepared, note)
     for warning in prepared.restarts.outdated(state.resources if state else {}, prepared.plan.actions):
         note(f"warning: {warning}")
     return prepared
 
 
-def _preflight(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
+def _preflight(lab: Lab, prepared: PreparedPlan, note: Callable[[str], None]) -> None:
     spec, adapters = prepared.desired_state.spec, prepared.factories.adapters(prepared.plan.runtime)
     for warning in preflight(spec, prepared.plan, prepared.observed, prepared.state, adapters):
         note(f"warning: {warning}")
     _warn_about_ports(prepared, note)
     _warn_about_sizes(prepared, note)
+    if traits_of(prepared.plan.runtime).uses_loopback and not prepared.partial:
+        with IMPORT_LOCK:
+            from forge.host.embedded.name_checks import unresolved_names
+
+        for warning in unresolved_names(spec, lab.state_dir):
+            note(f"warning: {warning}")
 
 
 def _warn_about_sizes(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
@@ -175,7 +183,7 @@ def up(
         deletions = DeletionPolicy(command).admit(prepared.plan)
         if missing := _unsupported(prepared) or _missing_tool(prepared) or folder_in_use(prepared):
             raise missing
-        _preflight(prepared, listener.note)
+        _preflight(lab, prepared, listener.note)
         return apply_plan(
             prepared,
             deletions,

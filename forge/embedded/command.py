@@ -53,6 +53,7 @@ def parse(arguments: list[str]) -> daemon.ClusterSettings:
         help="addresses for Services of type LoadBalancer: A-B or CIDR",
     )
     add("--images", type=Path, help="file that maps images to commands")
+    add("--lab-services", type=Path, help="folder with the records of the services whose names pods resolve")
     add("--api-only", action="store_true", help="serve the API without running pods or Services")
     add("--lb-interface", default="", help="network interface on which to expose load-balancer addresses")
     given = parser.parse_args(arguments)
@@ -61,7 +62,7 @@ def parse(arguments: list[str]) -> daemon.ClusterSettings:
     host, port = given.listen
     return daemon.ClusterSettings(
         given.name, given.dir, host, port, given.pod_cidr, given.service_cidr,
-        given.lb_pool, given.images, not given.api_only, given.lb_interface,
+        given.lb_pool, given.images, not given.api_only, given.lb_interface, given.lab_services,
     )  # fmt: skip
 
 

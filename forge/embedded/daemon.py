@@ -49,6 +49,7 @@ class ClusterSettings:
     images: a file that maps image references to argv.
     node: whether to run pods.
     interface: the network interface for load-balancer addresses; empty for loopback.
+    lab_services: the folder with the records of the lab's standalone services.
     """
 
     name: str
@@ -61,6 +62,7 @@ class ClusterSettings:
     images: Path | None = None
     node: bool = True
     interface: str = ""
+    lab_services: Path | None = None
 
 
 @dataclass(frozen=True, slots=True)

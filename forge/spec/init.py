@@ -44,8 +44,7 @@ spec:
     - name: api
       image: python:3.12-slim
       network: environment
-      # POD_IP is the address of the service on the lab network. Bind to it, never to a fixed one.
-      args: [sh, -c, 'exec python3 -m http.server 8000 --bind "${POD_IP:-0.0.0.0}"']
+      args: [python3, -m, http.server, "8000"]
       ports:
         - bindAddress: 127.0.0.1
           host: 8081
@@ -65,7 +64,7 @@ spec:
       dependsOn: [api]
       env:
         GREETING: hello
-      args: [sh, -c, 'exec python3 -m http.server 8000 --bind "${POD_IP:-0.0.0.0}"']
+      args: [python3, -m, http.server, "8000"]
       ports:
         - bindAddress: 127.0.0.1
           host: 8080

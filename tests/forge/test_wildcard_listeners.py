@@ -1,12 +1,20 @@
-"""Most programs listen on 0.0.0.0. On the embedded runtime that works once for each port, and else fails `up`."""
+"""What only the embedded runtime has to do for listeners on 0.0.0.0. See also contract/test_names.py."""
 
+import os
+import signal
 import socket
+import subprocess
 import sys
+import tempfile
+from pathlib import Path
 
 import pytest
 
 from forge.errors import ForgeError
+from tests.forge.kit.embedded_node import fetch
+from tests.forge.kit.processes import is_gone
 from tests.forge.kit.runtime_labs import running_lab, write_lab
+from tests.kit.eventually import eventually
 from tests.kit.ports import free_port
 
 pytestmark = pytest.mark.slow
@@ -39,9 +47,28 @@ def up(request, tmp_path):
     return up
 
 
-def assert_names_the_clash(error, name):
-    assert (error.code, error.what) == ("FG0402", f"service/{name} did not come up")
-    assert "listen on $POD_IP" in error.hint
+@pytest.fixture
+def start(request, tmp_path):
+    def start(*services):
+        folder = Path(tempfile.mkdtemp(dir=tmp_path))
+        write_lab(folder, images=[{"name": "python:3", "process": []}], services=services)
+        return running_lab(request, "embedded", folder, None)
+
+    return start
+
+
+def web(name, port, flags="", **settings):
+    """A service whose home page is its name."""
+    return service(name, f"printf {name} >index.html; exec {SERVER} {port} {flags}", port, **settings)
+
+
+def idle(name, **settings):
+    return {"name": name, "command": "sleep 600", **settings}
+
+
+def get(port, timeout_s=60):
+    script = f"import urllib.request as u; print(u.urlopen('http://localhost:{port}', timeout={timeout_s}).read().decode())"
+    return [sys.executable, "-IS", "-c", script]
 
 
 @pytest.mark.parametrize(
@@ -57,32 +84,81 @@ def test_a_service_may_listen_on_every_address(up, script):
     assert up(service("web", script.replace("PORT", str(port)), port)).ok
 
 
-@pytest.mark.parametrize("check", ["tcp", "http"])
-def test_one_service_does_not_pass_the_health_check_of_another(up, check):
+def test_the_only_listener_on_a_port_is_at_everyones_localhost_and_faults_reach_it(start):
     port = free_port()
-    first = service("first", f"exec {SERVER} {port}", port, check)
-    second = service("second", f"sleep 1; exec {SERVER} {port}", port, check, dependsOn=["first"])
-    with pytest.raises(ForgeError) as raised:
-        up(first, second)
-    assert_names_the_clash(raised.value, "second")
+    with start(web("web", port), idle("client")) as lab:
+        assert fetch("127.0.0.1", port) == "web"
+        assert lab.exec("client", *get(port)).stdout == "web\n"
+        with lab.fault.partition("web"):
+            assert "timed out" in lab.exec("client", *get(port, 0.3), check=False).stderr
+        with lab.fault.kill("web"):
+            assert fetch("127.0.0.1", port) == "refused"
+        assert fetch("127.0.0.1", port) == "web"
 
 
-def test_a_service_that_fails_on_the_name_of_a_peer_is_told_of_its_address(up):
-    script = "echo 'could not translate host name \"db\" to address'; exit 1"
-    with pytest.raises(ForgeError) as raised:
-        up(service("web", script, free_port()))
-    assert "{{ services.NAME.address }}" in raised.value.hint
+def test_localhost_never_falls_back_to_a_server_of_this_machine(start):
+    port = free_port()
+    with socket.create_server(("127.0.0.1", port)), start(web("web", port), idle("client")) as lab:
+        assert lab.exec("client", *get(port)).stdout == "web\n"
+        with lab.fault.kill("web"):
+            assert "URLError" in lab.exec("client", *get(port), check=False).stderr
+
+
+def test_a_published_port_wins_over_another_services_listener(start):
+    port = free_port()
+    second = web("second", port, ports=[f"127.0.0.1:{port}:{port}"], dependsOn=["first"])
+    with start(web("first", port), second) as lab:
+        assert fetch("127.0.0.1", port) == "second"
+        with lab.fault.kill("second"):
+            assert fetch("127.0.0.1", port) == "refused"
+
+
+def test_a_published_port_wins_over_another_labs_listener(start):
+    port = free_port()
+    with start(web("first", port)), start(web("second", port, ports=[f"127.0.0.1:{port}:{port}"])):
+        assert fetch("127.0.0.1", port) == "second"
+
+
+def test_a_server_on_localhost_can_publish_its_own_port(start):
+    port = free_port()
+    with start(web("web", port, "--bind 127.0.0.1", ports=[f"127.0.0.1:{port}:{port}"])):
+        assert fetch("127.0.0.1", port) == "web"
+
+
+@pytest.mark.parametrize("kind", ["tcp", "exec"])
+def test_one_service_does_not_pass_the_health_check_of_another(up, kind):
+    port = free_port()
+    target = {"command": get(port)} if kind == "exec" else {"port": port}
+    check = {"type": kind, **target, "interval": "100ms", "timeout": "60s", "retries": 2}
+    with pytest.raises(ForgeError, match="service/second did not come up"):
+        up(web("first", port), idle("second", healthCheck=check, dependsOn=["first"]))
 
 
 def test_a_server_of_this_machine_does_not_pass_a_services_health_check(up):
     port = free_port()
-    with socket.create_server(("0.0.0.0", port)), pytest.raises(ForgeError) as raised:
+    with (
+        socket.create_server(("0.0.0.0", port)),
+        pytest.raises(ForgeError, match="service/web did not come up"),
+    ):
         up(service("web", f"sleep 1; exec {SERVER} {port} --bind $POD_IP", port))
-    assert_names_the_clash(raised.value, "web")
 
 
-def test_a_clash_with_the_services_own_published_port_is_explained(up):
-    port = free_port()
-    with pytest.raises(ForgeError) as raised:
-        up(service("web", f"exec {SERVER} {port} --bind 0.0.0.0", port, ports=[f"127.0.0.1:{port}:{port}"]))
-    assert_names_the_clash(raised.value, "web")
+def test_an_interactive_command_has_a_terminal_and_ends_with_its_caller(start):
+    with start(idle("box")) as lab:
+        script = "read word </dev/tty; echo got-$word-$(uname -n); exit 7"
+        command = lab.command("service", "exec", "box", "--", "sh", "-c", script)
+        in_terminal = "import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))"
+        done = subprocess.run(
+            [sys.executable, "-c", in_terminal, *command],
+            input=b"hi\n",
+            capture_output=True,
+            check=False,
+            timeout=120,
+        )
+        assert (done.returncode, done.stdout.split()[-1]) == (7, b"got-hi-box")
+
+        command = lab.command("service", "exec", "box", "--", "sh", "-c", "echo $$; exec sleep 600")
+        with subprocess.Popen(command, stdout=subprocess.PIPE, start_new_session=True) as caller:
+            pid = int(caller.stdout.readline())
+            os.killpg(caller.pid, signal.SIGKILL)
+        eventually(lambda: is_gone(pid))

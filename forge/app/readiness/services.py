@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import time
 from collections.abc import Collection
 from concurrent.futures import Future
@@ -17,7 +16,6 @@ from forge.plan.interfaces.progress import Progress
 from forge.plan.patience import Decision, Expectation
 from forge.plan.readiness import MAX_RESTARTS, SETTLE_S, Cause, Probe, Program, Verdict, service_state
 from forge.plan.resources import HealthCheck, ProbeType, ServiceResource
-from forge.plan.runtimes import traits_of
 from forge.plan.values import Condition, Desired, Observed, Phase
 from forge.probes.result import ProbeResult
 from forge.threads import in_background
@@ -27,17 +25,6 @@ LOG_LINES = 20
 _MAX_COMPOSE_RESTARTS = 9
 """Compose files often let a service crash until its database is up. Docker's backoff makes this 25 s."""
 _REINSPECT_S = 0.8
-_PORT_IN_USE = re.compile("address (already )?in use|EADDRINUSE", re.IGNORECASE)
-_SHARED_PORTS = (
-    "embedded services share this machine's ports, so a listener on 0.0.0.0 clashes with every other "
-    "listener on its port, even a published one: make each service listen on $POD_IP, or use another port"
-)
-_UNKNOWN_NAME = re.compile(
-    r"name or service not known|failure in name resolution|no such host|nxdomain|\bENOTFOUND|UnknownHost"
-    "|(could not|cannot|can't|failed to) (resolve|translate) (instance )?host|host not found",
-    re.IGNORECASE,
-)
-_NO_NAMES = "embedded services have no DNS names, so reach a peer at {{ services.NAME.address }}"
 
 
 class ServiceTarget:
@@ -92,10 +79,6 @@ class ServiceTarget:
     def failure(self, verdict: Verdict) -> Unhealthy:
         lines = self._last_lines()
         hint = f"read its full log with: praxis-forge service logs {self.owner.name}"
-        if traits_of(self._host.runtime).uses_loopback and any(map(_PORT_IN_USE.search, lines)):
-            hint = f"{_SHARED_PORTS}; {hint}"
-        elif traits_of(self._host.runtime).uses_loopback and any(map(_UNKNOWN_NAME.search, lines)):
-            hint = f"{_NO_NAMES}; {hint}"
         what = f"{self.owner} did not come up"
         return Unhealthy("FG0402", what, why=verdict.reason, hint=hint, changed=True, detail=lines)
 

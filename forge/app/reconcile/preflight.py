@@ -106,8 +106,9 @@ def _ignored_settings(spec: Environment, runtime: str) -> Iterator[str]:
     for image in spec.spec.images:
         if image.push is not None:
             yield f"the embedded runtime ignores push of image {image.name}"
+    unsupported = [name for name in ContainerSettings.model_fields if name not in ("hostname", "aliases")]
     for service in spec.spec.services:
-        fields = [name for name in ("user", *ContainerSettings.model_fields) if getattr(service, name)]
+        fields = [name for name in ("user", *unsupported) if getattr(service, name)]
         if fields:
             yield f"the embedded runtime ignores {', '.join(map(to_camel, fields))} of service {service.name}"
     for cluster in spec.spec.clusters:

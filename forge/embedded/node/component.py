@@ -21,7 +21,10 @@ from forge.embedded.node.controllers.node_lifecycle import NodeLifecycleControll
 from forge.embedded.node.controllers.replicasets import ReplicaSetController
 from forge.embedded.node.kubelet.manager import Kubelet, KubeletConfig
 from forge.embedded.node.kubelet.pod_logs import PodLogs
+from forge.embedded.node.names import ClusterNames
+from forge.embedded.node.objects import ObjectClient
 from forge.embedded.process import descriptors
+from forge.embedded.process.network import Network
 from forge.embedded.process.supervisor import Supervisor
 from forge.errors import OperationFailed
 
@@ -50,7 +53,8 @@ async def run(running: RunningCluster) -> None:
     folder = settings.folder.resolve() / "node"
     folder.mkdir(mode=0o700, exist_ok=True)
     folder.chmod(0o700)  # it holds Secret volumes
-    supervisor = Supervisor(folder / "processes", _scope(running))
+    network = Network(ClusterNames(ObjectClient(cluster, "dns"), settings.lab_services).visible_to)
+    supervisor = Supervisor(folder / "processes", _scope(running), network)
     site = KubeletConfig(
         cluster=cluster,
         signer=running.auth.signer,

@@ -88,6 +88,14 @@ class SupervisorClient:
         raw = self._request({"op": "command", "name": name, "argv": argv})
         return None if raw is None else dict(raw["ok"])
 
+    def probe(self, name: str, argv: list[str], timeout_s: float) -> int | None:
+        """Run a health check in a process, and return its exit code, or None after the timeout."""
+        raw = self._request({"op": "probe", "name": name, "argv": argv, "timeout_s": timeout_s}, timeout_s)
+        if raw is None:
+            raise _unreachable("it is not running")
+        code: int | None = raw["ok"]
+        return code
+
     def links(self, *, reload: bool = False) -> dict[str, Any] | None:
         """Return `Switch.report`, or None without a daemon. One of an older Forge raises FG0506."""
         raw = self._request({"op": "links", "reload": reload})

@@ -16,12 +16,15 @@ import socket
 from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import asdict
+from functools import partial
 from typing import Any
 
-from forge.embedded.process import members, wire
+from forge.embedded.process import exec_server, members, wire
+from forge.embedded.process.hosts import Host, Names, service_names
+from forge.embedded.process.network import Network, Role
 from forge.embedded.process.socket_calls import take_descriptor
 from forge.embedded.process.spec import ProcessSpec, ProcessStatus, to_json
-from forge.embedded.process.supervisor import Supervisor
+from forge.embedded.process.supervisor import Supervisor, unknown_process
 from forge.embedded.process.switch import Switch
 from forge.errors import ForgeError, NotOurs, OperationFailed
 
@@ -38,7 +41,8 @@ class SupervisorDaemon:
     def __init__(self, files: wire.SupervisorPaths, scope: str) -> None:
         self._files = files
         self._switch = Switch(files.links)
-        self._supervisor = Supervisor(files.services, scope, self._switch)
+        self._network = Network(self._service_names, self._switch)
+        self._supervisor = Supervisor(files.services, scope, self._network)
         self._locks: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._shutdown = asyncio.Event()
         self._idle_s = 0.0
@@ -61,6 +65,9 @@ class SupervisorDaemon:
             await self._supervisor.close()
             os.close(self._folder)
             log.info("supervisor ended", extra={"pid": os.getpid()})
+
+    def _service_names(self, _asker: Host) -> Names:
+        return service_names(self._supervisor.statuses())
 
     def _has_folder(self) -> bool:
         """Return whether the path still names our directory. Holding it open prevents inode reuse."""
@@ -117,11 +124,16 @@ class SupervisorDaemon:
                 return None if status is None else to_json(status)
             case "command":
                 command = asdict(self._supervisor.command(request["name"], request["argv"]))
-                return command | {"filtered": self._switch.is_attached(request["name"])}
+                return command | {"filtered": self._network.is_attached(request["name"]), "runs": True}
+            case "probe":
+                ended = await self._supervisor.execute(request["name"], request["argv"], request["timeout_s"])
+                return ended.code
+            case "exec":
+                return await self._exec(request, client)
             case "links":
                 if request["reload"]:
                     self._switch.reload()
-                return self._switch.report()
+                return self._switch.report() | {"resolves_names": True}
             case "adopt":
                 return self._adopt(request["name"], request["pid"], request["fd"])
             case "end":
@@ -137,9 +149,16 @@ class SupervisorDaemon:
                     raise ConnectionError("the client has left")
             return await self._change(request)
 
+    async def _exec(self, request: Mapping[str, Any], client: asyncio.StreamReader) -> int:
+        status = self._supervisor.status(request["name"])
+        if status is None or status.pid is None:
+            raise unknown_process(request["name"])
+        adopt = partial(self._network.adopt, status.name, role=Role.COMMAND)
+        return await exec_server.run(request, status.pid, adopt, client)
+
     def _adopt(self, name: str, pid: int, listener: int) -> None:
-        """Make a command part of a service, so that the service's faults reach it."""
-        self._switch.adopt(name, take_descriptor(pid, listener))
+        """Make a command that an older Forge has started part of a service."""
+        self._network.adopt(name, take_descriptor(pid, listener), Role.COMMAND)
         status = self._supervisor.status(name)
         if status is not None and status.pid is not None:
             members.add(pid, status.pid)

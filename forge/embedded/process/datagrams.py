@@ -6,11 +6,11 @@ import asyncio
 import contextlib
 import socket
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from forge.embedded.process.peer_relay import in_family, is_wildcard
 from forge.embedded.process.shapers import Route, Shaper
-from forge.embedded.process.socket_calls import Address, SocketCall
+from forge.embedded.process.socket_calls import Address, Message, SocketCall
 from forge.embedded.process.udp_relay import UdpRelay
 
 _MAX_DELAYED = 10_000
@@ -46,9 +46,8 @@ class Datagrams:
         for key in [key for key in self._relays if key[1] == receiver]:
             self._relays.pop(key).close()
 
-    def send(self, sender: str, source: str, call: SocketCall) -> bool:
+    def send(self, sender: str, source: str, call: SocketCall, messages: Sequence[Message]) -> bool:
         """Send a datagram to a service from *source*, now, later or never. Returns whether it answered."""
-        messages = call.messages()
         if not any(message.to and self._receiver_at(message.to) for message in messages):
             return False
         first = messages[0]

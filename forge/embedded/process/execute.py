@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from forge.embedded.process import spawn
@@ -25,9 +26,16 @@ class ExecResult:
     stderr: bytes = b""
 
 
-async def run(name: str, command: ResolvedCommand, timeout_s: float) -> ExecResult:
-    """Run a command to completion. Raises OperationFailed if it cannot start."""
-    child = spawn.start(name, command.argv, command.env, command.cwd)
+async def run(
+    name: str, command: ResolvedCommand, timeout_s: float, adopt: Callable[[int], None] | None = None
+) -> ExecResult:
+    """Run a command to completion. Raises OperationFailed if it cannot start.
+
+    With *adopt*, it gets the filter of seccomp.py, whose listener *adopt* takes over.
+    """
+    child = spawn.start(name, command.argv, command.env, command.cwd, filtered=adopt is not None)
+    if adopt is not None and child.listener is not None:
+        adopt(child.listener)
     loop = asyncio.get_running_loop()
     exited = asyncio.Event()
     output = {child.stdout: bytearray(), child.stderr: bytearray()}

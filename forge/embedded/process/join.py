@@ -1,4 +1,4 @@
-"""Run a command as part of a service, so that its links and network faults apply to the command too.
+"""Run a command as part of a service whose supervisor, of 0.5.0 or earlier, cannot serve exec_client.py.
 
     join.py SUPERVISOR_FOLDER PROTOCOL SERVICE PROGRAM ARGV...
 

@@ -59,12 +59,7 @@ class PeerRelay:
             server = self._dial()
             if server is None:
                 return errno.ECONNREFUSED
-        was_blocking = os.get_blocking(client.fileno())
-        os.set_blocking(client.fileno(), False)  # its owner is waiting for us, and cannot notice
-        try:
-            code = client.connect_ex(in_family(client, self._listener.getsockname()))
-        finally:
-            os.set_blocking(client.fileno(), was_blocking)
+        code = begin_connect(client, self._listener.getsockname())
         if server is not None and code in (0, errno.EINPROGRESS):
             self._keep_for(client.getsockname()[1], server)
         elif server is not None:
@@ -184,6 +179,16 @@ class PeerRelay:
     def _resume(self) -> None:
         if self._listener.fileno() >= 0 and self._plug is None:
             self._loop.add_reader(self._listener, self._accept)
+
+
+def begin_connect(client: socket.socket, address: Address) -> int:
+    """Connect another process's socket without waiting, and return the error number."""
+    was_blocking = os.get_blocking(client.fileno())
+    os.set_blocking(client.fileno(), False)  # its owner is waiting for us, and cannot notice
+    try:
+        return client.connect_ex(in_family(client, address))
+    finally:
+        os.set_blocking(client.fileno(), was_blocking)
 
 
 def bind_source(client: socket.socket, source: str) -> None:

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from forge.embedded.process import execute
-from forge.embedded.process.supervised import ResolvedCommand
+from collections.abc import Awaitable
+
+from forge.embedded.process.execute import ExecResult
 from forge.errors import OperationFailed
 from forge.probes.result import ProbeResult
 
 
-async def command(name: str, wanted: ResolvedCommand, timeout_s: float) -> ProbeResult:
+async def command(running: Awaitable[ExecResult], timeout_s: float) -> ProbeResult:
     """Pass on exit code 0. The detail includes the first line of output."""
     try:
-        ended = await execute.run(name, wanted, timeout_s)
+        ended = await running
     except OperationFailed as error:
         return ProbeResult(ok=False, detail=error.why)
     if ended.code is None:

@@ -1,4 +1,4 @@
-"""Have a process ask its supervisor before it connects or sends to an address: seccomp_unotify(2).
+"""Have a process ask its supervisor before each call that takes or returns an address: seccomp_unotify(2).
 
 This needs no privilege, and binds every descendant, whatever its language or C library. A fork server loads
 this file by its path, so it imports nothing of Forge.
@@ -23,11 +23,15 @@ class Syscalls(NamedTuple):
     sendto: int
     sendmsg: int
     sendmmsg: int
+    bind: int
+    recvfrom: int
+    recvmsg: int
+    uname: int
 
 
-_GENERIC = (277, 203, 206, 211, 269)
+_GENERIC = (277, 203, 206, 211, 269, 200, 207, 212, 160)
 _MACHINES = {
-    "x86_64": Syscalls(0xC000003E, 317, 42, 44, 46, 307),
+    "x86_64": Syscalls(0xC000003E, 317, 42, 44, 46, 307, 49, 45, 47, 63),
     "aarch64": Syscalls(0xC00000B7, *_GENERIC),
     "riscv64": Syscalls(0xC00000F3, *_GENERIC),
 }
@@ -55,9 +59,13 @@ def _program(calls: Syscalls) -> bytes:
         ("", _LOAD, _NUMBER, "", ""),
         ("", _JUMP_IF_EQUAL, calls.connect, "notify", ""),
         ("", _JUMP_IF_EQUAL, calls.sendmmsg, "notify", ""),
+        ("", _JUMP_IF_EQUAL, calls.bind, "notify", ""),
+        ("", _JUMP_IF_EQUAL, calls.uname, "notify", ""),
+        ("", _JUMP_IF_EQUAL, calls.recvmsg, "notify", ""),
+        ("", _JUMP_IF_EQUAL, calls.recvfrom, "address", ""),
         ("", _JUMP_IF_EQUAL, calls.sendmsg, "flags", ""),
         ("", _JUMP_IF_EQUAL, calls.sendto, "", "allow"),
-        ("", _LOAD, _ARGUMENTS + 5 * 8, "", ""),  # the length of the address, which `send` leaves at 0
+        ("address", _LOAD, _ARGUMENTS + 5 * 8, "", ""),  # its length, which `send` and `recv` leave at 0
         ("", _JUMP_IF_EQUAL, 0, "allow", "notify"),
         ("flags", _LOAD, _ARGUMENTS + 2 * 8, "", ""),
         ("", _JUMP_IF_EQUAL, _HAND_OVER, "allow", "notify"),

@@ -12,9 +12,10 @@ import struct
 import subprocess
 from collections.abc import Callable
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
-from forge.embedded.process import linux, procfs, seccomp
+from forge.embedded.process import linux, procfs, seccomp, sockaddr
 
 Address = tuple[str, int]
 
@@ -27,7 +28,9 @@ _CONTROL = struct.Struct("=Qii")  # cmsghdr
 _BATCH_ENTRY = _MESSAGE.size + 8  # mmsghdr
 _MAX_PARTS = 1024
 _MAX_DATAGRAM = 65_536
-_MAPPED = bytes(10) + b"\xff\xff"
+_MESSAGE_NAME_LENGTH, _MESSAGE_CONTROL_LENGTH = 8, 40  # offsets in msghdr; its flags follow the second
+_UTSNAME = struct.Struct("65s" * 6)
+_NAMES = {number: name for name, number in seccomp.SYSCALLS._asdict().items()} if seccomp.SYSCALLS else {}
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -49,21 +52,31 @@ class SocketCall:
         fcntl.ioctl(listener, _RECEIVE, notification)
         self._listener = listener
         self._id, self._thread, self._number, *self._arguments = _NOTIFICATION.unpack(notification)
+        self.name = _NAMES[self._number]
+
+    def address(self) -> Address | None:
+        """The IP address of a `connect` or `bind`."""
+        return self._address(self._arguments[1], self._arguments[2])
+
+    def path(self) -> str | None:
+        """The Unix socket of a `connect`."""
+        return sockaddr.parse_path(self._raw_address(self._arguments[1], self._arguments[2]))
+
+    def inode(self) -> int:
+        """The inode of the caller's socket, which costs less than the socket."""
+        return Path(f"/proc/{self._thread}/fd/{self._arguments[0] & 0x7FFFFFFF}").stat().st_ino
 
     @property
-    def is_connect(self) -> bool:
-        return seccomp.SYSCALLS is not None and self._number == seccomp.SYSCALLS.connect
-
-    def destination(self) -> Address | None:
-        """The address of a `connect`, if it is IPv4 or `::1`."""
-        return self._address(self._arguments[1], self._arguments[2])
+    def receive_flags(self) -> int:
+        flags: int = self._arguments[3 if self.name == "recvfrom" else 2]
+        return flags & 0x7FFFFFFF
 
     def messages(self) -> list[Message]:
         """The messages of a `sendto`, `sendmsg` or `sendmmsg`."""
         _, pointer, length, _, name, name_length = self._arguments
-        if seccomp.SYSCALLS is None or self._number == seccomp.SYSCALLS.sendto:
+        if self.name == "sendto":
             return [Message(self._address(name, name_length), lambda: [(pointer, length)])]
-        count = 1 if self._number == seccomp.SYSCALLS.sendmsg else min(length & 0xFFFFFFFF, _MAX_PARTS)
+        count = 1 if self.name == "sendmsg" else min(length & 0xFFFFFFFF, _MAX_PARTS)
         return [self._message(pointer + index * _BATCH_ENTRY) for index in range(count)]
 
     def payload(self, message: Message) -> bytes | None:
@@ -90,7 +103,7 @@ class SocketCall:
         process = int(status.partition(b"\nTgid:")[2].partition(b"\n")[0] or self._thread)
         descriptor = take_descriptor(process, self._arguments[0] & 0x7FFFFFFF)
         try:
-            fcntl.ioctl(self._listener, _IS_VALID, struct.pack("Q", self._id))  # the PID was not reused
+            self._require_waiting()
             return socket.socket(fileno=descriptor)
         except OSError:
             os.close(descriptor)
@@ -101,16 +114,44 @@ class SocketCall:
         self._answer(0, 0, _CONTINUE)
 
     def finish(self, error: int) -> None:
-        """End a `connect` with an error number, or 0."""
+        """End the call with an error number, or 0."""
         self._answer(0, -error, 0)
 
     def finish_first(self, size: int) -> None:
         """Report that the first message was sent. A caller with several sends the others again."""
-        if seccomp.SYSCALLS is not None and self._number == seccomp.SYSCALLS.sendmmsg:
-            sent = ctypes.create_string_buffer(struct.pack("I", size), 4)
-            self._copy(_libc.process_vm_writev, sent, self._arguments[1] + _MESSAGE.size)
+        if self.name == "sendmmsg":
+            self._write(self._arguments[1] + _MESSAGE.size, struct.pack("I", size))
             size = 1
         self._answer(size, 0, 0)
+
+    def finish_receive(self, data: bytes, source: bytes) -> None:
+        """End a `recvfrom` or `recvmsg` with a datagram, and the sockaddr of its *source*."""
+        _, pointer, length, _, name, name_length_at = self._arguments
+        parts = [(pointer, length)]
+        if self.name == "recvmsg":
+            name = _MESSAGE.unpack(self._read(pointer, _MESSAGE.size))[0]
+            name_length_at = pointer + _MESSAGE_NAME_LENGTH
+            parts = self._message(pointer).parts()
+        copied = 0
+        for start, size in parts:
+            piece = data[copied : copied + size]
+            self._write(start, piece)
+            copied += len(piece)
+        if name:
+            (room,) = struct.unpack("I", self._read(name_length_at, 4))
+            self._write(name, source[:room])
+            self._write(name_length_at, struct.pack("I", len(source)))
+        if self.name == "recvmsg":
+            flags = socket.MSG_TRUNC if copied < len(data) else 0
+            self._write(pointer + _MESSAGE_CONTROL_LENGTH, struct.pack("Qi", 0, flags))
+        self._answer(len(data) if self.receive_flags & socket.MSG_TRUNC else copied, 0, 0)
+
+    def finish_uname(self, hostname: str) -> None:
+        """End a `uname` with this machine's values, except for the host name."""
+        system, _, release, version, machine = os.uname()
+        fields = (system, hostname[:64], release, version, machine, "(none)")
+        self._write(self._arguments[0], _UTSNAME.pack(*map(os.fsencode, fields)))
+        self.finish(0)
 
     def _answer(self, value: int, error: int, flags: int) -> None:
         with contextlib.suppress(FileNotFoundError):  # the caller was killed or interrupted
@@ -125,19 +166,18 @@ class SocketCall:
         return Message(self._address(name, name_length), parts, (control[0], control[1]))
 
     def _address(self, pointer: int, length: int) -> Address | None:
-        """Read a sockaddr_in, or a sockaddr_in6 with an IPv4 address or `::1`."""
-        raw = self._read(pointer, min(length & 0xFFFFFFFF, 24)) if pointer else b""
-        if len(raw) < 8:
-            return None
-        (family,) = struct.unpack_from("H", raw)
-        port = int.from_bytes(raw[2:4], "big")
-        if family == socket.AF_INET:
-            return socket.inet_ntoa(raw[4:8]), port
-        if family == socket.AF_INET6 and len(raw) == 24 and raw[8:20] == _MAPPED:
-            return socket.inet_ntoa(raw[20:]), port
-        if family == socket.AF_INET6 and raw[8:] == socket.inet_pton(family, "::1"):
-            return "::1", port
-        return None
+        return sockaddr.parse(self._raw_address(pointer, length))
+
+    def _raw_address(self, pointer: int, length: int) -> bytes:
+        return self._read(pointer, min(length & 0xFFFFFFFF, sockaddr.MAX_SIZE)) if pointer else b""
+
+    def _require_waiting(self) -> None:
+        """Raise OSError if the caller has gone on, so that its PID or its memory may have another use."""
+        fcntl.ioctl(self._listener, _IS_VALID, struct.pack("Q", self._id))
+
+    def _write(self, pointer: int, data: bytes) -> None:
+        self._require_waiting()
+        self._copy(_libc.process_vm_writev, ctypes.create_string_buffer(data, len(data)), pointer)
 
     def _read(self, pointer: int, length: int) -> bytes:
         if not length:

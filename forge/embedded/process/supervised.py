@@ -19,11 +19,21 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from forge.embedded.process import logs, mounts, nested_mounts, procfs, record, restart, spawn
+from forge import borrowed_ports
+from forge.embedded.process import (
+    logs,
+    machine_resolver,
+    mounts,
+    nested_mounts,
+    procfs,
+    record,
+    restart,
+    spawn,
+)
 from forge.embedded.process.fork_client import Fork
+from forge.embedded.process.network import Network
 from forge.embedded.process.relay import TcpRelay
 from forge.embedded.process.spec import PortForward, ProcessPhase, ProcessSpec, ProcessStatus, is_container
-from forge.embedded.process.switch import Switch
 from forge.embedded.process.udp_relay import PublishedUdpPort
 from forge.errors import OperationFailed
 
@@ -69,9 +79,9 @@ class SupervisedProcess:
         folder: Path,
         scope: str,
         changed: Callable[[ProcessStatus], None],
-        switch: Switch | None = None,
+        network: Network | None = None,
     ) -> None:
-        self._switch = switch
+        self._network = network
         self._scope = scope
         self.spec = spec
         self.status = status
@@ -94,7 +104,10 @@ class SupervisedProcess:
 
     def command(self, argv: Sequence[str]) -> ResolvedCommand:
         """Resolve *argv* with this process's environment and mounts."""
-        return resolve(self.spec, argv)
+        command = resolve(self.spec, argv)
+        if self._network is not None and self._network.wants(self.spec):
+            return replace(command, env=machine_resolver.with_bare_names_first(command.env))
+        return command
 
     def start(self, fork: Fork | None = None) -> None:
         """Start the process unless it is running. Raises OperationFailed, leaving nothing running."""
@@ -148,14 +161,14 @@ class SupervisedProcess:
         self._cancel_timer()
         for relay in self._relays:
             relay.close()
-        if self._switch is not None:
-            self._switch.forget(self.spec.name)
+        if self._network is not None:
+            self._network.forget(self.spec.name)
         self._log.close()
 
     def _spawn(self, fork: Fork | None = None) -> None:
         command = self.command(self.spec.argv)
         env = {**command.env, procfs.MARKER: self._marker}
-        filtered = self._switch is not None and self._switch.wants(self.spec)
+        filtered = self._network is not None and self._network.wants(self.spec)
         child = spawn.start(
             self.spec.name,
             command.argv,
@@ -166,8 +179,8 @@ class SupervisedProcess:
             filtered=filtered,
             is_container=is_container(self.spec.labels),
         )
-        if self._switch is not None:
-            self._switch.attach(self.spec, child.pid, child.listener)
+        if self._network is not None:
+            self._network.attach(self.spec, child.pid, child.listener)
         self._child = child
         self._ended.clear()
         self._running_since = time.monotonic()
@@ -176,6 +189,7 @@ class SupervisedProcess:
         self._loop.add_reader(child.exited, self._on_exit)
         self._set(
             phase=ProcessPhase.RUNNING,
+            labels={**self.spec.labels, **self.status.labels},  # an older Forge recorded fewer
             pid=child.pid,
             ticks=child.ticks,
             run=self.status.run + 1,
@@ -206,8 +220,8 @@ class SupervisedProcess:
         child.kill_group()  # before reaping, while the PID cannot be reused
         code = child.collect()
         procfs.kill_once(self._marker)
-        if self._switch is not None:
-            self._switch.detach(self.spec.name)
+        if self._network is not None:
+            self._network.detach(self.spec.name)
         self._child = None
         self._ended.set()
         self._cancel_timer()
@@ -265,6 +279,7 @@ class SupervisedProcess:
 
     def _open_ports(self) -> None:
         for relay, publish in zip(self._relays, self.spec.publish, strict=True):
+            borrowed_ports.reclaim(publish.port, publish.protocol)
             try:
                 relay.set_endpoints(self._endpoints(publish))
             except OSError as error:

@@ -12,13 +12,14 @@ import os
 import shutil
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
-from forge.embedded.process import mounts, procfs, record, spawn
+from forge.embedded.process import execute, mounts, procfs, record, spawn
 from forge.embedded.process.fork_client import Fork, ForkServer, find_server
+from forge.embedded.process.network import Network, Role
 from forge.embedded.process.spec import ProcessPhase, ProcessSpec, ProcessStatus
 from forge.embedded.process.supervised import ResolvedCommand, SupervisedProcess, resolve
-from forge.embedded.process.switch import Switch
 from forge.errors import OperationFailed
 
 _UNUSED_FORK_S = 30.0
@@ -27,11 +28,11 @@ _UNUSED_FORK_S = 30.0
 class Supervisor:
     """Processes by name. *folder* holds records and logs; *scope* must be unique on this host.
 
-    *switch* carries the traffic between services.
+    *network* gives the processes their names, listeners and links.
     """
 
-    def __init__(self, folder: Path, scope: str, switch: Switch | None = None) -> None:
-        self._switch = switch
+    def __init__(self, folder: Path, scope: str, network: Network | None = None) -> None:
+        self._network = network
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._folder = folder
         self._scope = scope
@@ -161,6 +162,13 @@ class Supervisor:
             raise unknown_process(name)
         return self._live[name].command(argv)
 
+    async def execute(self, name: str, argv: Sequence[str], timeout_s: float) -> execute.ExecResult:
+        """Run a probe or a hook on a process's network. Raises OperationFailed if it cannot start."""
+        adopt = None
+        if self._network is not None and self._network.is_attached(name):
+            adopt = partial(self._network.adopt, name, role=Role.PROBE)
+        return await execute.run(name, self.command(name, argv), timeout_s, adopt)
+
     async def close(self) -> None:
         """Stop all processes with their own grace periods, keeping their records."""
         while self._forks:
@@ -170,7 +178,7 @@ class Supervisor:
                 group.create_task(_end(process))
 
     def _begin(self, spec: ProcessSpec, status: ProcessStatus) -> ProcessStatus:
-        process = SupervisedProcess(spec, status, self._folder, self._scope, self._notify, self._switch)
+        process = SupervisedProcess(spec, status, self._folder, self._scope, self._notify, self._network)
         try:
             self._start(process)
         except OperationFailed:

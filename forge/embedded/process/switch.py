@@ -1,48 +1,41 @@
 """Links and network faults between the services of one supervisor.
 
 All processes share the loopback interface, so the kernel cannot tell whose a packet is. Instead, a service
-asks before it connects or sends to an address (seccomp.py). A connection to another service always goes
+asks before it connects or sends to an address (network.py). A connection to another service always goes
 through a relay, so that a later fault reaches it. A datagram for an impaired peer is dropped, or sent later
-on its behalf. Both come from the sender's own address. Every other call proceeds untouched. Unlike a network
-namespace, this leaves a service its user and its view of this machine.
+on its behalf. Both come from the sender's own address.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
 import itertools
 import json
 import logging
-import os
-import select
 import socket
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from forge.embedded.process import procfs
 from forge.embedded.process.datagrams import Datagrams
+from forge.embedded.process.listeners import Target
 from forge.embedded.process.peer_connection import Side
-from forge.embedded.process.peer_relay import PeerRelay, bind_source, in_family
+from forge.embedded.process.peer_relay import PeerRelay, begin_connect, bind_source
 from forge.embedded.process.sessions import OwnedSockets
 from forge.embedded.process.shapers import Route, Shaper
-from forge.embedded.process.socket_calls import Address, SocketCall, why_unsupported
+from forge.embedded.process.socket_calls import Address, Message, SocketCall
 from forge.embedded.process.socket_inodes import localhost_listeners
 from forge.embedded.process.spec import ProcessSpec
 
 log = logging.getLogger(__name__)
 
-OPT_OUT = "FORGE_DIRECT_NETWORK"
-"""A service with this variable set to 1 is left alone."""
-
 Paths = Mapping[str, Mapping[str, Mapping[str, float]]]
 """By sender and receiver, the fields of a `Shaper`."""
 
 _HOST = "127.0.0.1"
-_TCP_CLOSE = 7
 _OWNER_S = 1.0
 
 
@@ -51,7 +44,6 @@ class _Member:
     """A running service. unseen: why some of its traffic is not seen."""
 
     pid: int
-    is_filtered: bool = False
     unseen: str = ""
     localhost_ports: set[int] = field(default_factory=set)  # that it has connected to
     published_ports: Collection[int] = ()
@@ -75,41 +67,21 @@ class Switch:
         self._owners: dict[Address, str | None] = {}
         self.reload()
 
-    def wants(self, spec: ProcessSpec) -> bool:
-        """Whether a process should start with the filter."""
-        return _is_on_network(spec) and spec.env.get(OPT_OUT) != "1" and not why_unsupported()
-
-    def attach(self, spec: ProcessSpec, pid: int, listener: int | None) -> None:
-        """Serve a process that has just started, and take over its *listener*."""
-        if not _is_on_network(spec):
-            return
+    def attach(self, spec: ProcessSpec, pid: int, unseen: str) -> None:
+        """Note that a service has started. unseen: why it has no filter."""
         self._names[str(spec.address)] = spec.name
         self._addresses[spec.name] = str(spec.address)
         for relay, side in self._relays_of(spec.name):
             relay.on_start(side)
         published = [forward.port for forward in spec.publish]
-        self._members[spec.name] = _Member(pid, is_filtered=listener is not None, published_ports=published)
-        if listener is not None:
-            self.adopt(spec.name, listener, is_command=False)
-        elif spec.env.get(OPT_OUT) == "1":
-            self._members[spec.name].unseen = f"it sets {OPT_OUT}"
-        else:
-            self._members[spec.name].unseen = why_unsupported() or "it started without its seccomp filter"
+        self._members[spec.name] = _Member(pid, unseen, published_ports=published)
 
-    def is_attached(self, name: str) -> bool:
-        return name in self._members and self._members[name].is_filtered
-
-    def adopt(self, name: str, listener: int, *, is_command: bool = True) -> None:
-        """Treat the processes that ask on *listener* as part of a service, until the last one exits."""
-        member = self._members.get(name, _Member(0))
-
-        def report(why: str) -> None:
-            if not is_command:
-                member.unseen = why
-            elif any(name in pair for pair in self._shapers):
-                self._escapes[name] = f"a command that ran in it escaped: {why}"
-
-        self._loop.add_reader(listener, self._on_ready, name, listener, report)
+    def note_unseen(self, name: str, why: str, *, is_command: bool) -> None:
+        """Record that some traffic of a service, or of a command that runs in it, escapes its paths."""
+        if not is_command and name in self._members:
+            self._members[name].unseen = why
+        elif is_command and any(name in pair for pair in self._shapers):
+            self._escapes[name] = f"a command that ran in it escaped: {why}"
 
     def detach(self, name: str) -> None:
         """Note that a service has exited. Its address and paths stay, for its next run."""
@@ -170,64 +142,35 @@ class Switch:
         self._used[sender, receiver] = time.time()
         return self._route(sender, receiver)
 
-    def _on_ready(self, name: str, listener: int, report: Callable[[str], None]) -> None:
-        events = _events(listener)
-        if not events & select.POLLIN:  # asking for a call would block
-            if events & select.POLLHUP:
-                self._loop.remove_reader(listener)
-                os.close(listener)
-            return
-        try:
-            call = SocketCall(listener)
-        except OSError:  # its thread was interrupted
-            return
-        is_answered = False
-        try:
-            if call.is_connect:
-                is_answered = self._connect(name, call, report)
-            else:
-                is_answered = self._datagrams.send(name, self._addresses[name], call)
-        except PermissionError:
-            report("the kernel does not let the supervisor inspect one of its processes")
-        except (
-            OSError
-        ) as error:  # otherwise the call is invalid, and the kernel says so, or its thread is gone
-            if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EADDRINUSE):
-                report(f"the supervisor could not relay it: {error.strerror}")
-        finally:
-            if not is_answered:
-                call.proceed()
+    def send(self, sender: str, call: SocketCall, messages: Sequence[Message]) -> bool:
+        """Carry a datagram to another service. Returns whether the call was answered."""
+        return self._datagrams.send(sender, self._addresses[sender], call, messages)
 
-    def _connect(self, sender: str, call: SocketCall, report: Callable[[str], None]) -> bool:
-        """Lead a connection to another service through a relay. Returns whether the call was answered."""
-        endpoint = call.destination()
-        if endpoint is None:
-            return False
-        receiver = self._names.get(endpoint[0])
-        if receiver is None:
+    def connect(
+        self, sender: str, client: socket.socket, target: Target, report: Callable[[str], None]
+    ) -> int | None:
+        """Begin a connection to another service through a relay, and return its error number.
+
+        Returns None if no relay is to carry it.
+        """
+        endpoint = target.address
+        receiver = self._names.get(target.localhost_of or endpoint[0])
+        if receiver is None or ":" in endpoint[0]:
             if endpoint[0] in (_HOST, "::1") and sender in self._members:
                 self._members[sender].localhost_ports.add(endpoint[1])
-            return False
-        with call.socket() as client:
-            source = _bound_address(client) or self._addresses[sender]
-            bind_source(client, source)
-            if receiver == sender:
-                return False
-            if client.type == socket.SOCK_DGRAM:
-                if _has_fixed_port(client):  # its peer may send to that port, which a relay would break
-                    report("it has connected a UDP socket with a fixed port to another service")
-                    return False
-                relay = self._datagrams.relay(sender, source, receiver, endpoint)
-                call.finish(client.connect_ex(in_family(client, relay.address)))
-                return True
-            if client.type != socket.SOCK_STREAM or not _is_unconnected(client):
-                return False
-            self._use_route(sender, receiver)
-            code = self._relay(sender, receiver, source, endpoint).connect(client)
-            if code == errno.EINPROGRESS and os.get_blocking(client.fileno()):
-                return False  # the kernel now only waits for the connection that has begun
-        call.finish(code)
-        return True
+            return None
+        # Servers trust a client of localhost by its address, as Redis's protected mode does.
+        source = _bound_address(client) or (_HOST if target.localhost_of else self._addresses[sender])
+        bind_source(client, source)
+        if receiver == sender:
+            return None
+        if client.type == socket.SOCK_DGRAM:
+            if _has_fixed_port(client):  # its peer may send to that port, which a relay would break
+                report("it has connected a UDP socket with a fixed port to another service")
+                return None
+            return begin_connect(client, self._datagrams.relay(sender, source, receiver, endpoint).address)
+        self._use_route(sender, receiver)
+        return self._relay(sender, receiver, source, endpoint).connect(client)
 
     def _relay(self, sender: str, receiver: str, source: str, endpoint: Address) -> PeerRelay:
         key = (sender, receiver, source, endpoint)
@@ -269,20 +212,6 @@ class Switch:
                     self._owners[address] = name
                     break
         return self._owners[address]
-
-
-def _is_on_network(spec: ProcessSpec) -> bool:
-    return spec.labels.get("kind") == "service" and spec.address not in (None, _HOST)
-
-
-def _events(listener: int) -> int:
-    poll = select.poll()
-    poll.register(listener, select.POLLIN)
-    return next((events for _, events in poll.poll(0)), 0)
-
-
-def _is_unconnected(client: socket.socket) -> bool:
-    return client.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0] == _TCP_CLOSE
 
 
 def _bound_address(client: socket.socket) -> str:

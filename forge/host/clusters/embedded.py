@@ -29,6 +29,7 @@ from forge.embedded.process.spec import (
     ProcessSpec,
     ProcessStatus,
 )
+from forge.embedded.process.wire import SupervisorPaths
 from forge.errors import ForgeError, OperationFailed
 from forge.host.clusters import owner_marker, readiness, restart, targets
 from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
@@ -62,7 +63,8 @@ class EmbeddedClusters:
 
     def __init__(self, state_dir: Path, *, owns_supervisor: bool) -> None:
         self._state_dir = state_dir
-        self._client = SupervisorClient(state_dir / "runtime" / ".supervisor")
+        self._supervisor = SupervisorPaths(state_dir.absolute() / "runtime" / ".supervisor")
+        self._client = SupervisorClient(self._supervisor.folder)
         self._owns_supervisor = owns_supervisor
 
     def observe(self, owner: Owner, clusters: Sequence[ClusterTarget]) -> dict[Key, Observed]:  # noqa: ARG002 - the metadata names the owner
@@ -96,7 +98,8 @@ class EmbeddedClusters:
         folder.write(metadata)
         try:
             _write_images(folder, wanted)
-            status = self._client.create(_spec(folder, wanted, metadata), owner.environment_id, _GRACE_S)
+            spec = _spec(folder, wanted, metadata, self._supervisor)
+            status = self._client.create(spec, owner.environment_id, _GRACE_S)
             api = self._wait_until_ready(folder, wanted, status, progress, cancel)
             identity = owner_marker.write(api, owner, fingerprint)
             config = kubeconfig.read(folder.kubeconfig)
@@ -190,7 +193,7 @@ class EmbeddedClusters:
         if wanted.images:  # a restore without forge.yaml knows none, and keeps the last ones
             _write_images(target.folder, wanted)
         _admin_kubeconfig(target.folder).unlink(missing_ok=True)
-        spec, scope = _spec(target.folder, wanted, metadata), metadata.environment_id
+        spec, scope = _spec(target.folder, wanted, metadata, self._supervisor), metadata.environment_id
         status = self._client.status(spec.name)
         progress("starting its daemon")
         if status is not None and status.phase in (ProcessPhase.RUNNING, ProcessPhase.STARTING):
@@ -276,12 +279,14 @@ def _free_port(address: str) -> int:
     return PORT
 
 
-def _spec(folder: ClusterDirectory, wanted: ClusterResource, metadata: ClusterMetadata) -> ProcessSpec:
+def _spec(
+    folder: ClusterDirectory, wanted: ClusterResource, metadata: ClusterMetadata, supervisor: SupervisorPaths
+) -> ProcessSpec:
     addresses = _addresses(wanted)
     argv = [sys.executable, "-P", "-m", "forge.embedded", "--name", wanted.full_name]
     argv += ["--dir", str(folder.path / "data"), "--listen", f"{addresses.api}:{metadata.port}"]
     argv += ["--pod-cidr", addresses.pods, "--service-cidr", addresses.services]
-    argv += ["--images", str(folder.path / "images.json")]
+    argv += ["--images", str(folder.path / "images.json"), "--lab-services", str(supervisor.services)]
     base = environ.base(os.environ, str(Path(sys.executable).parent))
     return ProcessSpec(
         name=_process_name(wanted.name),

@@ -15,12 +15,14 @@ from forge.plan.interfaces.host import ServiceCommand
 from forge.probes.result import ProbeResult
 
 
-def joining(command: ServiceCommand, supervisor: Path, service: str) -> ServiceCommand:
-    """Start a command through join.py, unless it cannot start, which its caller reports."""
+def joining(
+    command: ServiceCommand, supervisor: Path, service: str, *, supervisor_runs_it: bool
+) -> ServiceCommand:
+    """Make a command part of a service, unless it cannot start, which its caller reports."""
     program = spawn.find_program(command.argv[0], command.env, command.cwd or "/") if command.argv else None
     if program is None or not os.access(program, os.X_OK):
         return command
-    script = str(Path(wire.__file__).with_name("join.py"))
+    script = str(Path(wire.__file__).with_name("exec_client.py" if supervisor_runs_it else "join.py"))
     prefix = (sys.executable, "-IS", script, str(supervisor), str(wire.PROTOCOL), service, program)
     return replace(command, argv=(*prefix, *command.argv))
 
@@ -54,7 +56,13 @@ def probe(command: ServiceCommand, timeout_s: float) -> ProbeResult:
                 code = running.wait(timeout_s)
             except subprocess.TimeoutExpired:
                 os.killpg(running.pid, signal.SIGKILL)
-                return ProbeResult(ok=False, detail=f"did not exit within {timeout_s:g} s")
+                code = None
     except OSError as error:
         return ProbeResult(ok=False, detail=str(error))
+    return probe_result(code, timeout_s)
+
+
+def probe_result(code: int | None, timeout_s: float) -> ProbeResult:
+    if code is None:
+        return ProbeResult(ok=False, detail=f"did not exit within {timeout_s:g} s")
     return ProbeResult(ok=code == 0, detail=f"exit code {code if code >= 0 else 128 - code}")

@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
+from forge import borrowed_ports
 from forge.embedded.process import sessions
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.spec import ProcessStatus
@@ -38,6 +39,8 @@ def unclaimed_subnets_in_use(
 def find_port_holder(bind: str, port: int, state_dirs: Collection[str]) -> PortHolder | None:
     """Find the holder of a port on any address of *bind*. Services of *state_dirs* are reported by name."""
     for address in host_network.expand(bind):
+        if address in (processes.HOST_ADDRESS, "::1") and borrowed_ports.is_borrowed(port):
+            continue
         found = host_network.port_holder(address, port)
         if found is not None:
             status = _find_publisher(address, port, state_dirs)

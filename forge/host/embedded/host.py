@@ -20,9 +20,10 @@ import sys
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from forge import atomic
-from forge.embedded.process import environ, linux, nested_mounts, sessions, wire
+from forge.embedded.process import environ, linux, nested_mounts, sessions
 from forge.embedded.process import follow as log_files
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.spec import ProcessStatus
@@ -248,11 +249,15 @@ class EmbeddedHost:
                 return ProbeResult(ok=False, detail="the embedded runtime reads no images")
             case ProbeType.EXEC:
                 try:
-                    has_links = wire.SupervisorPaths(self._supervisor_dir).links.exists()
-                    command = self.service_command(observed, check.command, joined=has_links)
-                    return commands.probe(command, check.timeout_s)
+                    return self._exec_probe(observed, check)
                 except OperationFailed as error:
                     return ProbeResult(ok=False, detail=error.why)
+
+    def _exec_probe(self, observed: Observed, check: HealthCheck) -> ProbeResult:
+        if not self._resolve(observed, check.command).get("runs"):  # an older Forge started the supervisor
+            return commands.probe(self.service_command(observed, check.command), check.timeout_s)
+        code = self._client.probe(observed.key.name, list(check.command), check.timeout_s)
+        return commands.probe_result(code, check.timeout_s)
 
     def logs(
         self,
@@ -310,13 +315,16 @@ class EmbeddedHost:
         except (OSError, ValueError):
             return set()
 
-    def service_command(
-        self, observed: Observed, command: Collection[str], *, joined: bool = True
-    ) -> ServiceCommand:
-        """Resolve a command against the service's environment and mounts. Raises OperationFailed FG0510.
+    def service_command(self, observed: Observed, command: Collection[str]) -> ServiceCommand:
+        """Give a command the service's environment, mounts and network. Raises OperationFailed FG0510."""
+        raw = self._resolve(observed, command)
+        resolved = ServiceCommand(tuple(raw["argv"]), dict(raw["env"]), str(raw["cwd"]))
+        if not raw.get("filtered"):
+            return resolved
+        name = observed.key.name
+        return commands.joining(resolved, self._supervisor_dir, name, supervisor_runs_it="runs" in raw)
 
-        joined: the service's links and network faults apply to it.
-        """
+    def _resolve(self, observed: Observed, command: Collection[str]) -> dict[str, Any]:
         raw = self._client.command(observed.key.name, list(command))
         if raw is None:
             raise OperationFailed(
@@ -326,10 +334,7 @@ class EmbeddedHost:
                 hint="run `praxis-forge up` to restart it",
                 changed=False,
             )
-        resolved = ServiceCommand(tuple(raw["argv"]), dict(raw["env"]), str(raw["cwd"]))
-        if joined and raw.get("filtered"):
-            return commands.joining(resolved, self._supervisor_dir, observed.key.name)
-        return resolved
+        return raw
 
 
 def _observe_service(status: ProcessStatus) -> Observed:

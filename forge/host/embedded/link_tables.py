@@ -11,8 +11,8 @@ from typing import Any
 from forge import atomic
 from forge.embedded.lb import encounters, impairments, partition
 from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.network import OPT_OUT
 from forge.embedded.process.socket_calls import why_unsupported
-from forge.embedded.process.switch import OPT_OUT
 from forge.embedded.process.wire import SupervisorPaths
 from forge.errors import OperationFailed, ToolMissing
 from forge.host.clusters import embedded_faults
@@ -38,7 +38,7 @@ class EmbeddedLinks:
         why = report.get("error") or "; ".join(unseen)
         if why:
             what = "cannot impair the traffic between two services"
-            hint = "use that address in forge.yaml" if bypasses else _hint()
+            hint = "connect to the service by its name" if bypasses else _hint()
             raise ToolMissing("FG0795", what, why=why, hint=hint, changed=False)
 
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:  # noqa: ARG002 - everything is rewritten
@@ -151,10 +151,7 @@ def _bypasses(report: Mapping[str, Any], paths: Paths) -> dict[frozenset[Key], s
     for sender, receiver, port in report.get("localhost", ()):
         pair = frozenset((Key("service", sender), Key("service", receiver)))
         if pair in wanted:
-            found[pair] = (
-                f"service {sender} reaches {receiver} at localhost:{port} "
-                f"instead of at {{{{ services.{receiver}.address }}}}"
-            )
+            found[pair] = f"service {sender} reaches {receiver} at localhost:{port} instead of by its name"
     return found
 
 

@@ -45,12 +45,14 @@ def process_spec(
     env = {name: value.reveal() for name, value in service.env.items()}
     env |= exemptions(env, service.peers)
     service_address = address(service)
+    hostname = service.hostname or service.name
     return ProcessSpec(
         name=key.name,
         argv=(*(service.process if service.entrypoint is None else service.entrypoint), *service.args),
         root=f"{settings.runtime}/{service.name}/root",
         env={**settings.environ, "POD_IP": service_address, **env},
         cwd=_working_dir(service),
+        base={} if service_address == HOST_ADDRESS else {"HOSTNAME": hostname},
         address=service_address,
         mounts=tuple(BindMount(m.source, m.target, m.create) for m in service.mounts),
         publish=tuple(
@@ -64,6 +66,8 @@ def process_spec(
         labels={
             "kind": key.kind,
             "container": service.container,
+            "hostname": hostname,
+            "aliases": " ".join(service.aliases),
             "environment": owner.environment,
             "owner": owner.environment_id,
             "fingerprint": fingerprint,

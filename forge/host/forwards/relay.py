@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import AsyncExitStack, closing, contextmanager, suppress
 from functools import partial
 
+from forge import borrowed_ports
 from forge.errors import ForgeError, OperationFailed
 from forge.host.forwards.endpoints import Endpoint, find_endpoints, is_embedded
 from forge.host.forwards.tunnel import Stream, TcpStream, connect_directly, connect_through_api
@@ -43,6 +44,7 @@ def forwarding(
 
 def listen(bind: str, port: int) -> socket.socket:
     """Raises OperationFailed FG0871."""
+    borrowed_ports.reclaim(port)
     try:
         return socket.create_server((bind, port), family=socket.AF_INET6 if ":" in bind else socket.AF_INET)
     except OSError as error:

@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from ipaddress import IPv4Network, ip_address
 
 from forge.spec.model import Environment, EnvironmentSpec
+from forge.spec.name_uses import named_hosts
 from forge.spec.problems import Problem
-from forge.spec.services import Service
 from forge.spec.source import Source
-
-_HOST_AND_PORT = re.compile(r"(?<![\w./-])([a-z][a-z0-9-]*):[0-9]{2,5}(?![\w.])")
-_HOST_IN_URL = re.compile(r"://(?:[^/@\s]*@)?([\w.-]+)")
-_HOST_VARIABLE = re.compile(r"HOST|ADDR|SERVER|ENDPOINT|PEER", re.IGNORECASE)
 
 
 def named_services_share_a_network(environment: Environment, source: Source) -> Iterator[Problem]:
@@ -22,21 +17,12 @@ def named_services_share_a_network(environment: Environment, source: Source) -> 
         return
     services = {service.name: service for service in environment.spec.services}
     for index, service in enumerate(environment.spec.services):
-        for name in sorted(_named_hosts(service) & services.keys() - {service.name}):
+        for name in sorted(named_hosts(service) & services.keys() - {service.name}):
             outside = [one.name for one in (service, services[name]) if one.network != "environment"]
             if outside:
                 message = f'"{service.name}" names "{name}", so both need `network: environment`'
                 help_ = f"set it on {' and '.join(outside)}"
                 yield source.warning("FG0117", message, ("spec", "services", index, "name"), help=help_)
-
-
-def _named_hosts(service: Service) -> set[str]:
-    words = {*service.arguments, *(service.entrypoint or ()), *service.env.values()}
-    hosts = {value for name, value in service.env.items() if _HOST_VARIABLE.search(name)}
-    hosts.update(dependency.name for dependency in service.depends_on if dependency.name in words)
-    for word in words:
-        hosts.update(_HOST_AND_PORT.findall(word), _HOST_IN_URL.findall(word))
-    return hosts - {entry.partition(":")[0] for entry in service.extra_hosts or ()}
 
 
 def fixed_addresses_are_usable(environment: Environment, source: Source) -> Iterator[Problem]:

@@ -47,7 +47,7 @@ class CoreDnsForwardStep(RunnableStep):
     def run(self, task: StepTask) -> StepResult:
         """Update the Corefile and restart CoreDNS, if the zone's block differs.
 
-        Skipped on embedded clusters, which have no DNS. Raises OperationFailed FG0746 without CoreDNS.
+        Skipped on embedded clusters, which have no CoreDNS. Raises OperationFailed FG0746 without CoreDNS.
         """
         before = read_corefile(task.kube)
         if before is None:

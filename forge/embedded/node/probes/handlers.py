@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.node.probes import thresholds
 from forge.embedded.node.probes.thresholds import ProbeKind, ProbeState
-from forge.embedded.process import execute, probes
+from forge.embedded.process import probes
 from forge.embedded.process.supervisor import Supervisor
 from forge.errors import OperationFailed
 from forge.probes import network
@@ -72,16 +72,9 @@ async def check(target: ProbeTarget, action: Json, timeout_s: float) -> ProbeRes
         port = port_of(target.container, wanted["port"])
         return await network.tcp(wanted.get("host") or target.address, port, timeout_s)
     if "exec" in action:
-        return await _execute(target, action["exec"].get("command") or [], timeout_s)
+        argv = action["exec"].get("command") or []
+        return await probes.command(target.supervisor.execute(target.process, argv, timeout_s), timeout_s)
     return ProbeResult(ok=False, detail="this probe type is not supported by the embedded node")
-
-
-async def _execute(target: ProbeTarget, argv: list[str], timeout_s: float) -> ProbeResult:
-    try:
-        command = target.supervisor.command(target.process, argv)
-    except OperationFailed as error:
-        return ProbeResult(ok=False, detail=error.why)
-    return await probes.command(target.process, command, timeout_s)
 
 
 async def hook(target: ProbeTarget, handler: Json, timeout_s: float) -> str:
@@ -91,8 +84,8 @@ async def hook(target: ProbeTarget, handler: Json, timeout_s: float) -> str:
         return ""
     if "exec" in handler:
         try:
-            command = target.supervisor.command(target.process, handler["exec"].get("command") or [])
-            ended = await execute.run(target.process, command, timeout_s)
+            argv = handler["exec"].get("command") or []
+            ended = await target.supervisor.execute(target.process, argv, timeout_s)
         except OperationFailed as error:
             return error.why
         return "" if ended.code == 0 else f"exited with {ended.code}"

@@ -72,7 +72,11 @@ def _spec(
     address: str,
 ) -> ProcessSpec:
     uid, name = uid_of(pod), container["name"]
-    base = {**deps.base, "HOSTNAME": name_of(pod), "POD_IP": address}
+    hostname = pod["spec"].get("hostname") or name_of(pod)
+    labels = {"namespace": namespace_of(pod), "pod": name_of(pod), "container": name}
+    if not pod["spec"].get("hostNetwork"):
+        labels["hostname"] = hostname[:63].rstrip("-.")
+    base = {**deps.base, "HOSTNAME": hostname, "POD_IP": address}
     access = volumes.access(pod)
     if access is not None:
         base["KUBECONFIG"] = str(access)
@@ -86,5 +90,5 @@ def _spec(
         address=address,
         mounts=volumes.binds(pod, container),
         grace_s=min(_CLOSING_GRACE_S, float(pod["spec"].get("terminationGracePeriodSeconds") or 0)),
-        labels={"namespace": namespace_of(pod), "pod": name_of(pod), "container": name},
+        labels=labels,
     )

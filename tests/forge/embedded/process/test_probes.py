@@ -102,13 +102,13 @@ async def test_https_skips_certificate_verification(tmp_path: Path) -> None:
     ],
 )
 async def test_a_command_is_judged_by_its_exit_code(argv: tuple[str, ...], ok: bool, detail: str) -> None:
-    assert await probes.command("web", command(*argv), 20) == ProbeResult(ok, detail)
+    assert await probes.command(execute.run("web", command(*argv), 20), 20) == ProbeResult(ok, detail)
 
 
 @pytest.mark.slow
 async def test_a_hung_command_is_killed_with_its_descendants(tmp_path: Path) -> None:
     script = f"sleep 600 & echo $! > {tmp_path}/pid; sleep 600"
-    running = asyncio.ensure_future(probes.command("web", command("sh", "-c", script), 2))
+    running = asyncio.ensure_future(probes.command(execute.run("web", command("sh", "-c", script), 2), 2))
     await soon(lambda: (tmp_path / "pid").exists() and (tmp_path / "pid").read_text())
     assert (await running).detail == "timed out after 2 s"
     pid = int((tmp_path / "pid").read_text())

@@ -60,6 +60,8 @@ def test_a_service_becomes_a_process() -> None:
     assert made.restart is ProcessRestartPolicy.ON_FAILURE
     assert made.groups == (7,)
     assert made.labels == {
+        "hostname": "web",
+        "aliases": "",
         "kind": "service",
         "container": "lab-web",
         "environment": "lab",

@@ -1,0 +1,64 @@
+"""Ports of localhost that the embedded runtime uses only until Forge needs them for something else.
+
+A listener on 0.0.0.0 also answers at the machine's localhost, though its lab publishes no such port. That
+must not block a published port or a forward of any embedded lab. So the borrower has an abstract Unix socket
+named after the port, and gives the port back when a datagram arrives there.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import socket
+from collections.abc import Callable
+
+_GIVE_BACK_S = 5.0
+_own_claims: dict[str, Callable[[], None]] = {}
+"""An event loop cannot wait for itself, so it calls these directly."""
+
+
+class Claim:
+    """Marks a port as borrowed. *give_back* must free it and call `close`. Raises OSError."""
+
+    def __init__(self, port: int, protocol: str, *, give_back: Callable[[], None]) -> None:
+        self._name = _name(port, protocol)
+        self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        try:
+            self._socket.bind(self._name)
+        except OSError:
+            self._socket.close()
+            raise
+        _own_claims[self._name] = give_back
+        asyncio.get_running_loop().add_reader(self._socket, give_back)
+
+    def close(self) -> None:
+        del _own_claims[self._name]
+        asyncio.get_running_loop().remove_reader(self._socket)
+        with self._socket, contextlib.suppress(OSError):  # nobody else is waiting
+            while True:
+                _, asker = self._socket.recvfrom(1, socket.MSG_DONTWAIT)
+                if asker:
+                    self._socket.sendto(b"+", socket.MSG_DONTWAIT, asker)
+
+
+def is_borrowed(port: int, protocol: str = "tcp") -> bool:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as asker:
+        return asker.connect_ex(_name(port, protocol)) == 0
+
+
+def reclaim(port: int, protocol: str = "tcp") -> None:
+    """Free a port if it is borrowed. If that fails, so does the caller's `bind`."""
+    name = _name(port, protocol)
+    if name in _own_claims:
+        _own_claims[name]()
+        return
+    with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as asker:
+        asker.settimeout(_GIVE_BACK_S)
+        asker.bind("")  # any free name
+        asker.sendto(b"?", name)
+        asker.recv(1)
+
+
+def _name(port: int, protocol: str) -> str:
+    return f"\0praxis-forge/{os.geteuid()}/borrowed/{protocol}/{port}"

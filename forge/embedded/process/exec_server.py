@@ -1,0 +1,82 @@
+"""Run the command of exec_client.py as part of a service.
+
+The supervisor starts it, because with Yama, as on Ubuntu, it may inspect only its own descendants.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import os
+import signal
+import socket
+import subprocess
+import termios
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from forge.embedded.process import linux, members, seccomp
+from forge.embedded.process.socket_calls import take_descriptor
+
+
+async def run(
+    request: Mapping[str, Any], leader: int, adopt: Callable[[int], None], client: asyncio.StreamReader
+) -> int:
+    """Return the exit code, or minus the signal. leader: the service's first process. Raises OSError."""
+    child = _start(request, leader, adopt)
+    loop = asyncio.get_running_loop()
+    exited = asyncio.Event()
+    pidfd = linux.pidfd_open(child.pid)
+    loop.add_reader(pidfd, exited.set)
+    try:
+        async with asyncio.TaskGroup() as group:
+            signals = group.create_task(_pass_signals(client, child.pid))
+            await exited.wait()
+            signals.cancel()
+    finally:
+        loop.remove_reader(pidfd)
+        os.close(pidfd)
+    return child.wait()
+
+
+def _start(request: Mapping[str, Any], leader: int, adopt: Callable[[int], None]) -> subprocess.Popen[bytes]:
+    ours, theirs = socket.socketpair()
+
+    def prepare() -> None:
+        if request["terminal"]:
+            fcntl.ioctl(0, termios.TIOCSCTTY, 0)
+        members.add(os.getpid(), leader)
+        seccomp.enter_and_tell(theirs, b"+")
+
+    with ours, theirs, linux.quiet_fork(), contextlib.ExitStack() as taken:
+        streams = []
+        for number in request["streams"]:
+            streams.append(take_descriptor(request["pid"], number))
+            taken.callback(os.close, streams[-1])
+        child = subprocess.Popen(
+            request["argv"],
+            executable=request["program"],
+            env=request["env"],
+            cwd=request["cwd"],
+            umask=request["umask"],
+            stdin=streams[0],
+            stdout=streams[1],
+            stderr=streams[2],
+            start_new_session=True,
+            preexec_fn=prepare,  # noqa: PLW1509 - takes no lock
+        )
+        theirs.close()
+        listener = seccomp.receive(ours)[1]
+    if listener is not None:
+        adopt(listener)
+    return child
+
+
+async def _pass_signals(client: asyncio.StreamReader, group: int) -> None:
+    """Each byte from the client is a signal's number. If the client goes, so does the command."""
+    with contextlib.suppress(OSError):
+        while number := await client.read(1):
+            os.killpg(group, number[0])
+    with contextlib.suppress(OSError):
+        os.killpg(group, signal.SIGKILL)

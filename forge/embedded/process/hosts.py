@@ -1,0 +1,55 @@
+"""The services and pods of a lab's network, and their names. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from forge.embedded.process.spec import PortForward, ProcessSpec, ProcessStatus
+
+LOCALHOST = "127.0.0.1"
+
+Names = Mapping[str, Sequence[str]]
+"""Addresses by lower-case name. The first name of an address is its reverse name."""
+
+
+@dataclass(frozen=True, slots=True)
+class Host:
+    """What has a network namespace on a container engine: a service, or a pod with all its containers.
+
+    published: its ports on the machine's 127.0.0.1.
+    """
+
+    address: str
+    hostname: str
+    namespace: str = ""
+    published: tuple[PortForward, ...] = ()
+
+
+def host_of(spec: ProcessSpec) -> Host | None:
+    """Return None for a process on the machine's own network."""
+    is_workload = spec.labels.get("kind") == "service" or "hostname" in spec.labels
+    if not is_workload or spec.address is None or spec.address == LOCALHOST:
+        return None
+    return Host(
+        spec.address,
+        spec.labels.get("hostname", spec.name),
+        spec.labels.get("namespace", ""),
+        tuple(port for port in spec.publish if LOCALHOST in port.listen),
+    )
+
+
+def service_names(statuses: Iterable[ProcessStatus]) -> Names:
+    """Return the names of the services. As on Docker, one that does not run has no address."""
+    found: dict[str, list[str]] = {}
+    for status in statuses:
+        labels = status.labels
+        if labels.get("kind") != "service" or status.address is None or status.address == LOCALHOST:
+            continue
+        names = [labels.get("hostname"), status.name, labels.get("container")]
+        names += labels.get("aliases", "").split()
+        for name in filter(None, names):
+            addresses = found.setdefault(name.lower(), [])
+            if status.pid is not None and status.address not in addresses:
+                addresses.append(status.address)
+    return found

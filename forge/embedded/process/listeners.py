@@ -1,0 +1,104 @@
+"""Decide where a host's listener is bound, and which listener `localhost` means to it. No I/O.
+
+All hosts share the loopback interface. So a listener on all addresses takes its host's own address instead,
+and `localhost` is a table. A host's own listener comes first, as in a container. Otherwise the only listener
+of the lab on that port answers, as it would among plain processes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from forge.embedded.process.hosts import LOCALHOST, Host
+from forge.embedded.process.sockaddr import Address
+
+LOCALHOST_6 = "::1"
+_WILDCARDS = {"0.0.0.0": LOCALHOST, "::": LOCALHOST_6}  # noqa: S104 - compared, not bound
+
+
+class Port(NamedTuple):
+    number: int
+    protocol: str
+
+
+@dataclass(frozen=True, slots=True)
+class Listener:
+    """A socket of *process*, really bound to *address*, that the *loopbacks* of its host lead to."""
+
+    process: str
+    host: Host
+    loopbacks: tuple[str, ...]
+    address: Address
+    is_wildcard: bool
+
+
+class Target(NamedTuple):
+    """Where a call really goes. localhost_of: the address of the host whose `localhost` it is."""
+
+    address: Address
+    localhost_of: str | None = None
+
+
+def loopback_of(address: Address) -> str | None:
+    """Return 127.0.0.1 or ::1 if the address means `localhost`."""
+    host = _WILDCARDS.get(address[0], address[0])
+    return host if host in (LOCALHOST, LOCALHOST_6) else None
+
+
+class Listeners:
+    """A listener is remembered after its process exits, so that no other one answers in its place."""
+
+    def __init__(self) -> None:
+        self._by_port: dict[Port, list[Listener]] = {}
+
+    def place(self, process: str, host: Host, wanted: str, port: Port, *, is_dual_stack: bool) -> Listener:
+        """Choose the address for a `bind` to a wildcard or to localhost. Its port is 0 if any will do."""
+        loopback = _WILDCARDS.get(wanted, wanted)
+        is_wildcard = wanted in _WILDCARDS
+        own_address = (host.address, port.number)
+        if wanted == "::" and is_dual_stack:
+            return Listener(process, host, (LOCALHOST, LOCALHOST_6), own_address, is_wildcard)
+        if loopback == LOCALHOST and (is_wildcard or publishes_unchanged(host, port)):
+            return Listener(process, host, (loopback,), own_address, is_wildcard)
+        address = (loopback, 0 if is_wildcard else port.number)  # a host has no IPv6 address of its own
+        for known in self.on(port):
+            if known.address[0] != loopback:
+                continue
+            if known.host.address == host.address:
+                address = known.address
+                break
+            address = (loopback, 0)
+        return Listener(process, host, (loopback,), address, is_wildcard)
+
+    def add(self, port: Port, listener: Listener) -> None:
+        """Record a listener, ahead of the earlier ones of its host."""
+        self._by_port[port] = [listener, *(known for known in self.on(port) if known != listener)]
+
+    def on(self, port: Port) -> list[Listener]:
+        return self._by_port.get(port, [])
+
+    def ports_of(self, process: str) -> Iterator[Port]:
+        for port, listeners in tuple(self._by_port.items()):
+            if any(listener.process == process for listener in listeners):
+                yield port
+
+    def forget(self, process: str, port: Port) -> None:
+        kept = [listener for listener in self._by_port.pop(port) if listener.process != process]
+        if kept:
+            self._by_port[port] = kept
+
+    def hosts_on(self, port: Port) -> set[str]:
+        return {listener.host.address for listener in self.on(port)}
+
+    def find(self, host_address: str, loopback: str, port: Port) -> Listener | None:
+        for listener in self.on(port):
+            if listener.host.address == host_address and loopback in listener.loopbacks:
+                return listener
+        return None
+
+
+def publishes_unchanged(host: Host, port: Port) -> bool:
+    """Whether the machine's localhost leads to the same port of this host, as with `8080:8080`."""
+    return any(Port(one.port, one.protocol) == port and one.container == one.port for one in host.published)

@@ -1,0 +1,247 @@
+"""Give the processes of one supervisor the network that containers would have.
+
+A process asks before each call that takes or returns an address (seccomp.py). This module answers: with the
+host's own name and listeners (localhost.py), the lab's names (udp_nat.py) and the links between services
+(switch.py). Unlike a network namespace, this needs no privilege, and leaves the machine in view.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import select
+import socket
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from enum import Enum, auto
+from functools import partial
+
+from forge.embedded.process import machine_resolver, sockaddr
+from forge.embedded.process.hosts import Host, Names, host_of
+from forge.embedded.process.listeners import Target, loopback_of
+from forge.embedded.process.localhost import Localhost
+from forge.embedded.process.peer_relay import begin_connect, in_family
+from forge.embedded.process.sockaddr import Address
+from forge.embedded.process.socket_calls import SocketCall, why_unsupported
+from forge.embedded.process.spec import ProcessSpec
+from forge.embedded.process.switch import Switch
+from forge.embedded.process.udp_nat import UdpNat
+
+OPT_OUT = "FORGE_DIRECT_NETWORK"
+"""A process with this variable set to 1 is left alone."""
+
+_TCP_CLOSE = 7
+
+
+class Role(Enum):
+    """What runs under a filter: the supervised program, a command that a user runs in it, or its probe."""
+
+    PROGRAM = auto()
+    COMMAND = auto()
+    PROBE = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class _Caller:
+    process: str
+    host: Host
+    role: Role
+
+
+class Network:
+    """names: returns the names that a host can look up. switch: None for pods, which have no links."""
+
+    def __init__(self, names: Callable[[Host], Names], switch: Switch | None = None) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._switch = switch
+        self._hosts: dict[str, Host] = {}  # by process name
+        self._attached: set[str] = set()  # the processes that run with the filter
+        self._localhost = Localhost(self._hosts, self._attached)
+        self._nat = UdpNat(names)
+
+    def wants(self, spec: ProcessSpec) -> bool:
+        """Whether a process should start with the filter."""
+        return host_of(spec) is not None and not _why_unfiltered(spec)
+
+    def attach(self, spec: ProcessSpec, pid: int, listener: int | None) -> None:
+        """Serve a process that has just started, and take over its *listener*."""
+        host = host_of(spec)
+        if host is None:
+            return
+        self._hosts[spec.name] = host
+        unseen = ""
+        if listener is None:
+            unseen = _why_unfiltered(spec) or "it started without its seccomp filter"
+        else:
+            self._attached.add(spec.name)
+            self.adopt(spec.name, listener, Role.PROGRAM)
+        if self._switch is not None:
+            self._switch.attach(spec, pid, unseen)
+
+    def is_attached(self, name: str) -> bool:
+        return name in self._attached
+
+    def adopt(self, name: str, listener: int, role: Role) -> None:
+        """Treat whatever asks on *listener* as part of a process, until the last of it exits."""
+        self._loop.add_reader(listener, self._on_ready, _Caller(name, self._hosts[name], role), listener)
+
+    def detach(self, name: str) -> None:
+        """Note that a process has exited."""
+        self._attached.discard(name)
+        self._localhost.on_exit(name)
+        if self._switch is not None:
+            self._switch.detach(name)
+
+    def forget(self, name: str) -> None:
+        """Release what a removed process had."""
+        host = self._hosts.pop(name, None)
+        self._localhost.forget(name)
+        if host is not None and host not in self._hosts.values():
+            self._nat.forget(host)
+        if self._switch is not None:
+            self._switch.forget(name)
+
+    def _on_ready(self, caller: _Caller, listener: int) -> None:
+        events = _events(listener)
+        if not events & select.POLLIN:  # asking for a call would block
+            if events & select.POLLHUP:
+                self._loop.remove_reader(listener)
+                os.close(listener)
+            return
+        try:
+            call = SocketCall(listener)
+        except OSError:  # its thread was interrupted
+            return
+        is_answered = False
+        try:
+            is_answered = self._answer(caller, call)
+        except OSError as error:
+            self._note_failure(caller, call, error)
+        finally:
+            if not is_answered:
+                call.proceed()
+
+    def _note_failure(self, caller: _Caller, call: SocketCall, error: OSError) -> None:
+        """Record traffic that escapes. After other errors the call is invalid, or its thread is gone."""
+        if call.name not in ("connect", "sendto", "sendmsg", "sendmmsg"):
+            return
+        if isinstance(error, PermissionError):
+            self._note_unseen(caller, "the kernel does not let the supervisor inspect one of its processes")
+        elif error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EADDRINUSE):
+            self._note_unseen(caller, f"the supervisor could not relay it: {error.strerror}")
+
+    def _note_unseen(self, caller: _Caller, why: str) -> None:
+        if self._switch is not None:
+            self._switch.note_unseen(caller.process, why, is_command=caller.role is not Role.PROGRAM)
+
+    def _answer(self, caller: _Caller, call: SocketCall) -> bool:
+        """Return False to leave the call to the kernel."""
+        match call.name:
+            case "recvfrom" | "recvmsg":
+                return self._nat.receive(call)
+            case "sendto" | "sendmsg" | "sendmmsg":
+                return self._send(caller, call)
+            case "connect":
+                return self._connect(caller, call)
+            case "bind":
+                return self._bind(caller, call)
+            case "uname":
+                call.finish_uname(caller.host.hostname)
+                return True
+            case _:
+                return False
+
+    def _bind(self, caller: _Caller, call: SocketCall) -> bool:
+        wanted = call.address()
+        # Port 0 clashes with nothing, and may be that of a client which needs a route to other machines.
+        if wanted is None or wanted[1] == 0 or loopback_of(wanted) is None:
+            return False
+        with call.socket() as own:
+            call.finish(self._localhost.bind(caller.process, own, wanted))
+        return True
+
+    def _connect(self, caller: _Caller, call: SocketCall) -> bool:
+        wanted = call.address()
+        if wanted is None:
+            if call.path() not in machine_resolver.DAEMON_SOCKETS or not machine_resolver.asks_dns():
+                return False
+            call.finish(errno.ENOENT)
+            return True
+        with call.socket() as own:
+            if own.type != socket.SOCK_DGRAM and not _is_unconnected_stream(own):
+                return False
+            code = self._begin_connect(caller, own, wanted)
+            if code is None:
+                return False
+            if code == errno.EINPROGRESS and os.get_blocking(own.fileno()):
+                return False  # the kernel now only waits for the connection that has begun
+        call.finish(code)
+        return True
+
+    def _begin_connect(self, caller: _Caller, own: socket.socket, wanted: Address) -> int | None:
+        """Return the error number, or None if the connection goes where its caller wants it."""
+        target = self._target(caller, own, wanted)
+        if target is None:
+            return errno.ECONNREFUSED
+        code = None
+        if self._switch is not None:
+            code = self._switch.connect(caller.process, own, target, partial(self._note_unseen, caller))
+        if target.address == wanted:
+            return code
+        if code is None:
+            code = begin_connect(own, target.address)
+        if code == 0 and own.type == socket.SOCK_DGRAM:
+            self._nat.note_redirect(own, wanted, sockaddr.plain(own.getpeername()))
+        return code
+
+    def _send(self, caller: _Caller, call: SocketCall) -> bool:
+        messages = call.messages()
+        if not any(message.to for message in messages):
+            return False
+        first = messages[0]
+        with call.socket() as own:
+            if own.type != socket.SOCK_DGRAM:
+                return False
+            to = first.to and self._redirect(caller, own, first.to)
+            messages[0] = replace(first, to=to)
+            if self._switch is not None and self._switch.send(caller.process, call, messages):
+                return True
+            data = call.payload(first) if to != first.to else None
+            if to is None or data is None:
+                return False
+            call.finish_first(own.sendto(data, socket.MSG_DONTWAIT, in_family(own, to)))
+        return True
+
+    def _redirect(self, caller: _Caller, own: socket.socket, wanted: Address) -> Address:
+        target = self._target(caller, own, wanted) or Target(wanted)
+        if target.address != wanted:
+            self._nat.note_redirect(own, wanted, target.address)
+        return target.address
+
+    def _target(self, caller: _Caller, own: socket.socket, wanted: Address) -> Target | None:
+        """Return where a connection or a datagram really goes, or None if a connection is refused."""
+        is_udp = own.type == socket.SOCK_DGRAM
+        name_server = self._nat.name_server(caller.host, own, wanted) if is_udp else None
+        if name_server is not None:
+            return Target(name_server)
+        if loopback_of(wanted) is None:
+            return Target(self._nat.way_out(caller.host, own, wanted) if is_udp else wanted)
+        target = self._localhost.target(caller.host, own, wanted, is_probe=caller.role is Role.PROBE)
+        return Target(wanted) if target is None and is_udp else target
+
+
+def _why_unfiltered(spec: ProcessSpec) -> str:
+    return f"it sets {OPT_OUT}" if spec.env.get(OPT_OUT) == "1" else why_unsupported()
+
+
+def _events(listener: int) -> int:
+    poll = select.poll()
+    poll.register(listener, select.POLLIN)
+    return next((events for _, events in poll.poll(0)), 0)
+
+
+def _is_unconnected_stream(own: socket.socket) -> bool:
+    if own.type != socket.SOCK_STREAM:
+        return False
+    return own.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0] == _TCP_CLOSE

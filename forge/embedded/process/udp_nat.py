@@ -1,0 +1,107 @@
+"""Address translation for datagrams: to the lab's name server, and from a host's address to other machines.
+
+musl, c-ares and many other clients drop a reply that does not come from the address which they asked. So a
+socket whose datagrams were redirected also has the source of its replies translated back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import socket
+from collections.abc import Callable
+from functools import partial
+from ipaddress import ip_address
+
+from forge.embedded.process import machine_resolver, sockaddr
+from forge.embedded.process.hosts import LOCALHOST, Host, Names
+from forge.embedded.process.machine_resolver import DNS_PORT
+from forge.embedded.process.name_server import NameServer
+from forge.embedded.process.sockaddr import Address
+from forge.embedded.process.socket_calls import SocketCall
+from forge.embedded.process.udp_relay import UdpRelay
+
+_DATAGRAM = 65_535
+_MAX_SOCKETS = 16_384
+_MAX_RELAYS = 256
+_RECVERR = {socket.AF_INET: (socket.IPPROTO_IP, 11), socket.AF_INET6: (socket.IPPROTO_IPV6, 25)}
+
+
+class UdpNat:
+    """names: returns the names that a host can look up."""
+
+    def __init__(self, names: Callable[[Host], Names]) -> None:
+        self._names = names
+        self._name_servers: dict[tuple[Host, str, tuple[str, ...]], NameServer] = {}
+        self._relays: dict[tuple[Host, Address], UdpRelay] = {}
+        self._asked: dict[int, dict[Address, Address]] = {}  # by a socket's inode, and by who really replies
+
+    def name_server(self, host: Host, own: socket.socket, wanted: Address) -> Address | None:
+        """Return the lab's name server, if *wanted* is the machine's."""
+        if wanted[1] != DNS_PORT:
+            return None
+        settings = machine_resolver.settings()
+        upstream = settings.upstream_of(wanted[0])
+        if upstream is None:
+            return None
+        search = () if _is_of_glibc(own) else settings.search
+        key = (host, wanted[0], search)
+        if key not in self._name_servers:
+            self._name_servers[key] = NameServer(partial(self._names, host), (upstream, DNS_PORT), search)
+        return self._name_servers[key].address
+
+    def way_out(self, host: Host, own: socket.socket, wanted: Address) -> Address:
+        """Return a relay to another machine, which a socket on a loopback address cannot reach by itself."""
+        if ip_address(wanted[0]).is_loopback or sockaddr.plain(own.getsockname())[0] != host.address:
+            return wanted
+        relay = self._relays.pop((host, wanted), None)
+        if relay is None:
+            relay = UdpRelay(asyncio.get_running_loop(), (LOCALHOST, 0))
+            relay.set_endpoints([wanted])
+        self._relays[host, wanted] = relay
+        if len(self._relays) > _MAX_RELAYS:
+            self._relays.pop(next(iter(self._relays))).close()
+        return relay.address
+
+    def note_redirect(self, own: socket.socket, wanted: Address, actual: Address) -> None:
+        inode = os.fstat(own.fileno()).st_ino
+        self._asked[inode] = self._asked.pop(inode, {})
+        self._asked[inode][actual] = wanted
+        if len(self._asked) > _MAX_SOCKETS:  # nothing reports that a socket was closed
+            del self._asked[next(iter(self._asked))]
+
+    def receive(self, call: SocketCall) -> bool:
+        """Hand over a reply to a redirected datagram. Returns whether the call was answered."""
+        asked = self._asked.get(call.inode()) if self._asked else None
+        if asked is None or call.receive_flags & socket.MSG_ERRQUEUE:
+            return False
+        with call.socket() as own:
+            try:
+                _, source = own.recvfrom(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+            except OSError as error:
+                waits = os.get_blocking(own.fileno()) and not call.receive_flags & socket.MSG_DONTWAIT
+                if waits and error.errno == errno.EAGAIN:
+                    return False
+                call.finish(error.errno or errno.EIO)
+                return True
+            wanted = asked.get(sockaddr.plain(source)) if source else None
+            if wanted is None:
+                return False
+            data = own.recv(_DATAGRAM, socket.MSG_DONTWAIT | (call.receive_flags & socket.MSG_PEEK))
+            call.finish_receive(data, sockaddr.pack(own.family, wanted))
+        return True
+
+    def forget(self, host: Host) -> None:
+        for server_key in [key for key in self._name_servers if key[0] == host]:
+            self._name_servers.pop(server_key).close()
+        for relay_key in [key for key in self._relays if key[0] == host]:
+            self._relays.pop(relay_key).close()
+
+
+def _is_of_glibc(own: socket.socket) -> bool:
+    """Whether this is glibc's resolver, which asks for ICMP errors, and obeys `with_bare_names_first`.
+
+    Go's and musl's ask for `db.SEARCH-DOMAIN` first, which must not lead a lab to a real database.
+    """
+    return bool(own.getsockopt(*_RECVERR[own.family]))

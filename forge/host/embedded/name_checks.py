@@ -1,0 +1,51 @@
+"""Warn about the names in forge.yaml that the embedded runtime cannot resolve on this machine."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from forge.embedded.process import machine_resolver
+from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.network import OPT_OUT
+from forge.embedded.process.socket_calls import why_unsupported
+from forge.errors import OperationFailed
+from forge.spec.model import Environment
+from forge.spec.name_uses import NameUse, name_uses
+
+
+def unresolved_names(spec: Environment, state_dir: Path) -> Iterator[str]:
+    uses = list(name_uses(spec))
+    is_outdated = bool(uses) and _has_older_supervisor(state_dir)
+    for use in uses:
+        subject = f"the name {use.name!r} will not resolve in {use.user}"
+        why = _why_unresolved(use)
+        if why:
+            yield f"{subject}: {why}; write {_replacement(use)} instead, or use --runtime docker"
+        elif is_outdated:
+            yield f"{subject}: an older Forge started the lab; run `praxis-forge stop`, then `up`"
+
+
+def _why_unresolved(use: NameUse) -> str:
+    for service in filter(None, (use.client, use.server)):
+        if service.network == "host":
+            return f"service {service.name} has `network: host`"
+    if use.client is not None and str(use.client.env.get(OPT_OUT)) == "1":
+        return f"it sets {OPT_OUT}"
+    is_own = use.client is not None and use.name == (use.client.hostname or use.client.name)
+    return why_unsupported() or machine_resolver.why_bypassed(use.name, is_own_hostname=is_own)
+
+
+def _replacement(use: NameUse) -> str:
+    if use.server is None:
+        variable = use.name.partition(".")[0].upper().replace("-", "_")
+        return f"$({variable}_SERVICE_HOST)"
+    return "localhost" if use.server.network == "host" else f"{{{{ services.{use.server.name}.address }}}}"
+
+
+def _has_older_supervisor(state_dir: Path) -> bool:
+    try:
+        report = SupervisorClient(state_dir / "runtime" / ".supervisor").links()
+    except OperationFailed as error:
+        return error.code == "FG0506"
+    return report is not None and not report.get("resolves_names")

@@ -1,0 +1,79 @@
+"""Find where forge.yaml uses a name of the lab as a host."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from forge.spec.model import Environment
+from forge.spec.services import Service
+
+_HOST_AND_PORT = re.compile(r"(?<![\w./-])([a-z][a-z0-9.-]*):[0-9]{2,5}(?![\w.])")
+_HOST_IN_URL = re.compile(r"://(?:[^/@\s]*@)?([\w.-]+)")
+_HOST_VARIABLE = re.compile(r"HOST|ADDR|SERVER|ENDPOINT|PEER", re.IGNORECASE)
+_WORD = re.compile(r"(?<![\w./-])[\w.-]+")
+
+
+@dataclass(frozen=True, slots=True)
+class NameUse:
+    """user: such as `service web`. client: None for a pod. server: None for a cluster's Service."""
+
+    name: str
+    user: str
+    client: Service | None
+    server: Service | None
+
+
+def named_hosts(service: Service) -> set[str]:
+    """Return what a service's arguments and variables clearly use as a host."""
+    texts = _texts(service)
+    hosts = {value for name, value in service.env.items() if _HOST_VARIABLE.search(name)}
+    hosts.update(dependency.name for dependency in service.depends_on if dependency.name in texts)
+    return (hosts | _hosts_in(texts)) - {entry.partition(":")[0] for entry in service.extra_hosts or ()}
+
+
+def name_uses(environment: Environment) -> Iterator[NameUse]:
+    """Yield each possible use. Another service's name counts wherever it is a word, as in `-h cache`."""
+    servers = {}
+    for service in environment.spec.services:
+        for name in (service.name, service.hostname or service.name, *(service.aliases or ())):
+            servers[name] = service
+    for client in environment.spec.services:
+        check = client.health_check.command if client.health_check else ()
+        hosts = named_hosts(client) | _hosts_in(check)
+        for name in sorted(_words([*_texts(client), *check]) & servers.keys()):
+            if servers[name] is not client or name in hosts:
+                yield NameUse(name, f"service {client.name}", client, servers[name])
+    yield from _uses_in_pods(environment, servers)
+
+
+def _uses_in_pods(environment: Environment, servers: dict[str, Service]) -> Iterator[NameUse]:
+    steps = []
+    for stack in environment.spec.stacks.values():
+        steps += [dict(step) for step in stack.steps]
+    cluster_names = set()
+    for step in steps:
+        if step["type"] == "service":
+            cluster_names |= {step["name"], f"{step['name']}.{step['namespace'] or 'default'}"}
+    for step in steps:
+        for name in sorted(_hosts_in(step["args"])) if step["type"] == "deployment" else ():
+            if name in cluster_names or name.endswith((".svc", ".svc.cluster.local")):
+                yield NameUse(name, f"deployment {step['name']}", None, None)
+            elif name in servers:
+                yield NameUse(name, f"deployment {step['name']}", None, servers[name])
+
+
+def _texts(service: Service) -> set[str]:
+    return {*service.arguments, *(service.entrypoint or ()), *service.env.values()}
+
+
+def _hosts_in(texts: Iterable[str]) -> set[str]:
+    hosts: set[str] = set()
+    for text in texts:
+        hosts.update(_HOST_AND_PORT.findall(text), _HOST_IN_URL.findall(text))
+    return hosts
+
+
+def _words(texts: Iterable[str]) -> set[str]:
+    return set(_WORD.findall(" ".join(texts).replace("://", " ")))
