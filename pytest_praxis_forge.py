@@ -34,7 +34,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     add("--forge-keep", action="store_true", help="Leave a lab that the run started running.")
     add(
         "--forge-bound",
-        metavar="NAME=SECONDS",
+        metavar="NAME=DURATION",
         action="append",
         default=[],
         help="Replace the time limit of the `wait_until` of that name.",

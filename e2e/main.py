@@ -38,6 +38,7 @@ from e2e.runner.recorder import StepCallback, run_scenarios
 from e2e.runner.scenario import Scenario
 from e2e.soak import rounds
 from forge.api import parse_bounds
+from forge.durations import duration_in
 from forge.errors import ForgeError
 
 _DEFAULT_CONFIG = Path("environments/grid-edge/forge.yaml")
@@ -85,6 +86,16 @@ def list_() -> None:
         typer.echo(f"{scenario.name:<{width}}  {'(grid-fleet) ' * scenario.on_fleet}{scenario.intent}")
 
 
+def _minutes(given: str | float) -> float:
+    try:
+        minutes = duration_in("m", given)
+    except ValueError as error:
+        raise typer.BadParameter(str(error)) from None
+    if not 0.5 <= minutes <= 720:
+        raise typer.BadParameter("write a time from 30s to 12h")
+    return minutes
+
+
 def _bounds(values: Sequence[str]) -> dict[Bound, float]:
     try:
         return {Bound(name): seconds for name, seconds in parse_bounds(values, tuple(Bound)).items()}
@@ -111,7 +122,7 @@ Out = Annotated[Path, typer.Option(help="Directory for the report.")]
 Bounds = Annotated[
     list[str] | None,
     typer.Option(
-        metavar="NAME=SECONDS",
+        metavar="NAME=DURATION",
         envvar="GRID_E2E_BOUNDS",
         help=f"Fail if a measured time exceeds this. Repeatable. Names: {', '.join(Bound)}.",
     ),
@@ -166,7 +177,7 @@ def soak(  # noqa: PLR0913 - one for each flag
     *,
     seed: Annotated[int, typer.Option(min=0, metavar="N", help="The same seed gives the same faults.")] = 1,
     minutes: Annotated[
-        float, typer.Option(min=0.5, max=720, metavar="M", help="Start no new fault after this time.")
+        float, typer.Option(parser=_minutes, metavar="DURATION", help="Start no new fault after this time.")
     ] = 30,
     rate: Annotated[int, typer.Option(min=1, max=200, metavar="N", help="Requests per second.")] = 50,
     config: Config = _FLEET_CONFIG,

@@ -8,7 +8,6 @@ from __future__ import annotations
 import fcntl
 import hashlib
 import os
-import re
 import secrets
 import stat
 from collections.abc import Iterator, Mapping
@@ -27,10 +26,8 @@ from edge.filters.api_key_auth.key_file import parse_keys, render_keys
 from edge.filters.api_key_auth.options import MAX_FILE_BYTES, ApiKey, parse_time
 from edge.filters.context import FilterConfigError, SecretReader
 from edge.filters.grid_route.options import Options as RouteOptions
+from forge import durations
 from grid import atomic
-
-_LIFETIME = re.compile(r"([0-9]{1,9})([smhd])")
-_UNITS_S = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
 
 
 class KeysUnchanged(Exception):
@@ -85,14 +82,17 @@ def configured_models(config: Path, environ: Mapping[str, str]) -> set[str] | No
     return names or None
 
 
+def _moment(given: str, now: float) -> datetime:
+    try:
+        return datetime.fromtimestamp(now + durations.seconds(given), UTC)
+    except (ValueError, OSError):
+        return parse_time(given).astimezone(UTC)
+
+
 def expiry_time(given: str, now: float) -> str:
     """Turn a lifetime such as `30d`, a date or a time into a time in UTC. Raises KeysUnchanged."""
-    lifetime = _LIFETIME.fullmatch(given)
     try:
-        if lifetime is None:
-            moment = parse_time(given).astimezone(UTC)
-        else:
-            moment = datetime.fromtimestamp(now + int(lifetime[1]) * _UNITS_S[lifetime[2]], UTC)
+        moment = _moment(given, now)
     except (ValueError, OverflowError):
         raise KeysUnchanged(
             "--expires takes a lifetime such as 30d or 12h, or a date such as 2027-01-31"

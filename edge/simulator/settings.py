@@ -5,8 +5,10 @@ from __future__ import annotations
 import argparse
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Literal, get_args
 
+from forge.durations import duration_in
 from grid.telemetry.version import version
 
 Mode = Literal["echo", "random"]
@@ -133,6 +135,8 @@ def parse(argv: Sequence[str], environ: Mapping[str, str]) -> Settings:
         kind: Callable[[str], object] = type(default) if isinstance(default, int | float) else str
         if name == "waiting":
             kind = queue_length
+        elif name.endswith(("_ms", "_us")):
+            kind = partial(_duration, name.rpartition("_")[2])
         shown = ",".join(default) if isinstance(default, tuple) else default
         chosen = _variable(environ, name, shown)
         choices = _CHOICES.get(name)
@@ -151,6 +155,13 @@ def parse(argv: Sequence[str], environ: Mapping[str, str]) -> Settings:
         if found[name] is not None and not least <= found[name] <= most:
             parser.error(f"--{name.replace('_', '-')}: {found[name]} is not within {least}..{most}")
     return Settings(**found, bearer=environ.get("PRAXIS_SIM_BEARER") or None)
+
+
+def _duration(unit: str, text: str) -> float:
+    try:
+        return duration_in(unit, text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
 
 
 def queue_length(text: str) -> int | None:

@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import TypeAlias
 
+from forge.durations import duration_in
 from forge.errors import UsageError
-from forge.spec import fields
 
 Duration: TypeAlias = str | float
 """Seconds, or text such as `500ms`, `5s` or `1m30s`."""
@@ -48,26 +48,22 @@ def seconds(duration: Duration, name: str) -> float:
 
 
 def parse_bounds(assignments: Iterable[str], names: Collection[str] | None = None) -> dict[str, float]:
-    """Parse NAME=SECONDS pairs, allowing only *names* if they are given. Raises ValueError."""
+    """Parse NAME=DURATION pairs, allowing only *names* if they are given. Raises ValueError."""
     bounds = {}
     for assignment in assignments:
         name, _, value = assignment.partition("=")
         if names is not None and name not in names:
             raise ValueError(f"unknown bound {name!r}; choose from {', '.join(names)}")
-        try:
-            bounds[name] = float(value)
-        except ValueError:
-            bounds[name] = math.nan
+        bounds[name] = _number(value)
         if not 0 < bounds[name] < math.inf:
-            raise ValueError(f"{assignment!r} needs a positive number of seconds, such as {name}=2.5")
+            raise ValueError(
+                f"{assignment!r} needs a positive number of seconds, such as {name}=2.5, or a unit"
+            )
     return bounds
 
 
 def _number(duration: Duration) -> float:
     try:
-        return float(duration)
+        return duration_in("s", duration)
     except (TypeError, ValueError):
-        try:
-            return fields.seconds(str(duration))
-        except ValueError:
-            return math.nan
+        return math.nan

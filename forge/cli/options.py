@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import math
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -12,18 +13,35 @@ from typing import Annotated, Any, Literal, get_type_hints
 import typer
 from typer import Option
 
+from forge.durations import duration_in, seconds
+
 Command = Callable[..., None]
 _NEVER_PROMPTS = "Accepted for compatibility; Forge never prompts."
 
 
 def parse_duration(text: str) -> float:
-    """Return the seconds of a flag's value."""
-    from forge.spec.fields import seconds
-
+    """Return the seconds of a flag that needs a unit, because `--by 200` is ambiguous."""
     try:
         return seconds(text)
-    except ValueError:
-        raise typer.BadParameter("write a number and a unit, such as 200ms, 30s or 5m") from None
+    except ValueError as error:
+        raise typer.BadParameter(str(error)) from None
+
+
+def seconds_option(text: str, *, least: float, most: float = math.inf, envvar: str | None = None) -> Any:
+    """Declare a flag that takes a duration, or a bare number of seconds."""
+
+    def parse(given: str | float) -> float:
+        try:
+            value = duration_in("s", given)
+        except ValueError as error:
+            raise typer.BadParameter(str(error)) from None
+        if value < least:
+            raise typer.BadParameter(f"write at least {least:g}s")
+        if value > most:
+            raise typer.BadParameter(f"write at most {most:g}s")
+        return value
+
+    return Option(parser=parse, metavar="DURATION", envvar=envvar, help=text)
 
 
 def _check_name(name: str | None) -> str | None:
@@ -84,11 +102,10 @@ class GlobalFlags:
     ] = "text"
     lock_timeout: Annotated[
         float,
-        Option(
-            min=0,
+        seconds_option(
+            "How long to wait for another command to release the lab's lock.",
+            least=0,
             envvar="FORGE_LOCK_TIMEOUT",
-            metavar="SECONDS",
-            help="How long to wait for another command to release the lab's lock.",
         ),
     ] = 300.0
     dry_run: Annotated[bool, Option("--dry-run", help="Make no changes; preview them if there are any.")] = (
@@ -115,11 +132,8 @@ Parallel = Annotated[
 ]
 Timeout = Annotated[
     float,
-    Option(
-        min=0.1,
-        envvar="FORGE_TIMEOUT",
-        metavar="SECONDS",
-        help="Time limit for each action, and for each service to become ready.",
+    seconds_option(
+        "Time limit for each action, and for each service to become ready.", least=0.1, envvar="FORGE_TIMEOUT"
     ),
 ]
 Force = Annotated[bool, Option("--force", help=_NEVER_PROMPTS)]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from forge import delete
+from forge.durations import seconds
 from forge.errors import UsageError
 from forge.plan.certificates import invalid_names, path_lengths
 from forge.plan.fingerprint import fingerprint
@@ -12,7 +13,6 @@ from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.resources import AuthorityResource
 from forge.plan.values import Change, Desired, Key, Need, Observed
 from forge.spec.certificates import Authority
-from forge.spec.fields import seconds
 from forge.spec.model import Environment
 
 KIND: Final = "authority"

@@ -8,6 +8,7 @@ from ipaddress import ip_address
 from typing import Final
 
 from forge import delete
+from forge.durations import seconds
 from forge.errors import ForgeError, OperationFailed, UsageError
 from forge.plan.certificates import destination_conflicts, invalid_names, is_plain_name
 from forge.plan.fingerprint import fingerprint
@@ -16,7 +17,6 @@ from forge.plan.resources import LeafResource
 from forge.plan.values import Change, Desired, Key, Need, Observed
 from forge.spec.certificates import Leaf
 from forge.spec.expression import expressions, has_template
-from forge.spec.fields import seconds
 from forge.spec.model import Environment
 from forge.stack.template import render, scope
 

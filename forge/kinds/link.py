@@ -8,13 +8,13 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any, Final
 
+from forge.durations import seconds
 from forge.errors import ToolMissing
 from forge.plan import links
 from forge.plan.fingerprint import fingerprint
 from forge.plan.impairment import CLEAR, Impairment, LinkResource
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.values import Change, Desired, Key, Need, Observed
-from forge.spec.fields import seconds
 from forge.spec.links import Link, bits_per_second, fraction
 from forge.spec.model import Environment
 

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import math
 
+from forge.durations import seconds
 from forge.spec.container_settings import ContainerSettings
-from forge.spec.fields import seconds
 
 _FLAGS = {
     "cap_add": "--cap-add",

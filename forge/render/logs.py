@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import json
-import re
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Final
 
+from forge import durations
 from forge.errors import UsageError
 from forge.plan.interfaces.host import LogLine
 from forge.render.style import Style, service_colour
-
-_UNITS: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
-_AGE = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,9 +51,8 @@ def timestamp(at: float) -> str:
 
 def parse_since(text: str, now: float) -> float:
     """Parse a duration before *now*, or an RFC 3339 time, into Unix seconds. Raises UsageError."""
-    age = _AGE.fullmatch(text)
-    if age:
-        return now - float(age[1]) * _UNITS[age[2]]
+    with suppress(ValueError):
+        return now - durations.seconds(text)
     try:
         instant = datetime.fromisoformat(text)
     except ValueError as error:

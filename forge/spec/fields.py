@@ -25,6 +25,8 @@ from pydantic.alias_generators import to_camel
 from pydantic.json_schema import JsonSchemaValue
 from pydantic_core import PydanticCustomError
 
+from forge.durations import seconds
+
 DEFAULT_ZONE = "forge.test"
 MAX_ITEMS = 256
 """Items of a for-each."""
@@ -132,18 +134,8 @@ def _image(value: str) -> str:
     return value
 
 
-_UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
-_DURATION_PART = re.compile(r"([0-9]{1,9}(?:\.[0-9]{1,3})?)(ms|s|m|h|d)")
-_DURATION = re.compile(f"(?:{_DURATION_PART.pattern})+")
+_DURATION = re.compile(r"(?:[0-9]{1,9}(?:\.[0-9]{1,3})?(?:ms|s|m|h|d))+")
 _LONGEST_S = 100 * 365 * 86400.0  # anything longer is a typo; the limit also keeps float sums accurate
-
-
-def seconds(duration: str) -> float:
-    """Convert a duration such as `5m` to seconds. Raises ValueError if it is malformed."""
-    found = _DURATION.fullmatch(duration)
-    if not found:
-        raise ValueError("not a duration")
-    return sum(float(number) * _UNITS[unit] for number, unit in _DURATION_PART.findall(duration))
 
 
 def _not_a_number(value: object) -> object:

@@ -8,7 +8,8 @@ from typing import Annotated, Final, Self
 
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
-from forge.spec.fields import DurationOrZero, SpecModel, Text, field_error, seconds
+from forge.durations import seconds
+from forge.spec.fields import DurationOrZero, SpecModel, Text, field_error
 
 MAX_DELAY_S: Final = 60.0
 MAX_NAMES: Final = 32

@@ -19,6 +19,7 @@ from pydantic import (
 from pydantic.json_schema import JsonSchemaValue
 from pydantic_core import CoreSchema
 
+from forge.durations import seconds
 from forge.spec.commands import Arguments, Command, Entrypoint
 from forge.spec.container_settings import ContainerSettings
 from forge.spec.dependencies import Condition, Dependencies, Dependency
@@ -43,7 +44,6 @@ from forge.spec.fields import (
     Text,
     field_error,
     or_string,
-    seconds,
 )
 from forge.spec.port_ranges import MAX_RANGE_PORTS
 

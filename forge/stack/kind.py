@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from typing import Final
 
+from forge.durations import seconds
 from forge.errors import ForgeError, ToolMissing, UsageError
 from forge.plan.interfaces.resource_kind import (
     ApplyContext,
@@ -22,7 +23,6 @@ from forge.plan.resources import Driver, StepResource
 from forge.plan.step_traits import has_passed
 from forge.plan.values import Change, Desired, Key, Observed, Recorded, Verb
 from forge.spec.expression import evaluate_when
-from forge.spec.fields import seconds
 from forge.spec.model import Cluster, Environment
 from forge.spec.rules.template_uses import render_static
 from forge.spec.steps import ForEachStep, Step

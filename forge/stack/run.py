@@ -7,12 +7,12 @@ from dataclasses import replace
 from functools import partial
 from typing import cast
 
+from forge.durations import seconds
 from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
 from forge.plan.resources import Driver, StepResource
 from forge.retry import Deadline, retry
 from forge.spec import steps
-from forge.spec.fields import seconds
 from forge.stack.cluster_view import ClusterView
 from forge.stack.embedded_limits import embedded_limit
 from forge.stack.expand import RenderedStep, expand_step

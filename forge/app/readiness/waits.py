@@ -10,6 +10,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import Protocol
 
+from forge.durations import duration_in
 from forge.errors import ForgeError, Interrupted, OperationFailed, UsageError
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.patience import Clock, Decision, Expectation, decide, may_still_start
@@ -148,8 +149,9 @@ def configured_uptime_s() -> float:
     if not text:
         return MIN_UPTIME_S
     with suppress(ValueError):
-        if 0 < float(text) < math.inf:
-            return float(text)
+        uptime_s = duration_in("s", text)
+        if 0 < uptime_s < math.inf:
+            return uptime_s
     what = f"{_VARIABLE}={text} is not a positive number of seconds"
     raise UsageError("FG0408", what, hint=f"unset it, or write for example {MIN_UPTIME_S:g}", changed=False)
 

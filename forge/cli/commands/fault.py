@@ -21,6 +21,7 @@ from forge.cli.options import (
     Timeout,
     global_flags,
     parse_duration,
+    seconds_option,
 )
 from forge.cli.session import session
 from forge.errors import UsageError
@@ -120,7 +121,7 @@ def stop(
     *,
     names: Targets,
     grace: Annotated[
-        float, Option(min=0.1, metavar="SECONDS", help="Time between a service's SIGTERM and SIGKILL.")
+        float, seconds_option("Time between a service's SIGTERM and SIGKILL.", least=0.1)
     ] = 10.0,
     pod: Pod = None,
     duration: Duration = None,

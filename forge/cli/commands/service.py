@@ -21,6 +21,7 @@ from forge.cli.options import (
     Parallel,
     Timeout,
     global_flags,
+    seconds_option,
 )
 from forge.cli.session import session
 
@@ -84,9 +85,7 @@ def stop(
     flags: GlobalFlags,
     *,
     names: ServiceNames,
-    grace: Annotated[
-        float, Option(min=0, metavar="SECONDS", help="Time between a service's SIGTERM and SIGKILL.")
-    ] = 10.0,
+    grace: Annotated[float, seconds_option("Time between a service's SIGTERM and SIGKILL.", least=0)] = 10.0,
 ) -> None:
     """Stop services until `up` or `service start`."""
     from forge.app import services

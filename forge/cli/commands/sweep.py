@@ -5,29 +5,17 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Annotated, Any
 
-import typer
 from typer import Argument, Option
 
 from forge.cli.completion import names_of
-from forge.cli.options import LAB, TIMEOUT_S, GlobalFlags, Timeout, global_flags, parse_duration
+from forge.cli.options import LAB, TIMEOUT_S, GlobalFlags, Timeout, global_flags, seconds_option
 from forge.cli.session import session
 
 _DAY_S = 86_400
 
 
-def _positive_seconds(given: str | float) -> float:
-    """Parse a duration with a unit, or a number of seconds."""
-    try:
-        value = float(given)
-    except ValueError:
-        value = parse_duration(str(given))
-    if not 0 < value <= _DAY_S:
-        raise typer.BadParameter("write a time above 0 and up to a day, such as 5s")
-    return value
-
-
 def _time_option(text: str) -> Any:
-    return Option(parser=_positive_seconds, metavar="DURATION", help=text)
+    return seconds_option(text, least=0.001, most=_DAY_S)
 
 
 @global_flags(*LAB, "runtime", "output", "lock_timeout")

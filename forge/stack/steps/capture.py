@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING, Literal, final
 
 from pydantic import Field
 
+from forge.durations import seconds
 from forge.errors import OperationFailed, Unhealthy
 from forge.jsonpath import InvalidJsonPath, parse
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import Object, ObjectRef
-from forge.spec.fields import Duration, Flag, Label, NonBlank, seconds
+from forge.spec.fields import Duration, Flag, Label, NonBlank
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
 from forge.spec.redaction.excerpts import MASK

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Literal, Self, final
 from pydantic import Field, model_validator
 
 from forge import delete
+from forge.durations import seconds
 from forge.errors import ForgeError, OperationFailed
 from forge.plan.interfaces.clusters import NodeAccess
 from forge.plan.interfaces.files import Files
@@ -26,7 +27,6 @@ from forge.spec.fields import (
     Text,
     Variable,
     field_error,
-    seconds,
 )
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem

@@ -7,8 +7,9 @@ from typing import Annotated, Literal, final
 
 from pydantic import Field
 
+from forge.durations import seconds
 from forge.errors import Unhealthy
-from forge.spec.fields import Duration, Integer, NonBlank, RelativePath, Text, seconds
+from forge.spec.fields import Duration, Integer, NonBlank, RelativePath, Text
 from forge.stack.conditions import WaitState
 from forge.stack.inputs import File, StepInput
 from forge.stack.polling import WaitingStep, poll

@@ -9,10 +9,11 @@ from typing import Literal, final
 
 from pydantic import Field
 
+from forge.durations import seconds
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import ObjectRef, StepOutput
-from forge.spec.fields import Duration, Label, NonBlank, RelativePath, seconds
+from forge.spec.fields import Duration, Label, NonBlank, RelativePath
 from forge.stack.inputs import StepInput
 from forge.stack.step import StepSources
 from forge.stack.task import RunnableStep, StepResult, StepTask

@@ -2,7 +2,7 @@
 
 import pytest
 
-from forge.spec.fields import seconds
+from forge.durations import seconds
 from forge.spec.load import load_text
 from forge.spec.show import show
 from tests.forge.spec.reading import HEAD, problems
