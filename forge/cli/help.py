@@ -24,6 +24,17 @@ class CommandsByTask(TyperGroup):
         super().__init__(**settings)
         _hide_argument_types(self)
 
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        """Suggest `service restart` for `restart`, rather than a command that is only spelt alike."""
+        name = args[0]
+        groups = [
+            group for group, command in self.commands.items() if name in getattr(command, "commands", ())
+        ]
+        if groups and name not in self.commands and not ctx.resilient_parsing:
+            meant = " or ".join(f"'{group} {name}'" for group in groups)
+            ctx.fail(f"No such command {name!r}. Did you mean {meant}?")
+        return super().resolve_command(ctx, args)
+
     def format_commands(self, ctx: Any, formatter: Any) -> None:  # noqa: ARG002 - typer's signature
         width = max(map(len, self.commands))
         for title, names in SECTIONS.items():

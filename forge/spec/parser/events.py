@@ -5,6 +5,7 @@ Uses libyaml if available, otherwise PyYAML's Python parser, with the same resul
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -70,6 +71,7 @@ _MESSAGES: tuple[tuple[str, str, str], ...] = (
         "this line does not belong to any list or mapping above it",
         "check the indentation",
     ),
+    ("expected key", "this line does not belong to any list or mapping above it", "check the indentation"),
     ("block end", "this line does not belong to any list or mapping above it", "check the indentation"),
     ("expected ',' or '}'", "a comma or } is missing here", "quote values that contain { or }"),
     ("expected ',' or ']'", "a comma or ] is missing here", "quote values that contain [ or ]"),
@@ -92,6 +94,9 @@ def _syntax(error: yaml.MarkedYAMLError, text: str) -> FatalYamlError:
     span = Span(line, column, line, column + 1)
     if mark and _character(text, line, column) == "\t":
         return fatal_error("FG0101", "tabs are not allowed here", span, "indent with spaces")
+    if mark and _follows_first_key(text, line, column) and "mapping values" in problem:
+        message = "this key continues the value of the line above"
+        return fatal_error("FG0101", message, span, "check the indentation, and the colon in the line above")
     for part, message, help_ in _MESSAGES:
         if part in problem:
             return fatal_error("FG0101", message, span, help_)
@@ -101,6 +106,11 @@ def _syntax(error: yaml.MarkedYAMLError, text: str) -> FatalYamlError:
         else ""
     )
     return fatal_error("FG0101", problem, span, help_)
+
+
+def _follows_first_key(text: str, line: int, column: int) -> bool:
+    before = "".join(lines_of(text)[line - 1 : line])[: column - 1]
+    return re.fullmatch(r" *(- +)*\S+ *", before) is not None
 
 
 def _character(text: str, line: int, column: int) -> str:

@@ -67,3 +67,11 @@ def test_an_error_never_quotes_a_value(parser: str) -> None:
     ):
         for fault in compose(text).faults:
             assert "CANARY" not in fault.message + fault.help, text
+
+
+@pytest.mark.parametrize(
+    "text", ["a: b\n  c: d", "- a: b\n   - c: d", "a: 'b'\n  c: d", "a: [b]\n  c:", "a: b # x\n  c: d"]
+)
+def test_an_extra_indent_is_blamed(text: str, parser: str) -> None:
+    (fault,) = compose(text).faults
+    assert "indentation" in fault.help
