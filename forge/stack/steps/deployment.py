@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Literal, final
+from typing import Annotated, Literal, final
 
 from pydantic import Field
 
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import ObjectRef
-from forge.spec.fields import Label, NonBlank, Text
+from forge.spec.fields import Integer, Label, NonBlank, Text
 from forge.spec.object_metadata import ObjectMetadata
 from forge.stack.apply import ApplyStep, document
 from forge.stack.inputs import StepInput
@@ -28,6 +28,11 @@ class DeploymentStep(ObjectMetadata, ApplyStep):
     image: NonBlank = Field(description="Image of the container.")
     namespace: Label | None = Field(default=None, description="Namespace.")
     args: tuple[Text, ...] = Field(default=(), repr=False, description="Arguments of the container.")
+    replicas: Annotated[Integer, Field(ge=0, le=1000)] = Field(
+        default=1,
+        exclude_if=lambda count: count == 1,  # keeps the fingerprints of released labs
+        description="Number of pods, 0 to 1000.",
+    )
 
     def inputs(self) -> Iterable[StepInput]:
         return ()
@@ -40,7 +45,7 @@ class DeploymentStep(ObjectMetadata, ApplyStep):
         labels, args = {"app": self.name}, {"args": list(self.args)} if self.args else {}
         container = {"name": self.name, "image": self.image, **args}
         template = {"metadata": {"labels": {**self.labels, **labels}}, "spec": {"containers": [container]}}
-        spec = {"replicas": 1, "selector": {"matchLabels": labels}, "template": template}
+        spec = {"replicas": self.replicas, "selector": {"matchLabels": labels}, "template": template}
         return (document(ref, sources, self, spec=spec),)
 
     def needs_load_balancer(self, files: Files | None) -> bool:

@@ -104,7 +104,7 @@ spec:
         - {type: manifest, path: .forge/a.yaml, ignoreDifferences: [{group: apps, kind: Deployment, namespace: n, name: d, jsonPointers: [/spec/replicas]}]}
         - {type: kustomize, path: .forge/k}
         - {type: helm, release: r, chart: charts/x, repo: "https://x.test", wait: true, plainHttp: true, skipCrds: true, valuesFiles: [v.yaml], version: "1", namespace: n, values: {a: {b: [1, "{{ stack.name }}", null]}}}
-        - {type: deployment, name: d, image: i, namespace: n, args: [x], labels: {a: b}, annotations: {a: b c}}
+        - {type: deployment, replicas: 2, name: d, image: i, namespace: n, args: [x], labels: {a: b}, annotations: {a: b c}}
         - {type: service, name: d, port: 80, namespace: n, labels: {a: b}, annotations: {a: b c}}
         - {type: wait, resource: deployment/d, condition: available, timeout: 2m, namespace: n}
         - {type: exec, command: [echo, "{{ captures.east.ip }}"], env: {A: ""}, when: "{{ cluster.properties.region }} == eu"}
