@@ -11,13 +11,14 @@ from forge.app import lab as labs
 from forge.app.adapters import tool_images
 from forge.app.lab import Lab
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
+from forge.app.reconcile.held_ports import held_ports
 from forge.app.up import RunOptions
 from forge.errors import ForgeError, ToolMissing
 from forge.host.clusters.kind.preflight import missing_node_images
 from forge.host.embedded.link_tables import why_services_cannot_link
 from forge.host.system import machine
 from forge.plan.impairment import LinkResource
-from forge.plan.interfaces.host import Host, PortHolder
+from forge.plan.interfaces.host import Host
 from forge.plan.links import needed_modules, paths_of
 from forge.plan.reports.doctor import (
     DoctorFinding,
@@ -28,7 +29,7 @@ from forge.plan.reports.doctor import (
     needs_selinux_label,
 )
 from forge.plan.reports.memory import memory_needed
-from forge.plan.resources import Driver, ImageResource, ServiceResource
+from forge.plan.resources import Driver, ImageResource
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Key, Observed, Owner
 from forge.state.lock import host_directory
@@ -63,7 +64,11 @@ def doctor(
             error = raised
     runtime = desired_state.runtime if desired_state else labs.choose_runtime(lab, None, state, note)
     host = factories.host(runtime)
-    facts = _facts(lab, host, desired_state, state)
+    facts = _facts(lab, host, desired_state)
+    if facts.engine and desired_state:
+        facts = replace(
+            facts, held_ports=held_ports(desired_state, desired_state.resources, state, factories)
+        )
     services = sum(key.kind == "service" for key in desired_state.resources) if desired_state else 0
     memory = (
         memory_needed(desired_state.resources.values(), _observe(factories, desired_state, state))
@@ -122,7 +127,7 @@ def _observe(
         return {}
 
 
-def _facts(lab: Lab, host: Host, desired_state: DesiredState | None, state: State | None) -> HostFacts:
+def _facts(lab: Lab, host: Host, desired_state: DesiredState | None) -> HostFacts:
     engine, engine_error = _engine(host)
     node_images, kind_error = _check_kind(desired_state) if engine and desired_state else ((), "")
     return HostFacts(
@@ -139,7 +144,6 @@ def _facts(lab: Lab, host: Host, desired_state: DesiredState | None, state: Stat
         missing_programs=_missing_programs(lab, desired_state),
         missing_images=(*_missing_images(host, desired_state), *node_images) if engine else (),
         kind_error=kind_error,
-        held_ports=_port_conflicts(host, desired_state, state) if engine else (),
         missing_modules=host.missing_modules(tool_images(desired_state.spec) if desired_state else ())
         if engine
         else None,
@@ -191,17 +195,3 @@ def _missing_images(host: Host, desired_state: DesiredState | None) -> tuple[Ima
         return ()
     present = host.observe(Owner("", ""), {key: image.reference for key, image in images.items()})
     return tuple(image for key, image in images.items() if key not in present)
-
-
-def _port_conflicts(
-    host: Host, desired_state: DesiredState | None, state: State | None
-) -> tuple[PortHolder, ...]:
-    services = [
-        d.resource
-        for d in (desired_state.resources if desired_state else {}).values()
-        if isinstance(d.resource, ServiceResource)
-    ]
-    wanted = [(p.bind, p.host) for s in services for p in s.tcp_ports]
-    held = host.survey(wanted).ports if wanted else ()
-    mine = state.owner if state is not None else None
-    return tuple(p for p in held if mine is None or p.owner != mine)

@@ -16,6 +16,7 @@ from forge.app.reconcile.apply_plan import apply_plan
 from forge.app.reconcile.desired import (
     RuntimeFactories,
 )
+from forge.app.reconcile.held_ports import held_ports
 from forge.app.reconcile.link_sync import unsupported_link
 from forge.app.reconcile.preflight import preflight
 from forge.app.reconcile.prepare import PreparedPlan, prepare
@@ -26,13 +27,13 @@ from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import ActionEvent, RunOutcome
-from forge.plan.resources import ServiceResource
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Key, Owner, Plan, Verb
 from forge.stack import kind as step
 from forge.state.model import State
 from forge.threads import IMPORT_LOCK
 
+_TAKES_PORTS = (Verb.CREATE, Verb.START, Verb.REPLACE)
 DEFAULT_PARALLEL = 8
 """Concurrent actions. They mostly wait for the engine, so eight keep two cores busy."""
 
@@ -135,14 +136,9 @@ def _warn_about_sizes(prepared: PreparedPlan, note: Callable[[str], None]) -> No
 
 def _warn_about_ports(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
     """Warn about every host port conflict now, because `up` stops at the first."""
-    new = [a.change.key for a in prepared.plan.actions if a.change.verb is Verb.CREATE]
-    services = [
-        r for k in new if isinstance(r := prepared.desired_state.resources[k].resource, ServiceResource)
-    ]
-    ports = [(port.bind, port.host) for service in services for port in service.tcp_ports]
-    for taken in prepared.host.survey(ports).ports if ports else ():
-        if prepared.state is None or taken.owner != prepared.state.owner:
-            note(f"warning: port {taken.port} is held by {taken.holder}: stop it, or publish another one")
+    starting = [a.change.key for a in prepared.plan.actions if a.change.verb in _TAKES_PORTS]
+    for taken in held_ports(prepared.desired_state, starting, prepared.state, prepared.factories):
+        note(f"warning: port {taken.port} is held by {taken.holder}: stop it, or publish another one")
 
 
 def _unsupported(prepared: PreparedPlan) -> ForgeError | None:

@@ -1,17 +1,18 @@
-"""Pick automatic host ports. A port is recorded in the state, so it survives restarts and replacements."""
+"""List host ports, and pick the automatic ones. The state records those, so they survive replacements."""
 
 from __future__ import annotations
 
 import zlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain
 
 from forge.errors import OperationFailed
 from forge.plan.resources import PortBinding
+from forge.plan.values import Key
 from forge.spec.forwards import Forward
 from forge.spec.model import Environment
-from forge.spec.services import Service
+from forge.spec.services import PortMapping, Service
 
 AUTOMATIC = range(20_000, 30_000)
 """Below NodePorts and the kernel's ephemeral range, where an outgoing connection could take the port."""
@@ -20,15 +21,25 @@ ALL_ADDRESSES = "0.0.0.0"  # noqa: S104 - the documented default
 
 def port_bindings(service: Service, allocated: Mapping[str, int]) -> tuple[PortBinding, ...]:
     """Return the service's published ports. An automatic one is 0 until it is allocated."""
-    declared = (
-        PortBinding(p.bind_address or ALL_ADDRESSES, p.host, p.container, p.protocol) for p in service.ports
-    )
+    declared = map(_binding, service.ports)
     return tuple(replace(port, host=port.host or allocated.get(_key(service, port), 0)) for port in declared)
 
 
 def forward_binding(forward: Forward, allocated: Mapping[str, int]) -> PortBinding:
     """Return a forward's local side. An automatic port is 0 until it is allocated."""
     return PortBinding(forward.bind_address, forward.local_port or allocated.get(_forward_key(forward), 0), 0)
+
+
+def host_ports(spec: Environment, allocated: Mapping[str, int]) -> Iterator[tuple[Key, PortBinding]]:
+    """Yield every port of this machine that the lab listens on, with the resource that does."""
+    for service in spec.spec.services:
+        for binding in port_bindings(service, allocated):
+            yield Key("service", service.name), binding
+    for cluster in spec.spec.clusters:
+        for port in cluster.ports:
+            yield Key("cluster", cluster.name), _binding(port)
+    for forward in spec.spec.forwards:
+        yield Key("forward", forward.name), forward_binding(forward, allocated)
 
 
 def allocate_ports(
@@ -42,9 +53,7 @@ def allocate_ports(
         _key(s, port): port for s in spec.spec.services for port in port_bindings(s, {}) if not port.host
     }
     wanted |= {_forward_key(f): forward_binding(f, {}) for f in spec.spec.forwards if not f.local_port}
-    taken = {port.host for service in spec.spec.services for port in service.ports}
-    taken |= {port.host for cluster in spec.spec.clusters for port in cluster.ports}
-    taken |= {forward.local_port for forward in spec.spec.forwards}
+    taken = {port.host for _, port in host_ports(spec, {})}
     allocated = {key: port for key, port in recorded.items() if key in wanted and port not in taken}
     taken |= set(recorded.values())
     start = zlib.crc32(spec.metadata.name.encode()) % len(AUTOMATIC)
@@ -59,6 +68,10 @@ def allocate_ports(
                 changed=False,
             )
     return allocated
+
+
+def _binding(port: PortMapping) -> PortBinding:
+    return PortBinding(port.bind_address or ALL_ADDRESSES, port.host, port.container, port.protocol)
 
 
 def _forward_key(forward: Forward) -> str:

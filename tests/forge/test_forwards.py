@@ -195,3 +195,12 @@ def test_stop_leaves_no_process_and_start_returns_when_pods_serve(lab):
     assert ask(address) == b"cba"
     assert lab.data("plan")["changes"] == []
     lab("stop")
+
+
+def test_plan_and_doctor_name_the_holder_of_a_forwards_port_unless_it_is_the_forward(lab):
+    assert "held by" not in lab("doctor", check=None).stdout
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        port = other.getsockname()[1]
+        write(lab, {"name": "web", "port": "http", "localPort": port})
+        assert f"{port} is held by process {os.getpid()}" in lab("plan").stderr
+        assert f"{port} is held by process {os.getpid()}" in lab("doctor", check=4).stdout
