@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 
 from forge.app import lab as labs
 from forge.app.adapters import Adapters, AdaptersFactory
@@ -20,6 +21,7 @@ from forge.app.reconcile.held_ports import held_ports
 from forge.app.reconcile.link_sync import unsupported_link
 from forge.app.reconcile.preflight import preflight
 from forge.app.reconcile.prepare import PreparedPlan, prepare
+from forge.app.reconcile.subnet import with_reserved_subnet
 from forge.app.user_folders import folder_in_use
 from forge.errors import ForgeError, Unhealthy
 from forge.plan.deletion_policy import UP, DeletionPolicy
@@ -180,6 +182,9 @@ def up(
         if missing := _unsupported(prepared) or _missing_tool(prepared) or folder_in_use(prepared):
             raise missing
         _preflight(lab, prepared, listener.note)
+        same_runtime = replace(lab, options=replace(lab.options, runtime=prepared.plan.runtime))
+        plan_again = partial(_prepare, same_runtime, note=lambda _: None, request=request)
+        prepared = with_reserved_subnet(prepared, plan_again)
         return apply_plan(
             prepared,
             deletions,

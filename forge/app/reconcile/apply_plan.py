@@ -62,7 +62,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
     """Apply the plan; return it with late values resolved, and the outcome."""
     desired_state, lab, plan = prepared.desired_state, prepared.lab, prepared.plan
     waits = Waits(cancel)
-    journal = _open_journal(prepared)
+    journal = open_journal(prepared)
     no_op = _is_no_op(prepared)
     if not no_op:
         journal.begin_operation("up", desired_state.runtime, desired_state.allocation)
@@ -125,7 +125,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
     return replace(plan, desired=executor.desired), outcome
 
 
-def _open_journal(prepared: PreparedPlan) -> Journal:
+def open_journal(prepared: PreparedPlan) -> Journal:
     lab = prepared.lab
     state = prepared.state
     if state is None:

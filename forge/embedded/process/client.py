@@ -68,6 +68,15 @@ class SupervisorClient:
             self._change({"op": "start", "name": spec.name, "spec": to_json(spec)}, scope)
         )
 
+    def reserve(self, subnet: str, scope: str) -> bool:
+        """Have the daemon hold a range for as long as it runs. Returns False if another lab's does."""
+        try:
+            return bool(self._change({"op": "reserve", "name": subnet}, scope))
+        except OperationFailed as error:
+            if error.code != "FG0506":
+                raise
+            return True  # the daemon of an older Forge, whose lab uses the range already
+
     def start_again(self, name: str, scope: str) -> None:
         """Start a process as it last ran. Raises OperationFailed if the daemon has restarted since."""
         self._change({"op": "start-again", "name": name}, scope)
@@ -184,6 +193,7 @@ class SupervisorClient:
                 stderr=subprocess.PIPE,
                 timeout=_START_S,
                 check=False,
+                start_new_session=True,  # Ctrl-C is for the command, which then stops in order
             )
         except (OSError, subprocess.TimeoutExpired) as error:
             raise _unreachable(str(error)) from error

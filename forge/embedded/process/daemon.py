@@ -22,6 +22,7 @@ from typing import Any
 from forge.embedded.process import exec_server, members, wire
 from forge.embedded.process.hosts import Host, Names, service_names
 from forge.embedded.process.network import Network, Role
+from forge.embedded.process.reservation import Reservation
 from forge.embedded.process.socket_calls import take_descriptor
 from forge.embedded.process.spec import ProcessSpec, ProcessStatus, to_json
 from forge.embedded.process.supervisor import Supervisor, unknown_process
@@ -46,6 +47,7 @@ class SupervisorDaemon:
         self._locks: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._shutdown = asyncio.Event()
         self._idle_s = 0.0
+        self._reservation = Reservation()
         self._folder = os.open(files.folder, os.O_RDONLY | os.O_DIRECTORY)
 
     async def serve(self, listener: socket.socket) -> None:
@@ -63,6 +65,7 @@ class SupervisorDaemon:
             with contextlib.suppress(FileNotFoundError):  # dir_fd spares a newer daemon's socket
                 os.unlink(self._files.socket.name, dir_fd=self._folder)
             await self._supervisor.close()
+            self._reservation.close()
             os.close(self._folder)
             log.info("supervisor ended", extra={"pid": os.getpid()})
 
@@ -172,6 +175,8 @@ class SupervisorDaemon:
                 return to_json(await self._create(ProcessSpec.parse(request["spec"]), request["grace_s"]))
             case "start":
                 return to_json(supervisor.start(request["name"], ProcessSpec.parse(request["spec"])))
+            case "reserve":
+                return self._reservation.take(request["name"])
             case "start-again":
                 return to_json(supervisor.start(request["name"]))
             case "stop":

@@ -10,9 +10,10 @@ from pathlib import Path
 from forge import borrowed_ports
 from forge.embedded.process import sessions
 from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.reservation import reserved_subnets
 from forge.embedded.process.spec import ProcessStatus
 from forge.errors import ForgeError, OperationFailed
-from forge.host.embedded import processes, subnet_claims
+from forge.host.embedded import processes, subnet_claims, subnet_notices
 from forge.host.system import host_network
 from forge.plan.interfaces.host import PortHolder
 from forge.plan.resources import ServiceResource
@@ -23,9 +24,10 @@ from forge.probes.result import ProbeResult
 def unclaimed_subnets_in_use(
     claims: Collection[subnet_claims.SubnetClaim], own_addresses: Collection[str | None]
 ) -> Mapping[str, str]:
-    """Find unclaimed /16 blocks that have a listener, such as another user's lab."""
+    """Find unclaimed /16 blocks that a lab of another registry has, or in which a program listens."""
     claimed = [IPv4Network(c.subnet) for c in claims]
-    found = {}
+    elsewhere = {*reserved_subnets(), *subnet_notices.posted_subnets()} - {c.subnet for c in claims}
+    found = dict.fromkeys(sorted(elsewhere), "a lab of another user or state home")
     for text in host_network.loopback_listeners():
         address = IPv4Address(text)
         if text in own_addresses:

@@ -131,6 +131,9 @@ class EmbeddedHost:
             tuple(h for h in held if h is not None),
         )
 
+    def reserve_subnet(self, subnet: str, owner: Owner) -> bool:
+        return self._client.reserve(subnet, owner.environment_id)
+
     def create_network(self, key: Key, wanted: NetworkResource, owner: Owner, fingerprint: str) -> str:
         claim = subnet_claims.SubnetClaim(
             id=os.urandom(8).hex(),

@@ -4,7 +4,8 @@
     <state dir>/runtime/.networks/<id>                    its marker, which holds the registry's path
 
 A claim is valid while both files exist. Deleting an environment's directory therefore frees its subnet,
-and a new environment there inherits nothing. Users do not see each other's claims.
+and a new environment there inherits nothing. Labs of other registries see its notice (subnet_notices.py),
+and while the lab runs, its supervisor's reservation (forge/embedded/process/reservation.py).
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from pathlib import Path
 
 from forge import atomic
 from forge.errors import NotOurs, OperationFailed
+from forge.host.embedded import subnet_notices
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +82,7 @@ def acquire(folder: Path, claim: SubnetClaim) -> None:
                 raise _subnet_conflict(claim, other)
         claim.marker.parent.mkdir(parents=True, exist_ok=True)
         claim.marker.write_text(str(folder), encoding="utf-8")
+        subnet_notices.post(claim.subnet, claim.marker)
         file = _file(folder, claim.name)
         previous = _read(file)
         atomic.write(file, json.dumps(asdict(claim)).encode())
@@ -101,6 +104,7 @@ def release(folder: Path, claim_id: str) -> None:
 
 def _remove_marker(claim: SubnetClaim) -> None:
     claim.marker.unlink(missing_ok=True)
+    subnet_notices.remove_stale()
     with contextlib.suppress(OSError):
         claim.marker.parent.rmdir()
 

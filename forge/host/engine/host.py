@@ -117,6 +117,9 @@ class ContainerHost:
     def survey(self, ports: Collection[tuple[str, int]]) -> NetworkUsage:
         return NetworkUsage(networks.used_subnets(self._engine), find_holders(self._engine, ports))
 
+    def reserve_subnet(self, subnet: str, owner: Owner) -> bool:  # noqa: ARG002 - the engine refuses an overlap
+        return True
+
     def create_network(self, key: Key, wanted: NetworkResource, owner: Owner, fingerprint: str) -> str:
         return networks.create(self._engine, key, wanted, owner, fingerprint)
 

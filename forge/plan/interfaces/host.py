@@ -121,6 +121,10 @@ class Host(Protocol):
         """Report the subnets in use and the listeners on the given (bind address, port) pairs."""
         ...
 
+    def reserve_subnet(self, subnet: str, owner: Owner) -> bool:
+        """Keep all other labs of this machine out of a subnet. Returns False if one of them was first."""
+        ...
+
     def create_network(self, key: Key, wanted: NetworkResource, owner: Owner, fingerprint: str) -> str:
         """Create a labelled network and return its id.
 

@@ -151,6 +151,9 @@ class FakeHost:
             held = [h for bind, port in ports if (h := self._holder(bind, port)) is not None]
             return NetworkUsage(subnets, tuple(held))
 
+    def reserve_subnet(self, subnet: str, owner: Owner) -> bool:
+        return True
+
     def create_network(self, key: Key, wanted: NetworkResource, owner: Owner, fingerprint: str) -> str:
         with self._mutation(f"create_network {key.name}"):
             there = self.machine.networks.get(wanted.name)

@@ -1,0 +1,49 @@
+"""Reserve a range of loopback addresses for the whole machine, by binding an abstract socket of that name.
+
+Such names have the same scope as the addresses, a network namespace. The kernel gives each to one process,
+of any user, and frees it when that process ends.
+"""
+
+from __future__ import annotations
+
+import errno
+import socket
+
+
+class Reservation:
+    """The one range that a supervisor holds."""
+
+    def __init__(self) -> None:
+        self._socket: socket.socket | None = None
+
+    def take(self, subnet: str) -> bool:
+        """Hold this range in place of an earlier one. Returns False if another process holds it."""
+        if self._socket is not None and self._socket.getsockname() == _name(subnet):
+            return True
+        holder = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        try:
+            holder.bind(_name(subnet))
+        except OSError as error:
+            holder.close()
+            if error.errno == errno.EADDRINUSE:
+                return False
+            raise
+        self.close()
+        self._socket = holder
+        return True
+
+    def close(self) -> None:
+        if self._socket is not None:
+            self._socket.close()
+            self._socket = None
+
+
+def reserved_subnets() -> list[str]:
+    """List the ranges that are held now. Connecting a datagram socket sends nothing."""
+    subnets = (f"127.{second}.0.0/16" for second in range(256))
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as probe:
+        return [subnet for subnet in subnets if probe.connect_ex(_name(subnet)) == 0]
+
+
+def _name(subnet: str) -> bytes:
+    return f"\0praxis-forge/range/{subnet}".encode()

@@ -1,0 +1,55 @@
+"""Tell other users of a claimed subnet, so that their new labs avoid it while its lab is stopped.
+
+A notice is a symbolic link to the claim's marker, in a folder that all users share. It is only advice: it
+never keeps a lab from starting, and Forge works without the folder.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from pathlib import Path
+
+_SHARED = Path("/var/tmp")  # noqa: S108 - links are only made and removed, never written through
+_NAME = re.compile(r"praxis-forge-(127\.(?:25[0-5]|2[0-4][0-9]|1[0-9]{2}|[1-9]?[0-9])\.0\.0)-.+")
+_MAX_HEEDED = 100
+"""Under half of the ranges, because a notice that leads into a private folder cannot be shown to be stale."""
+
+
+def post(subnet: str, marker: Path, folder: Path = _SHARED) -> None:
+    """Post a notice, and remove this user's stale ones."""
+    with suppress(OSError):
+        (folder / f"praxis-forge-{subnet.partition('/')[0]}-{marker.name}").symlink_to(marker)
+    remove_stale(folder)
+
+
+def remove_stale(folder: Path = _SHARED) -> None:
+    for notice in _notices(folder):
+        with suppress(OSError):
+            if _is_stale(notice):
+                notice.unlink()
+
+
+def posted_subnets(folder: Path = _SHARED) -> list[str]:
+    """Return the subnets of the newest notices."""
+    found = []
+    for notice, subnet in _notices(folder).items():
+        with suppress(OSError):
+            if not _is_stale(notice):
+                found.append((notice.lstat().st_mtime, subnet))
+    return [subnet for _, subnet in sorted(found)[-_MAX_HEEDED:]]
+
+
+def _notices(folder: Path) -> dict[Path, str]:
+    matches = (_NAME.fullmatch(path.name) for path in folder.glob("praxis-forge-127.*"))
+    return {folder / match[0]: f"{match[1]}/16" for match in matches if match}
+
+
+def _is_stale(notice: Path) -> bool:
+    """Raises OSError if it is no link. The kernel would not follow another user's link in a shared folder."""
+    marker = notice.readlink()
+    try:
+        marker.lstat()
+    except OSError as error:
+        return not isinstance(error, PermissionError)
+    return False
