@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import lru_cache
 
-from forge.spec.redaction.excerpts import MASK
 from forge.spec.redaction.origins import KnownValues
+from forge.spec.redaction.values import MASK
 
 _MAX_LINE = 2000
 """Characters. A line is cut only after masking, because half a secret is not recognized."""

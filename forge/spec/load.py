@@ -29,6 +29,7 @@ from forge.spec.redaction.excerpts import unparsed_excerpt
 from forge.spec.reuse.errors import ReuseError
 from forge.spec.reuse.expand import expand, uses_reuse
 from forge.spec.reuse.include import IncludeReader
+from forge.spec.schema_lookup import all_keys
 from forge.spec.shorthand import quote_env_values
 from forge.spec.source import Document, Source, file_name
 from forge.spec.validate import validate
@@ -236,7 +237,7 @@ def _yaml_problem(fault: YamlProblem, source: Source) -> Problem:
 
 
 def _unparsed_problem(fault: YamlProblem, file: str, text: str) -> Problem:
-    shown = unparsed_excerpt(lines_of(text), fault.span.line, fault.span.column)
+    shown = unparsed_excerpt(lines_of(text), fault.span.line, fault.span.column, all_keys())
     place = Place(file, fault.span.line, fault.span.column)
     return Problem(fault.code, Severity.ERROR, fault.message, place, help=fault.help, excerpt=shown)
 

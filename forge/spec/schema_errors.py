@@ -14,6 +14,8 @@ from pydantic_core import ErrorDetails
 
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, at, display_key, kind_of
 from forge.spec.problems import Problem
+from forge.spec.redaction.spans import doubtful_parts, holds_secrets
+from forge.spec.redaction.values import is_secret_name
 from forge.spec.schema_lookup import description_at, keys_at, step_types
 from forge.spec.source import Source
 from forge.spec.suggestions import did_you_mean, nearest
@@ -124,9 +126,20 @@ def _unknown_key(path: Path, root: Node) -> SchemaViolation:
     if key not in _REUSE_KEYS and (near := get_close_matches(key, [*known, *_REUSE_KEYS], 1, 0.8)):
         help_ = did_you_mean(key, near) if near[0] in _REUSE_KEYS else help_
     help_ = _REUSE_KEYS.get(key, help_)
+    meant = same or nearest(key, known)
+    is_variable = key.isupper() or is_secret_name(key)  # one that has slipped out of `env`
+    hides = (path,) if is_variable or _may_be_secret(meant, path, root) else ()
     return SchemaViolation(
-        "FG0103", f'unknown key "{display_key(key)}"', path, help_, on_key=True, unknown=True, hides=(path,)
+        "FG0103", f'unknown key "{display_key(key)}"', path, help_, on_key=True, unknown=True, hides=hides
     )
+
+
+def _may_be_secret(key: str | int, path: Path, root: Node) -> bool:
+    """Whether to mask a misplaced value that was meant for *key*, which is empty if that is unknown."""
+    node = at(root, path)
+    if node is None or not key or isinstance(key, int) or "build" in path:
+        return True
+    return holds_secrets(key) or bool(doubtful_parts(node))
 
 
 def _missing(path: Path) -> SchemaViolation:
@@ -181,7 +194,9 @@ def _wrong_type(wanted: str, path: Path, root: Node) -> SchemaViolation:
         f"expected {wanted}, got {has}",
         path,
         help_,
-        hides=(path,) if wanted in ("a list", "a mapping") else (),
+        hides=(path,)
+        if wanted in ("a list", "a mapping") and path and _may_be_secret(path[-1], path, root)
+        else (),
     )
 
 

@@ -21,6 +21,15 @@ def keys_at(path: Path, type_: str = "") -> list[str]:
     return sorted({key for properties in of_type or known for key in properties})
 
 
+def all_keys() -> set[str]:
+    """Return the keys that are valid anywhere."""
+    keys: set[str] = set()
+    for model in (_schema(), *_schema()["$defs"].values()):
+        for form in _alternatives(model):
+            keys.update(form.get("properties", ()))
+    return keys
+
+
 def step_types() -> list[str]:
     steps = _schemas(("spec", "stacks", "any", "steps", 0))
     return [schema["properties"]["type"]["const"] for schema in steps]

@@ -8,8 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from forge.spec.parser.nodes import ListNode, MapNode, Node, ScalarNode, at, child
-
-_COMMANDS = ("command", "args", "entrypoint", "process", "unless", "undo")
+from forge.spec.redaction.spans import COMMAND_KEYS
 
 
 def quote_env_values(root: Node) -> None:
@@ -39,7 +38,7 @@ def _quote_values(owner: Node | None, field: str) -> None:
 
 
 def _quote_words(owner: Node | None) -> None:
-    for field in _COMMANDS:
+    for field in COMMAND_KEYS:
         if isinstance(owner, MapNode) and isinstance(words := child(owner, field), ListNode):
             owner.entries[field] = replace(words, items=[_quote(word) for word in words.items])
 

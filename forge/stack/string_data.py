@@ -10,7 +10,7 @@ import re
 from base64 import b64encode
 
 from forge.plan.objects import Object
-from forge.spec.redaction.excerpts import MASK
+from forge.spec.redaction.values import MASK
 from forge.stack.handover import is_written_by
 
 _QUOTED_VALUE = re.compile(r'(, got |patch: Invalid value: )(".*(?=": )|.*)', re.DOTALL)

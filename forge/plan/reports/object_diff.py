@@ -11,8 +11,7 @@ from dataclasses import dataclass
 
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Key, Verb
-from forge.spec.redaction.excerpts import MASK
-from forge.spec.redaction.values import without_secrets
+from forge.spec.redaction.values import MASK, without_secrets
 
 _BOOKKEEPING = (
     "dev.praxis.forge/managed",

@@ -1,7 +1,7 @@
 """Build source excerpts for error messages, with possible secrets masked.
 
 In a parsed file, the spans from spans.py are masked. In a file that failed to parse, everything except keys
-and punctuation is.
+and punctuation is, unless the line evidently holds ordinary settings.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from dataclasses import dataclass
 
 from forge.spec.parser.nodes import Node, Path, Span
 from forge.spec.problems import Excerpt
-from forge.spec.redaction.spans import secret_spans
+from forge.spec.redaction.spans import holds_secrets, secret_spans
+from forge.spec.redaction.values import MASK, doubtful_words, without_userinfo
 
-MASK = "***"
 _MAX_LINE = 160  # longer lines are truncated around the caret to fit a terminal
 
 _FIRST_KEY = r"^\s*(?:- +)*[\w./-]+(?=\s*:(?:\s|$))"
@@ -23,7 +23,7 @@ _FLOW_KEY = r"(?<=[{,])\s*[A-Za-z_][\w./-]*(?=\s*:(?:\s|$))"
 _REST = r"[^\s{}\[\],:\"'#&|>-]+[\w=+/-]*"
 _LINE = re.compile(f"(?P<key>{_FIRST_KEY})|{_REST}")
 _FLOW_LINE = re.compile(f"(?P<key>{_FIRST_KEY}|{_FLOW_KEY})|{_REST}")
-_USERINFO = re.compile(r"(?<=://)[^/@\s\"']+(?=@)")
+_KEY = re.compile(r"""(?:^[\s-]*|(?<=[{,])\s*(?=[^\s,]+:))["']?([^\s"':{}\[\],]+)""")
 
 
 class ExcerptMasker:
@@ -104,20 +104,39 @@ def _mask_line(text: str, line: int, secret: Iterable[Span]) -> _MaskedLine:
     return _MaskedLine(without_userinfo("".join(pieces)), tuple(cuts))
 
 
-def unparsed_excerpt(lines: tuple[str, ...], line: int, column: int) -> Excerpt | None:
-    """Return an excerpt of a file that failed to parse, with all but keys and punctuation masked."""
+def unparsed_excerpt(
+    lines: tuple[str, ...], line: int, column: int, known_keys: Collection[str] = ()
+) -> Excerpt | None:
+    """Return an excerpt of a file that failed to parse. known_keys: those of the schema."""
     if not 1 <= line <= len(lines):
         return None
     text = lines[line - 1].replace("\t", "\u2192")
     words = _LINE if "'" in text or '"' in text else _FLOW_LINE  # quoted text contains no keys
     masked = words.sub(lambda m: m[0] if m["key"] else re.sub(r"\S", "*", m[0]), text)
+    if _is_ordinary(lines[:line], known_keys):
+        masked = _mask_line(text, line, ()).text
     shown = "".join(c if c.isprintable() else "\ufffd" for c in masked)
     return _truncate(shown, min(column, len(shown) + 1), 1)
 
 
-def without_userinfo(text: str) -> str:
-    """Mask the user and password of URLs, preserving their length."""
-    return _USERINFO.sub(lambda m: "*" * len(m[0]), text)
+def _is_ordinary(lines: tuple[str, ...], known_keys: Collection[str]) -> bool:
+    """Whether the last line, and those that it is indented under, have only known keys without secrets."""
+    *above, text = lines
+    keys = _KEY.findall(text[:_MAX_LINE])
+    if not keys or len(text) > _MAX_LINE or doubtful_words([re.sub(r"""[\[\],"']""", " ", text)]):
+        return False
+    depth = _indentation(text)
+    for outer in reversed(above):
+        if outer.strip()[:1] not in ("", "#") and _indentation(outer) < depth:
+            depth = _indentation(outer)
+            if outer.strip() == "stacks:" and len(keys) > 1:
+                keys.pop()  # a stack's name is the user's own
+            keys += _KEY.findall(outer) if len(outer) <= _MAX_LINE else [""]
+    return all(key in known_keys and not holds_secrets(key) for key in keys) and "build" not in keys
+
+
+def _indentation(text: str) -> int:
+    return len(text) - len(text.lstrip(" \t-"))
 
 
 def _truncate(text: str, column: int, length: int) -> Excerpt:

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
 from itertools import accumulate
 
-from forge.spec.redaction.excerpts import MASK
+from forge.spec.redaction.values import MASK
 
 Span = tuple[int, int]
 

@@ -11,9 +11,8 @@ from dataclasses import dataclass, field
 from urllib.parse import unquote
 
 from forge.spec.load import Loaded
-from forge.spec.redaction.excerpts import MASK
 from forge.spec.redaction.logs import LogRedactor, credentials_in
-from forge.spec.redaction.values import is_secret_name, without_secrets
+from forge.spec.redaction.values import MASK, is_secret_name, without_secrets
 
 _SHORT = 6
 """A shorter unclassified value is not masked inside a longer word."""

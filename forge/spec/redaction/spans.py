@@ -10,14 +10,31 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, Span, display_key
+from forge.spec.redaction.values import doubtful_words
 
 SECRET_KEYS = frozenset(
     {"values", "properties", "secrets", "inputs", "kindConfig", "lists", "files", "labels"}
 )
 """Keys whose nested values are masked. Nested keys stay visible."""
 
-SECRET_LISTS = frozenset({"env", "args", "command", "unless", "undo", "stdin", "data", "process", "password"})
+SECRET_LISTS = frozenset({"env", "stdin", "data", "password"})
 """Keys that hold only strings, all masked. A nested collection is a mistake and is masked entirely."""
+
+COMMAND_KEYS = frozenset({"args", "command", "entrypoint", "unless", "undo", "process"})
+"""Keys that hold a command, of which only the doubtful words are masked."""
+
+
+def holds_secrets(key: str) -> bool:
+    return key in SECRET_KEYS or key in SECRET_LISTS
+
+
+def doubtful_parts(node: Node) -> list[Node]:
+    """Return what may be secret in a word or a list of words. Of anything else, that is all of it."""
+    items = node.items if isinstance(node, ListNode) else [node]
+    words = [item.written or item.text for item in items if isinstance(item, ScalarNode)]
+    if len(words) < len(items):
+        return [node]
+    return [items[index] for index in doubtful_words(words)]
 
 
 def secret_spans(root: Node, hides: Collection[Path] = (), file: str = "") -> dict[int, list[Span]]:
@@ -58,6 +75,10 @@ class _SpanFinder:
                 self._hide(node.keys[key])
             if key in SECRET_LISTS:
                 self.visit(value, (*path, key), secret=True, flat=True)
+            elif key in COMMAND_KEYS:
+                is_hidden = secret or (*path, key) in self.hides or path[-1:] == ("build",)
+                for part in [value] if is_hidden else doubtful_parts(value):
+                    self.visit(part, (*path, key), secret=True, flat=True)
             else:
                 below = secret or strange or key in SECRET_KEYS or key.startswith("x-")
                 self._visit_inner(value, (*path, key), secret=below, flat=flat)

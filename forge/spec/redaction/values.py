@@ -7,11 +7,14 @@ secret. A value that is only a template reference stays visible.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from forge.spec.parser.nodes import Path
-from forge.spec.redaction.excerpts import MASK, without_userinfo
 
+MASK = "***"
+_USERINFO = re.compile(r"(?<=://)[^/@\s\"']+(?=@)")
+_RUN = re.compile(r"[A-Za-z0-9]{8,}")
+_READABLE = re.compile(r"[A-Za-z][a-z]{1,15}(?:[A-Z][a-z]{2,15})*|v[0-9][a-z]+[0-9]")
 _WORD = (
     r"(?:password|passwd|passphrase|token|secret|credential|requirepass|masterauth|(?<=[-_.])(?:pass|pwd|pw)"
     r"|(?:api|private|secret|access|signing|encryption|master|license|auth)-?_?key(?:[-_]?base)?)s?"
@@ -48,6 +51,21 @@ def without_secrets(value: object, path: Path = (), *, secret: bool = False) -> 
     if isinstance(value, str):
         return _text(value, secret=secret)
     return MASK if secret and isinstance(value, (int, float)) and not isinstance(value, bool) else value
+
+
+def without_userinfo(text: str) -> str:
+    """Mask the user and password of URLs, preserving their length."""
+    return _USERINFO.sub(lambda m: "*" * len(m[0]), text)
+
+
+def doubtful_words(words: Sequence[str]) -> set[int]:
+    """Return the positions of the arguments that `config show` masks, or that look like a token."""
+    shown = _list(list(words), (), secret=False)
+    doubtful = set()
+    for index, word in enumerate(words):
+        if shown[index] != word or not all(map(_READABLE.fullmatch, _RUN.findall(word))):
+            doubtful.add(index)
+    return doubtful
 
 
 def is_secret_name(name: str) -> bool:

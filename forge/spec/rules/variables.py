@@ -8,12 +8,12 @@ from collections.abc import Iterator
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, at, child
 from forge.spec.problems import Problem, Severity
+from forge.spec.redaction.spans import COMMAND_KEYS
 from forge.spec.source import Source
 
 _INPUT = re.compile(r"(?<!\$)\$\{env:(\w+)\}")
 _COMPOSE_VARIABLE = re.compile(r"\$\{(?!env:)([A-Za-z_]\w*)(?:\}|:?[-?+])")
 _SHELL_VARIABLE = re.compile(r"\$\{?(\w+)")
-_ARGUMENT_FIELDS = frozenset({"args", "entrypoint", "command", "unless", "undo", "process"})
 _FREE_FORM_FIELDS = frozenset({"env", "values", "data", "properties", "build"})
 
 
@@ -60,7 +60,7 @@ def secret_inputs_stay_out_of_arguments(environment: Environment, source: Source
 
 def _is_argument(path: Path) -> bool:
     fields = path[3:]  # below the entry's own position or name
-    return not _ARGUMENT_FIELDS.isdisjoint(fields) and _FREE_FORM_FIELDS.isdisjoint(fields)
+    return not COMMAND_KEYS.isdisjoint(fields) and _FREE_FORM_FIELDS.isdisjoint(fields)
 
 
 def _is_own_script(service: Node) -> bool:

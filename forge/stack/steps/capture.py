@@ -16,7 +16,7 @@ from forge.plan.objects import Object, ObjectRef
 from forge.spec.fields import Duration, Flag, Label, NonBlank
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
-from forge.spec.redaction.excerpts import MASK
+from forge.spec.redaction.values import MASK
 from forge.spec.source import Source
 from forge.spec.step_checks import dotted_key
 from forge.stack.conditions import WaitState

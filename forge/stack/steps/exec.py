@@ -30,8 +30,8 @@ from forge.spec.fields import (
 )
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
-from forge.spec.redaction.excerpts import MASK
 from forge.spec.redaction.logs import LogRedactor
+from forge.spec.redaction.values import MASK
 from forge.spec.source import Source
 from forge.spec.step_checks import dotted_key, undeclared_secrets
 from forge.stack.commands import command_failed, first_captures

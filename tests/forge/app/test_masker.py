@@ -3,8 +3,8 @@
 import pytest
 
 from forge.app.masker import Masker
-from forge.spec.redaction.excerpts import MASK
 from forge.spec.redaction.origins import KnownValues
+from forge.spec.redaction.values import MASK
 
 
 @pytest.mark.parametrize(

@@ -10,6 +10,7 @@ from forge.spec.parser.compose import compose
 from forge.spec.parser.nodes import Path, Span, at
 from forge.spec.parser.text import lines_of
 from forge.spec.redaction.excerpts import ExcerptMasker, unparsed_excerpt
+from tests.forge.spec.reading import problems
 
 
 def shown(text: str, path: Path, unknown: frozenset[Path] = frozenset()) -> str:
@@ -30,7 +31,7 @@ def shown(text: str, path: Path, unknown: frozenset[Path] = frozenset()) -> str:
         pytest.param("env: {A: CANARY, B: x}", ("env", "B"), "env: {A: ***, B: ***}\n                 ^^^", id="env"),
         pytest.param("env: {A: CANARY}\nb: 1", ("b",), "b: 1\n   ^", id="another line"),
         pytest.param("a: [{env: {A: s}, port: 0}]", ("a", 0, "port"), "a: [{env: {A: ***}, port: 0}]\n                          ^", id="behind a secret"),
-        pytest.param("args: [a, 'b c']", ("args", 1), "args: [***, ***]\n            ^^^", id="arguments"),
+        pytest.param("args: [a, 'token=c']", ("args", 1), "args: [a, ***]\n          ^^^", id="arguments"),
         pytest.param('values: {a: {b: "x"}}', ("values", "a", "b"), "values: {a: {b: ***}}\n                ^^^", id="at any depth"),
         pytest.param("secrets: [{name: k}]", ("secrets", 0, "name"), "secrets: [{name: ***}]\n                 ^^^", id="what is said of secrets"),
         pytest.param("port: 80 # was CANARY", ("port",), "port: 80 #***\n      ^^", id="a comment"),
@@ -112,3 +113,30 @@ def test_any_line_has_an_excerpt_with_its_caret_inside(line: str, column: int) -
     assert 1 <= excerpt.column <= len(excerpt.text) + 90
     assert excerpt.length >= 1
     assert excerpt.text.isprintable() or excerpt.text == ""
+
+
+@pytest.mark.parametrize(
+    ("written", "is_shown"),
+    [
+        ("args: [python3, -m, '{{ servces.a.address }}']", True),
+        ("args: redis-server --port 6379", True),
+        ("comand: [redis-server, --port, 6379]", True),
+        ("autostart: false", True),
+        ("ports: 8080:80", True),
+        ("  restart: always", True),
+        ("command: echo a: b", True),
+        ("comand: [redis-server, --requirepass, open]", False),
+        ("args: redis-server --requirepass open", False),
+        ("  args: [--password, open]", False),
+        ("evn: A=open", False),
+        ("USERS: open", False),
+        ("  WORD: open", False),
+        ("env:\n        user: open: x", False),
+        ("  ports: [{env: {user: open}}]", False),
+    ],
+)
+def test_a_mistake_is_shown_unless_it_may_be_secret(written: str, is_shown: bool) -> None:
+    (problem,) = problems(f"  services:\n    - name: a\n      image: x\n      {written}\n")
+    assert problem.excerpt is not None
+    assert (written in problem.excerpt.text) == is_shown
+    assert "open" not in problem.excerpt.text

@@ -23,7 +23,11 @@ def hidden_texts(text: str, *unknown: Path) -> list[str]:
     [
         pytest.param("name: a", [], id="nothing elsewhere"),
         pytest.param("env: {A: x, B: 'y z'}", ["x", "'y z'"], id="env"),
-        pytest.param("args: [x, --y=z]", ["x", "--y=z"], id="arguments"),
+        pytest.param(
+            "args: [x, --token=z, --password, y, -a, k3J9x0Qp]",
+            ["--token=z", "y", "k3J9x0Qp"],
+            id="arguments",
+        ),
         pytest.param("values: {a: {b: [x]}}", ["x"], id="values at any depth, their keys stay"),
         pytest.param("env: {A: {b: x}}", ["{b: x}", "x"], id="what is nested in env goes whole"),
         pytest.param("env: {A: [x]}", ["[x]", "x"], id="a list in env too"),
