@@ -29,7 +29,11 @@ def render_page(
     """Escape all text, and mask errors and notes. files: paths to link, relative to the page."""
     spans = [replace(span, text=timeline.fault_name(span.at) or span.text) for span in timeline.faults()]
     series = [
-        Series(traffic.name, _as_shown(traffic.requests), dict(traffic._marks))
+        Series(
+            traffic.name,
+            _as_shown(verdicts.with_held_as_failed(traffic.requests, spans)),
+            dict(traffic._marks),
+        )
         for traffic in timeline.traffic
     ]
     start = timeline.started
