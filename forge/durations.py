@@ -13,7 +13,7 @@ _DURATION = re.compile(f"(?:{_PART.pattern})+")
 def seconds(duration: str) -> float:
     """Convert a duration that has a unit to seconds. Raises ValueError, which says what to write."""
     if not _DURATION.fullmatch(duration):
-        raise ValueError("write a number and a unit, such as 200ms, 30s or 5m")
+        raise ValueError("not a duration; write a number and a unit, such as 200ms, 30s or 5m")
     return sum(float(number) * _UNITS_S[unit] for number, unit in _PART.findall(duration))
 
 

@@ -14,6 +14,8 @@ from forge.spec.parser.nodes import Path
 MASK = "***"
 _USERINFO = re.compile(r"(?<=://)[^/@\s\"']+(?=@)")
 _RUN = re.compile(r"[A-Za-z0-9]{8,}")
+_SHORT_OPTION = re.compile(r"(?<!\S)-(?![cm])[A-Za-z]\s*(?![0-9:]+(?!\S))[^\s./{$-][^\s/]*(?!\S)")
+"""A flag such as `-p` does not say what its value is. `-c` and `-m` are the interpreters' own."""
 _READABLE = re.compile(r"[A-Za-z][a-z]{1,15}(?:[A-Z][a-z]{2,15})*|v[0-9][a-z]+[0-9]")
 _WORD = (
     r"(?:password|passwd|passphrase|token|secret|credential|requirepass|masterauth|(?<=[-_.])(?:pass|pwd|pw)"
@@ -59,11 +61,13 @@ def without_userinfo(text: str) -> str:
 
 
 def doubtful_words(words: Sequence[str]) -> set[int]:
-    """Return the positions of the arguments that `config show` masks, or that look like a token."""
+    """Return the positions of the arguments that `config show` masks, or that may be a password or token."""
     shown = _list(list(words), (), secret=False)
     doubtful = set()
     for index, word in enumerate(words):
-        if shown[index] != word or not all(map(_READABLE.fullmatch, _RUN.findall(word))):
+        flag = words[index - 1] if index and len(words[index - 1]) == 2 else ""
+        is_readable = all(map(_READABLE.fullmatch, _RUN.findall(word)))
+        if shown[index] != word or not is_readable or _SHORT_OPTION.search(f"{flag} {word}"):
             doubtful.add(index)
     return doubtful
 

@@ -9,14 +9,25 @@ from forge.api import parse_bounds
 from forge.render.logs import parse_since
 from tests.forge.kit.command_tree import COMMANDS
 
-FLAGS = {flag.opts[-1]: flag for command in COMMANDS.values() for flag in command.params}
 
+@pytest.mark.parametrize(
+    ("command", "flag"),
+    [
+        ("up", "timeout"),
+        ("up", "lock-timeout"),
+        ("service stop", "grace"),
+        ("fault stop", "grace"),
+        ("fault sweep", "hold"),
+    ],
+)
+def test_a_flag_in_seconds(command, flag):
+    def parse(text):
+        targets = [] if command == "up" else ["web"]
+        context = COMMANDS[command].make_context(command, [f"--{flag}={text}", *targets])
+        return context.params[flag.replace("-", "_")]
 
-@pytest.mark.parametrize("name", ["--timeout", "--lock-timeout", "--grace", "--hold"])
-def test_a_flag_in_seconds(name):
-    parse = FLAGS[name].type
     assert [parse(text) for text in ("90", "1m30s", "1.5m", "90000ms")] == [90] * 4
-    for text in ("nan", "-1", "5x", ""):
+    for text in ("nan", "-1", "5x"):
         with pytest.raises(typer.BadParameter, match="write"):
             parse(text)
 

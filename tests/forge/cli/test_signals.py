@@ -8,6 +8,9 @@ import sys
 
 import pytest
 
+from tests.forge.kit.praxis_forge import Forge, processes_left
+from tests.forge.kit.runtime_labs import write_lab
+
 SCRIPT = """
 import os, signal, subprocess, threading
 from forge.cli.signals import cancel_on_signal
@@ -120,3 +123,28 @@ with cancel_on_signal(lambda _: None) as stop:
     assert stop.is_set() and stop.wait()
 """
     subprocess.run([sys.executable, "-c", program], check=True, timeout=30)
+
+
+@pytest.mark.slow
+def test_ctrl_c_while_the_supervisor_starts_is_only_an_interruption(tmp_path) -> None:
+    (tmp_path / "sitecustomize.py").write_text(
+        "import os, signal, sys\n"
+        "if 'forge.embedded.process' in sys.orig_argv:\n"
+        "    os.killpg(os.getppid(), signal.SIGINT)\n"
+    )
+    write_lab(tmp_path, services=[{"name": "idle", "command": "sleep 600"}])
+    forge = Forge(tmp_path, {"XDG_STATE_HOME": str(tmp_path / "xdg")})
+    done = subprocess.run(
+        [sys.executable, "-m", "forge", "up"],
+        cwd=tmp_path,
+        env={**forge.environ, "PYTHONPATH": str(tmp_path)},
+        start_new_session=True,
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
+    forge("down")
+    assert done.returncode == 130
+    assert "FG0505" not in done.stderr
+    assert processes_left(tmp_path) == {}

@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic import TypeAdapter, ValidationError
 
+from forge import durations
 from forge.spec import fields
 
 TYPES: dict[str, TypeAdapter[Any]] = {
@@ -75,12 +76,12 @@ def test_rejected_values(kind: str, value: object) -> None:
     [("500ms", 0.5), ("2s", 2.0), ("1.5s", 1.5), ("2m", 120.0), ("1h", 3600.0), ("1d", 86400.0)],
 )
 def test_durations_are_seconds(text: str, seconds: float) -> None:
-    assert fields.seconds(text) == seconds
+    assert durations.seconds(text) == seconds
 
 
 def test_an_invalid_duration_does_not_parse() -> None:
     with pytest.raises(ValueError, match="not a duration"):
-        fields.seconds("soon")
+        durations.seconds("soon")
 
 
 @pytest.mark.slow
