@@ -193,7 +193,7 @@ class SupervisorClient:
                 stderr=subprocess.PIPE,
                 timeout=_START_S,
                 check=False,
-                start_new_session=True,  # Ctrl-C is for the command, which then stops in order
+                process_group=0,  # spares it Ctrl-C; with its own session it would look like a stale daemon
             )
         except (OSError, subprocess.TimeoutExpired) as error:
             raise _unreachable(str(error)) from error

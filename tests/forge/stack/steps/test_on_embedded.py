@@ -504,3 +504,11 @@ def test_a_cancel_ends_a_wait(lab: StepLab) -> None:
     threading.Timer(0.2, lab.cancel.set).start()
     with pytest.raises(ForgeError, match=r"FG0757: wait in stack base of cluster east was interrupted"):
         lab.run("{type: wait, resource: cm/none, condition: exists, timeout: 600s}")
+
+
+def test_a_deployment_has_its_replicas(lab: StepLab) -> None:
+    made = lab.run(
+        "{type: deployment, name: none, image: 'server:1', replicas: 0}",
+        "{type: capture, resource: deploy/none, jsonpath: '{.spec.replicas}', key: count, timeout: 60s, interval: 1s}",
+    )
+    assert made[1].captures["count"] == "0"
