@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories
+from forge.borrowed_ports import is_borrowed
 from forge.host.system.host_network import udp_port_in_use
 from forge.plan.host_ports import host_ports
 from forge.plan.interfaces.host import PortHolder
@@ -27,7 +28,7 @@ def held_ports(
             continue
         if port.protocol == "tcp":
             tcp.append((port.bind, port.host))
-        elif udp_port_in_use(port.bind, port.host):
+        elif udp_port_in_use(port.bind, port.host) and not is_borrowed(port.host, "udp"):
             held.append(PortHolder(port.bind, port.host, "another process (UDP)"))
     for holder in factories.host(desired.runtime).survey(tcp).ports if tcp else ():
         if state is None or not _is_own(holder, state, factories):
