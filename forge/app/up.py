@@ -121,9 +121,9 @@ def _preflight(lab: Lab, prepared: PreparedPlan, note: Callable[[str], None]) ->
     _warn_about_sizes(prepared, note)
     if traits_of(prepared.plan.runtime).uses_loopback and not prepared.partial:
         with IMPORT_LOCK:
-            from forge.host.embedded.name_checks import unresolved_names
+            from forge.host.embedded.name_checks import network_warnings
 
-        for warning in unresolved_names(spec, lab.state_dir):
+        for warning in network_warnings(spec, lab.state_dir):
             note(f"warning: {warning}")
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from forge.borrowed_ports import is_borrowed
 from forge.errors import ForgeError
 from tests.forge.kit.embedded_node import fetch
 from tests.forge.kit.processes import is_gone
@@ -117,6 +118,16 @@ def test_a_published_port_wins_over_another_labs_listener(start):
     port = free_port()
     with start(web("first", port)), start(web("second", port, ports=[f"127.0.0.1:{port}:{port}"])):
         assert fetch("127.0.0.1", port) == "second"
+
+
+def test_ports_that_a_service_has_closed_do_not_pile_up(start):
+    port = free_port()
+    passing = range(5000, 5300)
+    script = f"from socket import *\nfor port in {passing}: socket(type=SOCK_DGRAM).bind(('', port))"
+    with start(web("web", port)) as lab:
+        lab.exec("web", sys.executable, "-c", script)
+        assert 0 < sum(is_borrowed(one, "udp") for one in passing) < 64
+        assert fetch("127.0.0.1", port) == "web"
 
 
 def test_a_server_on_localhost_can_publish_its_own_port(start):

@@ -76,6 +76,10 @@ class Listeners:
         """Record a listener, ahead of the earlier ones of its host."""
         self._by_port[port] = [listener, *(known for known in self.on(port) if known != listener)]
 
+    def __len__(self) -> int:
+        """The number of ports."""
+        return len(self._by_port)
+
     def on(self, port: Port) -> list[Listener]:
         return self._by_port.get(port, [])
 

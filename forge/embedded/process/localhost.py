@@ -26,6 +26,8 @@ from forge.embedded.process.relay import TcpRelay
 from forge.embedded.process.sockaddr import Address
 from forge.embedded.process.udp_relay import PublishedUdpPort
 
+_MIN_PORTS_TO_PRUNE = 64
+
 
 class Localhost:
     """hosts: by process name. running: the names of those that run. The caller keeps both current."""
@@ -35,6 +37,7 @@ class Localhost:
         self._running = running
         self._listeners = Listeners()
         self._loans: dict[Port, _Loan] = {}
+        self._prune_at = _MIN_PORTS_TO_PRUNE
 
     def bind(self, process: str, own: socket.socket, wanted: Address) -> int:
         """Bind a socket that wants a wildcard or localhost, and return the error number."""
@@ -50,6 +53,8 @@ class Localhost:
         if code == 0:
             self._listeners.add(port, replace(listener, address=sockaddr.plain(own.getsockname())))
             self._offer_to_machine(port)
+        if len(self._listeners) >= self._prune_at:
+            self._prune(process)
         return code
 
     def target(self, host: Host, own: socket.socket, wanted: Address, *, is_probe: bool) -> Target | None:
@@ -80,6 +85,14 @@ class Localhost:
         for port in self._listeners.ports_of(process):
             self._listeners.forget(process, port)
             self._offer_to_machine(port)
+
+    def _prune(self, process: str) -> None:
+        """Forget the ports that a process has closed. Some resolvers bind a new port for each query."""
+        for port in self._listeners.ports_of(process):
+            if all(_is_closed(listener, port) for listener in self._listeners.on(port)):
+                self._listeners.forget(process, port)
+                self._offer_to_machine(port)
+        self._prune_at = max(_MIN_PORTS_TO_PRUNE, 2 * len(self._listeners))
 
     def _publisher(self, port: Port) -> Host | None:
         for host in self._hosts.values():
@@ -140,6 +153,14 @@ class _Loan:
 
 def _port(own: socket.socket, address: Address) -> Port:
     return Port(address[1], "udp" if own.type == socket.SOCK_DGRAM else "tcp")
+
+
+def _is_closed(listener: Listener, port: Port) -> bool:
+    family = socket.AF_INET6 if ":" in listener.address[0] else socket.AF_INET
+    kind = socket.SOCK_DGRAM if port.protocol == "udp" else socket.SOCK_STREAM
+    with contextlib.suppress(OSError), socket.socket(family, kind) as trial:
+        return _bind(trial, listener.address) == 0
+    return False
 
 
 def _bind(own: socket.socket, address: Address) -> int:

@@ -1,4 +1,4 @@
-"""Warn about the names in forge.yaml that the embedded runtime cannot resolve on this machine."""
+"""Warn where the embedded runtime cannot give a lab its names and listeners on this machine."""
 
 from __future__ import annotations
 
@@ -12,6 +12,12 @@ from forge.embedded.process.socket_calls import why_unsupported
 from forge.errors import OperationFailed
 from forge.spec.model import Environment
 from forge.spec.name_uses import NameUse, name_uses
+
+
+def network_warnings(spec: Environment, state_dir: Path) -> Iterator[str]:
+    if why_unsupported():
+        yield f"{why_unsupported()}, so listeners on 0.0.0.0 cannot share a port; listen on $POD_IP"
+    yield from unresolved_names(spec, state_dir)
 
 
 def unresolved_names(spec: Environment, state_dir: Path) -> Iterator[str]:

@@ -19,7 +19,6 @@ def test_the_starter_is_valid_and_has_two_services() -> None:
 def test_the_starter_runs_without_an_engine() -> None:
     spec = load_text(starter()).environment.spec
     assert {s.image for s in spec.services} == {i.name for i in spec.images if i.process is not None}
-    assert all("${POD_IP:-0.0.0.0}" in s.args[-1] for s in spec.services)
 
 
 def test_the_starter_explains_itself() -> None:

@@ -1,5 +1,9 @@
 """`plan` names each name that will not resolve, and what to write instead."""
 
+import os
+import subprocess
+import sys
+
 import pytest
 
 from forge.embedded.process.machine_resolver import why_bypassed
@@ -81,3 +85,20 @@ def test_a_service_without_the_filter_is_named(tmp_path, web, why):
 def test_a_resolver_that_goes_around_the_lab(tmp_path, file, text, why):
     (tmp_path / file).write_text(text)
     assert why_bypassed("db", is_own_hostname=True, etc=tmp_path) == why
+
+
+@pytest.mark.slow
+def test_plan_warns_where_the_kernel_refuses_the_filter(tmp_path):
+    """A process can have only one filter that notifies, so one that nobody serves stands for a strict container."""
+    write_lab(
+        tmp_path, services=[{"name": "db", "command": "true"}, {"name": "web", "command": "psql -h db"}]
+    )
+    script = (
+        "import struct; from forge.embedded.process import seccomp; from forge.__main__ import main;"
+        "seccomp._program = lambda _: struct.pack('HBBI', 6, 0, 0, 0x7FFF0000); seccomp.enter(); main()"
+    )
+    argv = [sys.executable, "-c", script, "--runtime", "embedded", "plan"]
+    env = {**os.environ, "XDG_STATE_HOME": str(tmp_path)}
+    said = subprocess.check_output(argv, cwd=tmp_path, env=env, stderr=subprocess.STDOUT, text=True)
+    assert "the name 'db' will not resolve in service web: the kernel refuses" in said
+    assert "listen on $POD_IP" in said
