@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 
 from forge.app.lab import Lab
 from forge.errors import UsageError
@@ -21,5 +22,7 @@ def lab_from_procfile(lab: Lab, name: str) -> str:
     if not re.fullmatch("[0-9]{1,5}", port):
         hint = f"write a number, such as PORT={DEFAULT_PORT}"
         raise UsageError("FG0104", f"PORT in {ENV_FILE} is not a port", hint=hint, changed=False)
-    services = procfile_services(read_text(PROCFILE, files), int(port), has_env_file=has_env_file)
+    # bash replaces itself by the line's last program, which so gets SIGTERM. Debian's sh does not.
+    shell = "bash" if shutil.which("bash") else "sh"
+    services = procfile_services(read_text(PROCFILE, files), int(port), shell, has_env_file=has_env_file)
     return procfile_starter(name, services)

@@ -7,7 +7,7 @@ from pathlib import PurePosixPath
 from typing import Final
 
 from forge import delete
-from forge.errors import UsageError
+from forge.errors import ForgeError, UsageError
 from forge.plan.container_flags import container_flags
 from forge.plan.data import volume_location
 from forge.plan.fingerprint import fingerprint
@@ -251,9 +251,14 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
         return observed.id
     if change.verb is Verb.REPLACE and observed is not None:
         delete.service(observed, context)
-    return context.host.create_service(
-        desired.key, resource, context.owner, desired.fingerprint, context.cancel
-    )
+    try:
+        return context.host.create_service(
+            desired.key, resource, context.owner, desired.fingerprint, context.cancel
+        )
+    except ForgeError as error:
+        if change.verb is Verb.REPLACE:
+            error.changed = True  # the earlier one is gone
+        raise
 
 
 def stop(observed: Observed, context: ApplyContext) -> None:

@@ -18,13 +18,13 @@ _ENTRY = re.compile(r"([A-Za-z0-9_-]+)\s*:\s*(.+)")
 _READS_PORT = re.compile(r"\$\{?PORT\b")
 
 
-def procfile_services(text: str, first_port: int, *, has_env_file: bool) -> list[dict[str, Any]]:
+def procfile_services(text: str, first_port: int, shell: str, *, has_env_file: bool) -> list[dict[str, Any]]:
     """Return the entries for spec.services. Raises UsageError FG0104."""
     commands = _commands(text)
     services = []
     for index, (name, line) in enumerate(commands.items()):
         port = first_port + index * _PORT_STEP
-        service: dict[str, Any] = {"name": name, "command": ["sh", "-c", line.replace("{{", '{{ "{{" }}')]}
+        service: dict[str, Any] = {"name": name, "command": [shell, "-c", line.replace("{{", '{{ "{{" }}')]}
         if has_env_file:
             service["envFile"] = ENV_FILE
         service["env"] = {"PORT": port}

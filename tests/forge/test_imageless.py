@@ -4,6 +4,7 @@ import pytest
 
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.forge.kit.runtime_labs import write_lab
+from tests.kit.eventually import eventually
 from tests.kit.ports import free_port
 
 pytestmark = pytest.mark.slow
@@ -50,3 +51,22 @@ def test_a_procfile_is_swept_and_its_folder_is_kept(forge, tmp_path):
     done = forge("fault", "sweep", "--url", f"http://127.0.0.1:{port}/page", *flags)
     assert f"web can write {forge.folder}" in done.stderr
     assert (forge.folder / "page").read_text() == "hello {{x}}\n"
+
+
+def test_a_procfiles_program_can_save_its_data_at_down(forge):
+    (forge.folder / "db").write_text("trap 'touch saved; exit' TERM; touch ready; sleep 600 & wait")
+    (forge.folder / "Procfile").write_text("db: cd . && A=b sh db\n")
+    forge("config", "init")
+    forge("up")
+    eventually((forge.folder / "ready").exists)
+    forge("down")
+    assert (forge.folder / "saved").exists()
+
+
+def test_a_misspelt_program_is_named_after_it_has_replaced_the_right_one(forge):
+    write_lab(forge.folder, services=[{"name": "a", "command": "sleep 600"}])
+    forge("up")
+    write_lab(forge.folder, services=[{"name": "a", "command": "slep 600"}])
+    said = forge("up", check=1).stderr
+    assert "'slep' was not found" in said
+    assert "nothing was changed" not in said

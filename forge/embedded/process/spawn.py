@@ -196,6 +196,6 @@ def _start_error(name: str, why: str) -> OperationFailed:
         "FG0503",
         f"cannot start {name!r}",
         why=why,
-        hint="check the image's `process` and the container's `args`",
+        hint="check its `command` and `workingDir`, or its `args` and the image's `process`",
         changed=False,
     )

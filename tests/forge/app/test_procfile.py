@@ -18,7 +18,7 @@ def test_each_entry_is_a_shell_line_with_its_own_port(tmp_path, encoding):
     text = "web: a 'b: c' && d\r\n\r\n# old: x\r\nMail_Worker:e\r\nrelease: f\r\napi: g ${PORT} ${N:-2}"
     loaded = load_text(written(tmp_path, text, encoding))
     web, worker, release, api = services = loaded.environment.spec.services
-    assert web.command == ("sh", "-c", "a 'b: c' && d")
+    assert web.command[1:] == ("-c", "a 'b: c' && d")
     assert (worker.name, worker.env, worker.ports) == ("mail-worker", {"PORT": "5100"}, ())
     assert [port.host for port in (*web.ports, *api.ports)] == [5000, 5300]
     assert [one for one in services if not one.depends_on] == [release]
