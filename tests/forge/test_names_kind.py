@@ -76,3 +76,10 @@ def test_a_pod_reaches_and_trusts_the_server_of_a_kubeconfig_step(forge):
     cluster = json.loads((forge.folder / "kubeconfig.json").read_text())["clusters"][0]["cluster"]
     answer = in_pod(forge, GET, f"{cluster['server']}/version", cluster["certificate-authority-data"])
     assert "gitVersion" in answer.stdout
+
+
+@pytest.mark.long
+def test_the_names_resolve_after_a_restart(forge):
+    forge("stop")
+    forge("start")
+    eventually(lambda: "open" in in_pod(forge, GET, "http://my_shop/", "", check=None).stdout, within_s=180)
