@@ -43,7 +43,7 @@ def test_the_plan_s_seventeen_steps_and_six_assertions_are_all_there() -> None:
         pytest.param(["run", "--only", "nothing"], USAGE, "unknown scenario nothing", id="no such scenario"),
         pytest.param(["run", "--only", " , "], USAGE, "names no scenario", id="no scenario at all"),
         pytest.param(["run", "--bound", "speed=1"], USAGE, "unknown bound 'speed'; choose from request,", id="no such bound"),
-        *(pytest.param(["run", "--bound", f"drain{value}"], USAGE, "positive number of seconds", id=f"drain{value}") for value in ("", "=0", "=-1", "=3s", "=nan", "=inf")),
+        *(pytest.param(["run", "--bound", f"drain{value}"], USAGE, "positive number of seconds", id=f"drain{value}") for value in ("", "=0", "=-1", "=3x", "=nan", "=inf")),
     ],
 )  # fmt: skip
 def test_a_run_that_cannot_start_reports_why(words: list[str], code: int, said: str) -> None:
