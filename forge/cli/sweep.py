@@ -29,7 +29,7 @@ from forge.sweep.outcomes import Outcome, Row, sweep_passes
 from forge.sweep.page import opening_html
 from forge.sweep.run import Sweep, Timing
 from forge.sweep.selection import Experiment, select
-from forge.sweep.targets import take_inventory, writable_folders
+from forge.sweep.targets import foresee_experiments, take_inventory, writable_folders
 
 _JSON = "sweep.json"
 
@@ -55,6 +55,9 @@ def sweep(lab: Lab, console: Console, options: SweepOptions) -> None:
     open_probe = _probe_opener(lab, options)
     if options.report is not None:
         _clear_report(options.report)
+    foreseen = foresee_experiments(lab)
+    if foreseen is not None:  # a mistyped target must not cost a running lab its restart
+        select(foreseen, options.only, options.skipped, options.expected)
     rounds = Rounds(lab)
     experiments: list[Experiment] = []
     rows: list[Row] = []

@@ -33,18 +33,21 @@ _COMPLETED: Final = {
 
 def describe_event(event: ActionEvent) -> str:
     """Describe an event, such as `creating` or `waiting: connection refused`."""
+    doing, completed = _IN_PROGRESS[event.verb], _COMPLETED[event.verb]
+    if event.key.kind == "fault":  # a plan only ever undoes one
+        doing, completed = "restoring", "restored"
     match event.type:
         case ActionEventType.STARTED:
-            return _IN_PROGRESS[event.verb]
+            return doing
         case ActionEventType.PROGRESS:
-            return f"{_IN_PROGRESS[event.verb]}: {event.text}"
+            return f"{doing}: {event.text}"
         case ActionEventType.ACTED:
-            done = "" if event.verb is Verb.WAIT else f"{event.text or _COMPLETED[event.verb]}, "
+            done = "" if event.verb is Verb.WAIT else f"{event.text or completed}, "
             return f"{done}waiting until it is ready"
         case ActionEventType.GATE:
             return f"waiting: {event.text}"
         case ActionEventType.DONE:
-            return event.text or _COMPLETED[event.verb]
+            return event.text or completed
         case ActionEventType.FAILED:
             return f"failed: {event.text}"
         case ActionEventType.SKIPPED:

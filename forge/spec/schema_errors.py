@@ -126,6 +126,8 @@ def _unknown_key(path: Path, root: Node) -> SchemaViolation:
     if key not in _REUSE_KEYS and (near := get_close_matches(key, [*known, *_REUSE_KEYS], 1, 0.8)):
         help_ = did_you_mean(key, near) if near[0] in _REUSE_KEYS else help_
     help_ = _REUSE_KEYS.get(key, help_)
+    if key == "replicas" and "aliases" in known:
+        help_ = "make copies with `repeat` or `extends`; a name in their `aliases` resolves to all of them"
     meant = same or nearest(key, known)
     is_variable = key.isupper() or is_secret_name(key)  # one that has slipped out of `env`
     hides = (path,) if is_variable or _may_be_secret(meant, path, root) else ()

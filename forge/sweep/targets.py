@@ -66,6 +66,17 @@ def take_inventory(lab: Lab) -> Inventory:
     return Inventory(experiments, workloads)
 
 
+def foresee_experiments(lab: Lab) -> list[Experiment] | None:
+    """Return what a sweep could try, without starting anything. None for a lab with clusters."""
+    spec = lab.spec()
+    if spec.clusters:
+        return None
+    experiments: list[Experiment] = []
+    for service in spec.services:
+        experiments += _of_service(service, service.name, has_twin=False)
+    return experiments
+
+
 def _kinds(target: TargetType) -> list[FaultKind]:
     return [kind for kind in fault_kinds() if target in kind.swept]
 

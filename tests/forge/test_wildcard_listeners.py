@@ -141,8 +141,9 @@ def test_one_service_does_not_pass_the_health_check_of_another(up, kind):
     port = free_port()
     target = {"command": get(port)} if kind == "exec" else {"port": port}
     check = {"type": kind, **target, "interval": "100ms", "timeout": "60s", "retries": 2}
-    with pytest.raises(ForgeError, match="service/second did not come up"):
+    with pytest.raises(ForgeError, match="service/second did not come up") as raised:
         up(web("first", port), idle("second", healthCheck=check, dependsOn=["first"]))
+    assert "`startPeriod`" in raised.value.hint
 
 
 def test_a_server_of_this_machine_does_not_pass_a_services_health_check(up):

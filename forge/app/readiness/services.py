@@ -79,6 +79,8 @@ class ServiceTarget:
     def failure(self, verdict: Verdict) -> Unhealthy:
         lines = self._last_lines()
         hint = f"read its full log with: praxis-forge service logs {self.owner.name}"
+        if self._check is not None and self.failures >= self._check.retries:
+            hint = f"if it is still starting, give its health check a `startPeriod`, such as 1m; {hint}"
         what = f"{self.owner} did not come up"
         return Unhealthy("FG0402", what, why=verdict.reason, hint=hint, changed=True, detail=lines)
 
