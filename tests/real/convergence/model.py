@@ -54,6 +54,7 @@ FIELDS = {
         "namespace": NAMESPACE,
         "image": ("i:1", "i:2"),
         "args": (None, ["x"], [CAPTURED]),
+        "replicas": (None, 0, 2),
     },
     "service": {"name": NAMES[:2], "namespace": NAMESPACE, "port": (80, 81)},
     "delete": {**RESOURCE, "path": (None, "@/copy.yaml")},
