@@ -26,6 +26,8 @@ SLOWEST_FIRST: Final = (
     "tests/forge/cli/test_streams.py",
     "tests/grid/test_simulation.py",
     # These start labs or servers for only a few tests.
+    "tests/forge/test_tutorial.py",
+    "tests/compat/test_compose_takeover.py",
     "tests/compat/test_takeover.py",
     "tests/compat/test_mesh_upgrade.py",
     "tests/compat/test_grants_upgrade.py",
