@@ -124,7 +124,7 @@ def test_a_volume_that_the_engine_cannot_see_is_named(remote, make_lab, tmp_path
         "docker", remote[1], services=[WEB | {"volumes": [{"source": "mine/data", "target": "/data"}]}]
     )
     script = 'mkdir mine && mount -t tmpfs mine mine && mkdir mine/data && "$0" -m forge up'
-    argv = ["unshare", "--mount", "sh", "-c", script, sys.executable]
+    argv = ["unshare", "--mount", "--propagation=slave", "sh", "-c", script, sys.executable]
     result = subprocess.run(
         argv, cwd=tmp_path, env=forge.environ, capture_output=True, text=True, check=False
     )

@@ -66,7 +66,8 @@ def test_other_names_and_machines_are_reached_as_without_a_lab(tmp_path):
         "FORGE_RUNTIME": "embedded",
         "XDG_STATE_HOME": str(tmp_path / "xdg"),
     }
-    namespaces = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
+    # A private copy of the mounts would keep the disks of other tests' engines busy.
+    namespaces = ["unshare", "--net", "--pid", "--mount-proc", "--propagation=slave", "--kill-child"]
     argv = [*namespaces, "sh", "-ec", MACHINE, "sh", named.__file__, f"[{', '.join(CHECKS)}]"]
     output = subprocess.check_output(argv, cwd=tmp_path, env=env, timeout=300)
     assert dict(zip(CHECKS, json.loads(output), strict=True)) == CHECKS

@@ -14,7 +14,15 @@ from tests.forge.host.tc_bench import AT, BALANCER, DB, EAST, NORTH, POD, WEB, W
 
 
 def isolated(script):
-    command = ["unshare", "--net", "--mount", "sh", "-c", f"mount -t tmpfs run /run || exit 1\n{script}"]
+    command = [
+        "unshare",
+        "--net",
+        "--mount",
+        "--propagation=slave",
+        "sh",
+        "-c",
+        f"mount -t tmpfs run /run || exit 1\n{script}",
+    ]
     return subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
 
 
