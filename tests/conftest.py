@@ -5,7 +5,6 @@ from __future__ import annotations
 import gc
 import os
 import signal
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import given, settings
@@ -22,31 +21,17 @@ pytest.register_assert_rewrite(
 from tests.kind.fixtures import kind  # noqa: E402
 from tests.kit.docker_engine import docker  # noqa: E402
 from tests.kit.podman_engine import podman  # noqa: E402
+from tests.plugins.spread import pytest_xdist_make_scheduler  # noqa: E402
 from tests.real.control_plane import control_plane  # noqa: E402
 from tests.real.llama_cpp import llama_cpp  # noqa: E402
 
-if TYPE_CHECKING:
-    from xdist.remote import Producer
-
-    from tests.plugins.spread import Spread
-
-__all__ = ["control_plane", "docker", "kind", "llama_cpp", "podman"]
+__all__ = ["control_plane", "docker", "kind", "llama_cpp", "podman", "pytest_xdist_make_scheduler"]
 
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers() -> int:
     """One more worker than cores, because many tests wait for leases, probes and processes."""
     return min(os.cpu_count() or 1, 15) + 1
-
-
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Spread | None:
-    """Use the slowest-first scheduler for `--dist loadscope`."""
-    if config.getvalue("dist") != "loadscope":
-        return None
-    from tests.plugins.spread import Spread
-
-    return Spread(config, log)
 
 
 @pytest.hookimpl(wrapper=True)

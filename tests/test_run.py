@@ -141,3 +141,17 @@ def test_a_marked_test_can_be_named(tmp_path):
 def test_a_marker_that_its_stage_would_miss_fails_collection(tmp_path):
     code, said = run(tmp_path, "@getattr(pytest.mark, 'kind')\ndef test_it(): pass", *MARKED)
     assert (code, "write `pytest.mark.kind` in this module" in said) == (2, True)
+
+
+@pytest.mark.slow
+def test_a_module_stays_on_one_worker_whatever_its_parameters_say(tmp_path):
+    tests = """
+@pytest.fixture(scope="module")
+def lab():
+    open("lab", "x").close()
+
+@pytest.mark.parametrize("host", ["localhost", "::1", "fd00::1"])
+def test_it(lab, host): ...
+"""
+    code, output = run(tmp_path, tests, "-pxdist", "-ptests.plugins.spread", "-n2", "--dist=loadscope")
+    assert code == 0, output

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from typing import Final
 
+import pytest
+from xdist.remote import Producer
 from xdist.scheduler import LoadScopeScheduling
 from xdist.workermanage import WorkerController
 
@@ -61,12 +63,18 @@ class Spread(LoadScopeScheduling):
     """Each module runs on one worker. Unlisted modules follow in xdist's order."""
 
     def _split_scope(self, nodeid: str) -> str:
-        scope = super()._split_scope(nodeid)
+        without_parameters = nodeid.partition("[")[0]  # xdist would split at the `::` of an IPv6 address
+        scope = super()._split_scope(without_parameters)
         return RUNS_AFTER.get(scope, scope)
 
     def _assign_work_unit(self, node: WorkerController) -> None:
         self.workqueue.move_to_end(min(self.workqueue, key=_priority), last=False)
         super()._assign_work_unit(node)
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Spread | None:
+    return Spread(config, log) if config.getvalue("dist") == "loadscope" else None
 
 
 def _priority(scope: str) -> int:

@@ -8,7 +8,8 @@ import socket
 import struct
 import sys
 
-IPV4, DUAL_STACK, TWO_SOCKETS, PRIVATE = 7101, 7102, 7103, 7104
+IPV4, DUAL_STACK, TWO_SOCKETS = 7101, 7102, 7103
+PRIVATE = int(os.environ.get("PRIVATE_PORT", "0"))  # on 127.0.0.1, which embedded labs share
 
 
 def serve():

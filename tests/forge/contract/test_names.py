@@ -28,7 +28,7 @@ def lab(request, tmp_path_factory):
         "image": "witness:1",
         "network": "environment",
         "args": PROGRAM,
-        "env": {"PORT": str(port)},
+        "env": {"PORT": str(port), "PRIVATE_PORT": str(free_port())},
         "volumes": [{"source": "named.py", "target": "/named.py", "readOnly": True}],
         "healthCheck": {
             "type": "exec",
