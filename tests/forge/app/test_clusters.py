@@ -51,7 +51,8 @@ def clean(lab: FakeClusterLab) -> None:
 def test_up_creates_everything_and_is_idempotent(lab: FakeClusterLab) -> None:
     assert lab.up()[1].is_complete
     calls = list(lab.fleet.calls)
-    assert sorted(calls[:2]) == ["create_cluster east", "create_cluster west"]
+    created = [call for call in calls if call.startswith("create_cluster")]
+    assert sorted(created) == ["create_cluster east", "create_cluster west"]
     assert calls.count("load_image app:1") == 2
     assert {c.images["app:1"] for c in lab.fleet.clusters.values()} == {"sha256:app-1"}
     plan, _ = lab.up()
