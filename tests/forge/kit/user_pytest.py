@@ -15,7 +15,9 @@ AS_USER = (
 
 
 def environ(forge):
-    return {name: value for name, value in forge.environ.items() if not name.startswith("PYTEST_")}
+    inherited = {name: value for name, value in forge.environ.items() if not name.startswith("PYTEST_")}
+    # In the shared folder, pytest would spend minutes on deleting what earlier test runs have left.
+    return inherited | {"PYTEST_DEBUG_TEMPROOT": str(forge.folder)}
 
 
 def run_pytest(forge, *arguments, code=0):
