@@ -22,18 +22,18 @@ print([route.model for route in parse_topology(sys.argv[1].encode()).routes])
 """
 
 
-def run(version, folder, script, text):
+def run(version, script, text):
     argv = [sys.executable, "-c", script, text]
-    return subprocess.check_output(argv, cwd=release.unpack(folder, version), text=True).strip()
+    return subprocess.check_output(argv, cwd=release.source(version), text=True).strip()
 
 
 @pytest.mark.parametrize("version", release.COMMITS)
-def test_an_overlay_with_an_external_candidate(version, tmp_path):
+def test_an_overlay_with_an_external_candidate(version):
     overlay = announce(backendKind="api_provider")[2].stored[0].text
     assert '"external":true' in overlay
-    assert run(version, tmp_path, READ_OVERLAY, overlay) == "['provider-east']"
+    assert run(version, READ_OVERLAY, overlay) == "['provider-east']"
 
 
-def test_a_topology_with_a_grid_id(tmp_path):
+def test_a_topology_with_a_grid_id():
     topology = msgspec.structs.replace(parse_topology(announce()[0].encode()), grid_id="production")
-    assert run("0.2.0", tmp_path, READ_TOPOLOGY, write_topology(topology)) == "['shared-model']"
+    assert run("0.2.0", READ_TOPOLOGY, write_topology(topology)) == "['shared-model']"

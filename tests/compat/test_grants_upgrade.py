@@ -38,7 +38,7 @@ RESTRICTED = {
 
 @pytest.mark.slow
 def test_a_released_site_keeps_its_region_and_gains_a_label(tmp_path):
-    env = os.environ | {"PYTHONPATH": str(release.unpack(tmp_path / "release", "0.3.0"))}
+    env = os.environ | {"PYTHONPATH": str(release.source("0.3.0"))}
     sites = tmp_path / "sites"
     subprocess.run([sys.executable, "-c", JOIN], env=env, cwd=tmp_path, check=True)
     home = JoinedSite(sites, "home")

@@ -36,20 +36,20 @@ print(encode(decode(record, "production", site, 0, 0), 0).hex())
 
 
 @pytest.mark.parametrize("version", release.COMMITS)
-def test_an_overlay(version, tmp_path):
+def test_an_overlay(version):
     text = settle(lab(BUSY, capacity("provider-west")))[0].stored[0].text
     assert all(
         name in text for name in ("load_percent", "max_concurrency", "learned_concurrency", "overflow")
     )
-    assert run(version, tmp_path, READ_OVERLAY, text) == "['provider-east', 'provider-west']"
+    assert run(version, READ_OVERLAY, text) == "['provider-east', 'provider-west']"
 
 
 @pytest.mark.parametrize("version", CODECS)
-def test_signed_gossip(version, tmp_path):
+def test_signed_gossip(version):
     key = load_signing_key(*self_signed(SITE))
     state = dict(GossipPublisher(SITE, "grid").due([BUSY], LocalSiteInfo(key=key), 1, NOW))[Lane.STATE]
     assert receive(state) == (BUSY,)
     script = REENCODE.format(codec=CODECS[version])
-    record = bytes.fromhex(run(version, tmp_path, script, f"{state.hex()} {key.certificate.hex()}"))
+    record = bytes.fromhex(run(version, script, f"{state.hex()} {key.certificate.hex()}"))
     expected = replace(capacity(), signals=BUSY.signals, scopes_routes=False)
     assert decode_capacities(record, "production", SITE, 0, NOW) == (expected,)

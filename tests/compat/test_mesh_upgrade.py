@@ -5,8 +5,8 @@ from functools import partial
 import pytest
 
 from tests.grid.kit.three_cluster_grid import EAST, WEST, grid
-from tests.grid.test_three_clusters import soon
 from tests.kit import release
+from tests.kit.eventually import becomes
 
 OLDEST, *BETWEEN, NEWEST = release.COMMITS
 
@@ -16,7 +16,7 @@ OLDEST, *BETWEEN, NEWEST = release.COMMITS
     "version", [OLDEST, NEWEST, *(pytest.param(version, marks=pytest.mark.long) for version in BETWEEN)]
 )
 async def test_a_rolling_upgrade(tmp_path, version):
-    old = {"PYTHONPATH": str(release.unpack(tmp_path / "release", version)), "PYTHONSAFEPATH": "1"}
+    old = {"PYTHONPATH": str(release.source(version)), "PYTHONSAFEPATH": "1"}
     offered = []
     async with grid(tmp_path, swim_port=7948) as mesh:
 
@@ -24,7 +24,7 @@ async def test_a_rolling_upgrade(tmp_path, version):
             for site in (mesh.east, mesh.west):
                 await site.provide(name := f"p{len(offered)}")
                 offered.append(f"gateway-{name}")
-            await soon(mesh.told, offered)
+            await becomes(mesh.told, offered)
 
         async def restart(site, **env):
             await site.operator.stop()
@@ -42,14 +42,14 @@ async def test_a_rolling_upgrade(tmp_path, version):
             assert await signature(EAST) == ""  # the old operator read signed state
         await restart(mesh.control)
         await new_providers_arrive()
-        await soon(partial(signature, EAST), "SignatureVerified")
+        await becomes(partial(signature, EAST), "SignatureVerified")
         if version != "0.1.0":
-            await soon(partial(signature, WEST), "SignatureVerified")
+            await becomes(partial(signature, WEST), "SignatureVerified")
             return
-        await soon(partial(signature, WEST), "UnsignedAccepted")
+        await becomes(partial(signature, WEST), "UnsignedAccepted")
 
         await mesh.east.operator.stop()
         await mesh.east.provide("unsigned")
         await mesh.east.start(**old)
-        await soon(partial(signature, EAST), "SignatureRejected")
+        await becomes(partial(signature, EAST), "SignatureRejected")
         assert "unsigned" not in str(await mesh.told())

@@ -48,7 +48,7 @@ async def test_a_burst_over_the_ceiling_is_served(tmp_path, version, old, spread
         await gate.wait()
         await wire.send(OK)
 
-    source = release.unpack(tmp_path / "release", version)
+    source = release.source(version)
     async with MixedHops(tmp_path, source, old) as hops, asyncio.TaskGroup() as group:
         server = await hops.add_provider(held)
         listed = candidate("site-0", cluster="site-0", max_concurrency=1, load_percent=50)

@@ -59,13 +59,6 @@ PROGRAMS = (
 )
 
 
-@pytest.fixture(scope="module")
-def released(tmp_path_factory) -> dict[str, Path]:
-    return {
-        version: release.unpack(tmp_path_factory.mktemp("release"), version) for version in release.COMMITS
-    }
-
-
 def breaks(definition: ast.Module | ast.ClassDef, current: object, path: str) -> Iterator[str]:
     """Differences from a released module or class that would stop a caller."""
     fields = {name for base in getattr(current, "__mro__", ()) for name in inspect.get_annotations(base)}
@@ -102,15 +95,17 @@ def accepts(function: object, old: ast.arguments) -> bool:
 
 
 @pytest.mark.parametrize(("version", "pattern"), [(v, p) for v in release.COMMITS for p in MODULES[v]])
-def test_released_names_and_signatures_are_kept(released, version, pattern) -> None:
+def test_released_names_and_signatures_are_kept(version, pattern) -> None:
     if pattern.endswith("api_client.py") and metadata.version("kubernetes").startswith("36."):
         pytest.skip(
             "this machine's `kubernetes` is older than any release accepted, and has another call_api"
         )
-    files, found = sorted(released[version].glob(pattern)), []
+    files, found = sorted(release.source(version).glob(pattern)), []
     assert files
     for file in files:
-        name = ".".join(file.relative_to(released[version]).with_suffix("").parts).removesuffix(".__init__")
+        name = ".".join(file.relative_to(release.source(version)).with_suffix("").parts).removesuffix(
+            ".__init__"
+        )
         found += breaks(ast.parse(file.read_bytes()), importlib.import_module(name), name)
     assert not found, "\n".join(found)
 
@@ -132,8 +127,8 @@ def test_the_version_differs_from_every_release() -> None:
 
 
 @pytest.mark.parametrize("version", release.COMMITS)
-def test_scripts_that_a_release_installed_still_find_their_function(released, version) -> None:
-    for target in tomllib.loads((released[version] / "pyproject.toml").read_text())["project"][
+def test_scripts_that_a_release_installed_still_find_their_function(version) -> None:
+    for target in tomllib.loads((release.source(version) / "pyproject.toml").read_text())["project"][
         "scripts"
     ].values():
         module, function = target.split(":")

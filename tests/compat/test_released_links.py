@@ -21,8 +21,8 @@ def pages_named_in(folder):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("version", release.COMMITS)
-def test_a_page_that_a_release_names_exists(version, tmp_path):
-    tree = release.unpack(tmp_path, version)
+def test_a_page_that_a_release_names_exists(version):
+    tree = release.source(version)
     for package in SHIPPED:
         missing = [page for page in pages_named_in(tree / package) if not (release.ROOT / page).exists()]
         assert missing == []

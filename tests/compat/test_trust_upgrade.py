@@ -7,8 +7,8 @@ import pytest
 
 from grid.kube.api import GRID_NETWORK, GRID_SITE
 from tests.grid.kit.three_cluster_grid import EAST, REGIONS, WEST, declare, grid
-from tests.grid.test_three_clusters import soon
 from tests.kit import release
+from tests.kit.eventually import becomes
 
 # The default suspicion timeout, which a change of leader must fit in.
 SWIM = {"probeInterval": "300ms", "suspicionTimeout": "10s"}
@@ -17,7 +17,7 @@ SWIM = {"probeInterval": "300ms", "suspicionTimeout": "10s"}
 @pytest.mark.long
 @pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])
 async def test_no_site_is_dropped(tmp_path, version):
-    old = {"PYTHONPATH": str(release.unpack(tmp_path / "release", version)), "PYTHONSAFEPATH": "1"}
+    old = {"PYTHONPATH": str(release.source(version)), "PYTHONSAFEPATH": "1"}
     offered = []
     async with grid(tmp_path, swim_port=7950) as mesh:
         sites = (mesh.east, mesh.control, mesh.west)
@@ -26,7 +26,7 @@ async def test_no_site_is_dropped(tmp_path, version):
             names = [f"p{len(offered) + n}" for n in range(2)]
             for site, name in zip((mesh.east, mesh.west), names, strict=True):
                 await site.provide(name)
-            await soon(mesh.told, sorted([*offered, *(f"gateway-{name}" for name in names)]))
+            await becomes(mesh.told, sorted([*offered, *(f"gateway-{name}" for name in names)]))
             offered.extend(f"gateway-{name}" for name in names)
 
         async def watch():
@@ -39,9 +39,9 @@ async def test_no_site_is_dropped(tmp_path, version):
         async def roll(site):
             """Replace the operator as a Deployment does: the new replica starts first."""
             before, after = site.operator, await site.start()
-            await soon(after.is_leader, False)
+            await becomes(after.is_leader, False)
             await before.stop()
-            await soon(after.is_leader, True)
+            await becomes(after.is_leader, True)
 
         async def trust_the_ca(site):
             trust = {"caBundle": (site.tls / "ca.crt").read_text(), "domain": "grid.internal"}
@@ -64,5 +64,5 @@ async def test_no_site_is_dropped(tmp_path, version):
                     await new_providers_arrive()
             watcher.cancel()
         for name in (EAST, WEST):
-            await soon(partial(mesh.control.condition, "StateSigned", name), ("True", "SignatureVerified"))
+            await becomes(partial(mesh.control.condition, "StateSigned", name), ("True", "SignatureVerified"))
             assert not (await mesh.control.client.get(GRID_SITE, name))["spec"].get("trust")

@@ -6,8 +6,7 @@ import asyncio
 import contextlib
 import json
 import sys
-import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -22,17 +21,11 @@ from tests.grid.kit.embedded_api import SYSTEM
 from tests.grid.kit.resources import gateway
 from tests.grid.kit.three_cluster_grid import ClusterSite, declare, grid
 from tests.kit.backends import backend
+from tests.kit.eventually import becomes
 from tests.kit.ports import free_port
 
 # USES_100 reports 40 tokens in and 60 out: one dollar.
 PRICES = {"shared-model": {"input": 10_000, "output": 10_000}}
-
-
-async def soon(look: Callable[[], Awaitable[object]], expected: object) -> None:
-    deadline = time.monotonic() + 150
-    while (seen := await look()) != expected:
-        assert time.monotonic() < deadline, f"{seen!r}, not {expected!r}"
-        await asyncio.sleep(0.1)
 
 
 @contextlib.asynccontextmanager
@@ -87,7 +80,7 @@ class Site:
                 return bool(await self.cluster.client.get(CONFIG_MAP, name, SYSTEM))
             return False
 
-        await soon(is_rendered, True)
+        await becomes(is_rendered, True)
         sync = (
             "--kubeconfig",
             self.cluster.api.kubeconfig,
@@ -102,7 +95,7 @@ class Site:
     async def restart_gateway(self) -> None:
         await self.running.aclose()
         await self.running.enter_async_context(program("edge", "-c", self.folder / "praxis.yaml"))
-        await soon(lambda: self.ask("globex"), "ok")
+        await becomes(lambda: self.ask("globex"), "ok")
 
     async def ask(self, tenant: str = "acme", model: str = "shared-model") -> str:
         url, headers = (
@@ -155,41 +148,41 @@ async def test_a_budget_holds_through_restarts_and_a_partition(tmp_path: Path) -
         await east.spend(2)
         await west.spend(1)
         for site in sites:
-            await soon(site.spent, 3)
+            await becomes(site.spent, 3)
 
         # A restarted gateway's totals begin at zero again.
         await east.restart_gateway()
         await east.spend(2)
         for site in sites:
-            await soon(site.spent, 5)
+            await becomes(site.spent, 5)
 
         # Apart, each side knows only its own new spend, and a new leader counts nothing twice.
         await made.west.sever([made.east.address])
         await east.spend(3)
-        await soon(east.spent, 8)
+        await becomes(east.spent, 8)
         await made.east.operator.stop()
         await made.east.start()
         await west.spend(4)
-        await soon(west.spent, 9)
+        await becomes(west.spent, 9)
         await east.spend(1)
-        await soon(east.spent, 9)
+        await becomes(east.spent, 9)
         assert [await site.is_refused() for site in sites] == [False, False]
 
         # A side's own lower bound is enough to refuse.
         await east.spend(1)
-        await soon(east.is_refused, True)
+        await becomes(east.is_refused, True)
         assert (await west.spent(), await west.is_refused()) == (9, False)
 
         await made.west.sever([])
-        await soon(west.is_refused, True)
+        await becomes(west.is_refused, True)
         for site in sites:
-            await soon(site.spent, 14)
+            await becomes(site.spent, 14)
             assert await site.ask() == "budget_exhausted"
         assert await east.ask("globex") == "ok"
 
         await east.budget(20)
-        await soon(east.ask, "ok")
-        await soon(west.spent, 15)
+        await becomes(east.ask, "ok")
+        await becomes(west.spent, 15)
 
         # A site that loses its ledger while apart, and then restarts, adds its old spend to its new.
         await made.west.sever([made.east.address])
@@ -198,11 +191,11 @@ async def test_a_budget_holds_through_restarts_and_a_partition(tmp_path: Path) -
         await made.east.client.delete(GRID_NETWORK, "production")
         await east.budget(20)
         await made.east.start()
-        await soon(east.spent, 0)
-        await soon(east.ask, "ok")
-        await soon(east.spent, 1)
+        await becomes(east.spent, 0)
+        await becomes(east.ask, "ok")
+        await becomes(east.spent, 1)
         await made.east.operator.stop()
         await made.east.start()
         await made.west.sever([])
         for site in sites:
-            await soon(site.spent, 16)
+            await becomes(site.spent, 16)

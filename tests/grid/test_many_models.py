@@ -109,14 +109,14 @@ def test_a_release_hears_them_all_and_accepts_the_overlay(announced, version, tm
     (tmp_path / "overlay").write_text(stored.text)
     (tmp_path / "state").write_bytes(announced[1])
     argv = [sys.executable, "-c", READ_AS_RELEASED, tmp_path / "overlay", tmp_path / "state"]
-    found = subprocess.check_output(argv, cwd=release.unpack(tmp_path / "release", version), text=True)
+    found = subprocess.check_output(argv, cwd=release.source(version), text=True)
     assert found.split() == [stored.overlay.digest, "1024", "5000"]
 
 
 @pytest.mark.slow
-def test_release_020_accepts_the_packed_topology(announced, tmp_path):
+def test_release_020_accepts_the_packed_topology(announced):
     script = "import sys, grid.contract.topology as t; print(len(t.parse_topology(sys.stdin.buffer.read()).routes))"
-    source = release.unpack(tmp_path, "0.2.0")
+    source = release.source("0.2.0")
     found = subprocess.check_output([sys.executable, "-c", script], cwd=source, input=announced[0], text=True)
     assert 2_000 < int(found) < 5_000
 

@@ -10,10 +10,9 @@ import signal
 import socket
 import threading
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import httpx
 import pytest
@@ -35,20 +34,9 @@ from tests.grid.kit.three_cluster_grid import (
     seal,
 )
 from tests.kit import simulators
+from tests.kit.eventually import becomes
 
 pytestmark = pytest.mark.slow
-
-DEADLINE_S = 150.0
-"""Six processes share a machine that may have much else to do."""
-
-
-async def soon(look: Callable[[], Awaitable[Any]], expected: Any) -> None:
-    """Poll until *look* returns *expected*; on timeout, fail with the last value."""
-    loop = asyncio.get_running_loop()
-    deadline = loop.time() + DEADLINE_S
-    while (seen := await look()) != expected:
-        assert loop.time() < deadline, f"{seen!r}, not {expected!r}"
-        await asyncio.sleep(0.02)
 
 
 async def start_all(made: Grid) -> Grid:
@@ -60,9 +48,9 @@ async def start_all(made: Grid) -> Grid:
     await asyncio.gather(made.east.start(), made.west.start(), made.control.start())
     await made.east.provide("east-a")
     await made.west.provide("west-a")
-    await soon(made.told, ["gateway-east-a", "gateway-west-a"])
+    await becomes(made.told, ["gateway-east-a", "gateway-west-a"])
     for site in (EAST, WEST):
-        await soon(partial(made.control.phase, site), "Active")
+        await becomes(partial(made.control.phase, site), "Active")
     return made
 
 
@@ -87,29 +75,29 @@ async def shared(module_grid: Grid) -> Grid:
             await site.remove_provider(name)
         await site.provide(provider)
     for site in (made.east, made.west, made.control):
-        await soon(site.members, dict.fromkeys({EAST, WEST, CONTROL} - {site.name}, "alive"))
-    await soon(made.told, ["gateway-east-a", "gateway-west-a"])
+        await becomes(site.members, dict.fromkeys({EAST, WEST, CONTROL} - {site.name}, "alive"))
+    await becomes(made.told, ["gateway-east-a", "gateway-west-a"])
     return made
 
 
 @pytest.mark.asyncio(loop_scope="module")
 async def test_edge_control_follows_providers_added_and_removed_in_west(shared: Grid) -> None:
-    await soon(lambda: shared.control.phase(WEST), "Active")
-    await soon(lambda: shared.control.phase(CONTROL), "Active")
+    await becomes(lambda: shared.control.phase(WEST), "Active")
+    await becomes(lambda: shared.control.phase(CONTROL), "Active")
 
     async def exports(series):
         return series in (await shared.control.operator.get("/metrics")).text
 
-    await soon(lambda: exports('grid_mesh_members{network="production",state="alive"} 2.0'), expected=True)
-    await soon(lambda: exports('grid_mesh_agreed_age_seconds{network="production"}'), expected=True)
+    await becomes(lambda: exports('grid_mesh_members{network="production",state="alive"} 2.0'), expected=True)
+    await becomes(lambda: exports('grid_mesh_agreed_age_seconds{network="production"}'), expected=True)
     found = await shared.control.client.get(GRID_SITE, WEST)
     assert found["spec"]["gatewayEndpoint"]["tls"]["serverName"] == "provider-west.grid.internal"
     await shared.west.provide("west-b")
-    await soon(shared.told, ["gateway-east-a", "gateway-west-a", "gateway-west-b"])
+    await becomes(shared.told, ["gateway-east-a", "gateway-west-a", "gateway-west-b"])
     await shared.west.provide("west-b", trafficPolicy={"drain": "existingOnly"})
-    await soon(shared.told, ["=gateway-west-b", "gateway-east-a", "gateway-west-a"])
+    await becomes(shared.told, ["=gateway-west-b", "gateway-east-a", "gateway-west-a"])
     await shared.west.remove_provider("west-b")
-    await soon(shared.told, ["gateway-east-a", "gateway-west-a"])
+    await becomes(shared.told, ["gateway-east-a", "gateway-west-a"])
 
 
 @pytest.mark.asyncio(loop_scope="module")
@@ -119,11 +107,11 @@ async def test_deleting_the_network_leaves_the_mesh_but_shutdown_does_not(shared
     assert (await shared.control.members())[EAST] in {"alive", "suspect"}
     await shared.east.start()
     await shared.west.client.delete(GRID_NETWORK, "production")
-    await soon(shared.told, ["gateway-east-a"])
-    await soon(shared.control.members, {EAST: "alive", WEST: "left"})
-    await soon(lambda: shared.control.phase(WEST), "Left")
+    await becomes(shared.told, ["gateway-east-a"])
+    await becomes(shared.control.members, {EAST: "alive", WEST: "left"})
+    await becomes(lambda: shared.control.phase(WEST), "Left")
     await declare(shared.west.client, GRID_NETWORK, "production", shared.west.wanted)
-    await soon(shared.told, ["gateway-east-a", "gateway-west-a"])
+    await becomes(shared.told, ["gateway-east-a", "gateway-west-a"])
 
 
 @pytest.mark.asyncio(loop_scope="module")
@@ -136,12 +124,12 @@ async def test_pressure_measured_in_west_closes_its_provider_in_the_overlay(shar
             metricsConfig={"queueCapacity": 64},
             healthCheck={"interval": "200ms"},
         )
-        await soon(shared.told, ["gateway-east-a", "gateway-west-a", "gateway-west-m"])
+        await becomes(shared.told, ["gateway-east-a", "gateway-west-a", "gateway-west-m"])
         await press(simulator.admin_port, 64)
-        await soon(shared.told, ["=gateway-west-m", "gateway-east-a", "gateway-west-a"])
+        await becomes(shared.told, ["=gateway-west-m", "gateway-east-a", "gateway-west-a"])
         await press(simulator.admin_port, None)
-        await soon(shared.told, ["gateway-east-a", "gateway-west-a", "gateway-west-m"])
-    await soon(shared.told, ["gateway-east-a", "gateway-west-a"])
+        await becomes(shared.told, ["gateway-east-a", "gateway-west-a", "gateway-west-m"])
+    await becomes(shared.told, ["gateway-east-a", "gateway-west-a"])
 
 
 async def press(port: int, queue: int | None) -> None:
@@ -168,10 +156,10 @@ async def test_a_restarted_operator_keeps_its_routes_until_its_address_is_announ
         assert await shared.told() == both
         return condition
 
-    await soon(mesh_condition, ("False", "NobodyAnswers"))  # the start-up grace has ended by then
+    await becomes(mesh_condition, ("False", "NobodyAnswers"))  # the start-up grace has ended by then
     revision = int(await shared.revision())
     await shared.east.sever([])
-    await soon(shared.told, ["gateway-east-a"])
+    await becomes(shared.told, ["gateway-east-a"])
     assert int(await shared.revision()) == revision + 1, "east stayed open throughout"
     await shared.west.sever([])
 
@@ -181,31 +169,31 @@ async def test_a_partition_closes_the_far_side_to_new_work_and_heals_to_one_stat
     await shared.control.sever([shared.west.address])
     await shared.west.sever([shared.control.address])
     await shared.east.sever([shared.west.address])
-    await soon(shared.told, ["=gateway-west-a", "gateway-east-a"])
+    await becomes(shared.told, ["=gateway-west-a", "gateway-east-a"])
     await shared.west.provide("west-during")
 
     async def lives() -> bool:
         """On a busy machine the leader may have lost its Lease, and then does not know the member at all."""
         return (await shared.control.members()).get(WEST) == "alive"
 
-    await soon(lives, False)
+    await becomes(lives, False)
     assert await shared.told() == ["=gateway-west-a", "gateway-east-a"], "the last state is kept"
     for site in (shared.control, shared.west, shared.east):
         await site.sever([])
-    await soon(shared.told, ["gateway-east-a", "gateway-west-a", "gateway-west-during"])
+    await becomes(shared.told, ["gateway-east-a", "gateway-west-a", "gateway-west-during"])
     for site in (shared.control, shared.west, shared.east):
         others = {EAST, WEST, CONTROL} - {site.name}
-        await soon(site.members, dict.fromkeys(sorted(others), "alive"))
+        await becomes(site.members, dict.fromkeys(sorted(others), "alive"))
 
 
 @pytest.mark.asyncio(loop_scope="module")
 async def test_a_paused_operator_rejoins_when_resumed(shared: Grid) -> None:
     assert shared.west.operator is not None
     shared.west.operator.process.send_signal(signal.SIGSTOP)
-    await soon(shared.told, ["=gateway-west-a", "gateway-east-a"])
+    await becomes(shared.told, ["=gateway-west-a", "gateway-east-a"])
     shared.west.operator.process.send_signal(signal.SIGCONT)
-    await soon(shared.told, ["gateway-east-a", "gateway-west-a"])
-    await soon(shared.west.members, {EAST: "alive", CONTROL: "alive"})
+    await becomes(shared.told, ["gateway-east-a", "gateway-west-a"])
+    await becomes(shared.west.members, {EAST: "alive", CONTROL: "alive"})
 
 
 async def incarnation(site: ClusterSite) -> int:
@@ -242,7 +230,7 @@ async def test_a_flood_on_the_gossip_port_does_not_block_gossip(shared: Grid) ->
     try:
         for number in range(5):
             await shared.west.provide(f"west-{number}")
-            await soon(
+            await becomes(
                 shared.told,
                 ["gateway-east-a", *(f"gateway-west-{n}" for n in range(number + 1)), "gateway-west-a"],
             )
@@ -251,7 +239,7 @@ async def test_a_flood_on_the_gossip_port_does_not_block_gossip(shared: Grid) ->
         await storming
     # A full receive buffer can drop a ping, and the suspicion that follows must be refuted.
     assert set((await shared.control.members()).values()) <= {"alive", "suspect"}
-    await soon(shared.control.members, {EAST: "alive", WEST: "alive"})
+    await becomes(shared.control.members, {EAST: "alive", WEST: "alive"})
 
 
 @pytest.mark.long
@@ -267,9 +255,9 @@ async def test_the_key_rotates_in_three_clusters_under_traffic(three: Grid) -> N
         for site in sites:
             await seal(site.client, *keys)
         for site in sites:
-            await soon(partial(rekeyed, site), number + 1)
+            await becomes(partial(rekeyed, site), number + 1)
         await three.west.provide(f"west-{number}")
-        await soon(
+        await becomes(
             three.told,
             ["gateway-east-a", *(f"gateway-west-{n}" for n in range(number + 1)), "gateway-west-a"],
         )
@@ -292,15 +280,15 @@ async def test_an_operator_restart_removes_no_routes(three: Grid) -> None:
     assert three.control.operator is not None
     await three.control.operator.kill()
     again = await three.control.start()
-    await soon(again.is_leader, True)
+    await becomes(again.is_leader, True)
 
     async def knows() -> dict[str, str]:
         assert await three.told() == ["gateway-east-a", "gateway-west-a"]
         return await three.control.members()
 
-    await soon(knows, {EAST: "alive", WEST: "alive"})
+    await becomes(knows, {EAST: "alive", WEST: "alive"})
     await three.west.provide("west-b")
-    await soon(three.told, ["gateway-east-a", "gateway-west-a", "gateway-west-b"])
+    await becomes(three.told, ["gateway-east-a", "gateway-west-a", "gateway-west-b"])
     after = await overlay_of(three.control.api, EDGE)
     assert after is not None
     assert after.revision == (before.revision or 0) + 1, "nothing but west-b was news"
@@ -313,16 +301,16 @@ async def test_routes_survive_a_restart_of_all_operators_with_one_late(three: Gr
     )
     await three.east.provide("east-b")
     await asyncio.gather(three.control.start(), three.east.start())
-    await soon(three.told, ["gateway-east-a", "gateway-east-b", "gateway-west-a"])
+    await becomes(three.told, ["gateway-east-a", "gateway-east-b", "gateway-west-a"])
     await three.doors[WEST].aclose()
-    await soon(three.told, ["gateway-east-a", "gateway-east-b"])
+    await becomes(three.told, ["gateway-east-a", "gateway-east-b"])
 
 
 async def test_a_site_nobody_declared_is_found_and_trusted_only_once_it_is_pinned(tmp_path: Path) -> None:
     async with grid(tmp_path, declared=False) as made:
         await asyncio.gather(made.east.start(), made.west.start(), made.control.start())
         await made.west.provide("west-a")
-        await soon(lambda: made.control.phase(WEST), "Connecting")
+        await becomes(lambda: made.control.phase(WEST), "Connecting")
         found = await made.control.client.get(GRID_SITE, WEST)
         assert found["spec"]["region"] == "eu-west"
         assert found["spec"]["gatewayEndpoint"]["tls"]["serverName"] == "provider-west.grid.internal"
@@ -333,7 +321,7 @@ async def test_a_site_nobody_declared_is_found_and_trusted_only_once_it_is_pinne
             WEST,
             {"gridNetworkRef": "production", "trust": pins(made.east.leaf)},
         )
-        await soon(lambda: made.control.condition("Ready", WEST), ("False", "PinMismatch"))
+        await becomes(lambda: made.control.condition("Ready", WEST), ("False", "PinMismatch"))
         assert await made.told() == []
         await declare(
             made.control.client,
@@ -341,27 +329,27 @@ async def test_a_site_nobody_declared_is_found_and_trusted_only_once_it_is_pinne
             WEST,
             {"gridNetworkRef": "production", "trust": pins(made.west.leaf)},
         )
-        await soon(lambda: made.control.phase(WEST), "Active")
-        await soon(made.told, ["gateway-west-a"])
-        await soon(lambda: made.control.certificate(WEST), made.west.leaf.certificate.read_text())
+        await becomes(lambda: made.control.phase(WEST), "Active")
+        await becomes(made.told, ["gateway-west-a"])
+        await becomes(lambda: made.control.certificate(WEST), made.west.leaf.certificate.read_text())
 
 
 async def test_a_malformed_key_is_reported_and_the_site_does_not_join(tmp_path: Path) -> None:
     async with grid(tmp_path) as made:
         await seal(made.west.client, b"too short")
         await asyncio.gather(made.east.start(), made.west.start(), made.control.start())
-        await soon(lambda: made.west.condition("MeshRunning"), ("False", "SwimKeyMalformed"))
-        await soon(lambda: made.control.condition("MeshRunning"), ("True", "Running"))
-        await soon(made.control.members, {EAST: "alive"})
+        await becomes(lambda: made.west.condition("MeshRunning"), ("False", "SwimKeyMalformed"))
+        await becomes(lambda: made.control.condition("MeshRunning"), ("True", "Running"))
+        await becomes(made.control.members, {EAST: "alive"})
 
 
 async def test_a_lost_site_gets_no_traffic(three: Grid) -> None:
     assert three.west.operator is not None
     await three.doors[WEST].aclose()
     await three.west.operator.kill()
-    await soon(three.told, ["gateway-east-a"])
-    await soon(three.control.members, {EAST: "alive", WEST: "dead"})
-    await soon(lambda: three.control.phase(WEST), "Unreachable")
+    await becomes(three.told, ["gateway-east-a"])
+    await becomes(three.control.members, {EAST: "alive", WEST: "dead"})
+    await becomes(lambda: three.control.phase(WEST), "Unreachable")
 
 
 @pytest.mark.long
@@ -370,12 +358,12 @@ async def test_a_site_with_a_lost_operator_and_live_gateway_keeps_sessions_for_a
 ) -> None:
     assert three.west.operator is not None
     await three.west.operator.kill()
-    await soon(three.told, ["=gateway-west-a", "gateway-east-a"])
+    await becomes(three.told, ["=gateway-west-a", "gateway-east-a"])
     await declare(three.control.client, GRID_NETWORK, "production", three.control.network_spec(ttl_s=1))
-    await soon(three.told, ["gateway-east-a"])
+    await becomes(three.told, ["gateway-east-a"])
     await three.west.start()
-    await soon(three.told, ["gateway-east-a", "gateway-west-a"])
-    await soon(three.control.members, {EAST: "alive", WEST: "alive"})
+    await becomes(three.told, ["gateway-east-a", "gateway-west-a"])
+    await becomes(three.control.members, {EAST: "alive", WEST: "alive"})
 
 
 async def test_a_leader_paused_past_its_lease_removes_no_routes(three: Grid) -> None:
@@ -383,18 +371,18 @@ async def test_a_leader_paused_past_its_lease_removes_no_routes(three: Grid) -> 
     assert three.control.operator is not None
     await three.control.operator.kill()
     leader = await three.control.start(GRID_LEASE_S="2")
-    await soon(leader.is_leader, True)
-    await soon(three.control.members, {EAST: "alive", WEST: "alive"})
+    await becomes(leader.is_leader, True)
+    await becomes(three.control.members, {EAST: "alive", WEST: "alive"})
     before = await incarnation(three.control)
     leader.process.send_signal(signal.SIGSTOP)
-    await soon(lambda: dead_to(three.west, CONTROL), True)
+    await becomes(lambda: dead_to(three.west, CONTROL), True)
     leader.process.send_signal(signal.SIGCONT)
 
     async def knows() -> tuple[bool, dict[str, str]]:
         assert await three.told() == ["gateway-east-a", "gateway-west-a"]
         return await incarnation(three.control) > before, await three.control.members()
 
-    await soon(knows, (True, {EAST: "alive", WEST: "alive"}))
+    await becomes(knows, (True, {EAST: "alive", WEST: "alive"}))
 
 
 @pytest.mark.long
@@ -402,6 +390,6 @@ async def test_two_operators_killed_together_rejoin(three: Grid) -> None:
     assert three.west.operator is not None
     assert three.east.operator is not None
     await asyncio.gather(three.west.operator.kill(), three.east.operator.kill())
-    await soon(three.told, ["=gateway-east-a", "=gateway-west-a"])
+    await becomes(three.told, ["=gateway-east-a", "=gateway-west-a"])
     await asyncio.gather(three.west.start(), three.east.start())
-    await soon(three.told, ["gateway-east-a", "gateway-west-a"])
+    await becomes(three.told, ["gateway-east-a", "gateway-west-a"])

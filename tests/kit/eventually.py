@@ -1,6 +1,7 @@
 """Poll for a condition with a generous deadline instead of a fixed sleep."""
 
 import asyncio
+import inspect
 import time
 
 
@@ -14,10 +15,20 @@ def eventually(look, passes=bool, within_s=60.0):
 
 
 async def soon(look, what="the condition", within_s=20.0, *, passes=bool):
-    """`eventually` for a coroutine. It follows the event loop's clock, which may be virtual."""
+    """`eventually` for a coroutine. `look` may be async. It follows the loop's clock, which may be virtual."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + within_s
-    while not passes(seen := look()):
+    while True:
+        seen = look()
+        is_request = inspect.iscoroutine(seen)
+        if is_request:
+            seen = await seen
+        if passes(seen):
+            return seen
         assert loop.time() < deadline, f"not in {within_s} s: {what}; the last look was {seen!r}"
-        await asyncio.sleep(0.002)
-    return seen
+        await asyncio.sleep(0.05 if is_request else 0.002)
+
+
+async def becomes(look, expected):
+    """Wait until `look` returns `expected`, for as long as a grid's leases and gossip may take."""
+    await soon(look, repr(expected), 150.0, passes=lambda seen: seen == expected)

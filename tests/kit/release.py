@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -16,6 +18,22 @@ COMMITS = {
     "0.5.0": "6e5584b4",
 }
 ROOT = Path(__file__).resolve().parents[2]
+
+
+def source(version: str) -> Path:
+    """Return a release's tree, to read and to run. Tests share it and its bytecode; `unpack` makes one to edit."""
+    caches = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+    tree = caches / "praxis-grid" / "releases" / COMMITS[version]
+    if not tree.exists():
+        tree.parent.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=tree.parent) as scratch:
+            unpacked = unpack(Path(scratch, "tree"), version)
+            try:
+                unpacked.rename(tree)
+            except OSError:
+                if not tree.exists():  # otherwise another worker was faster
+                    raise
+    return tree
 
 
 def unpack(folder: Path, version: str = "0.1.0") -> Path:

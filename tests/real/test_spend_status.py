@@ -57,8 +57,8 @@ def padded(ledger, size):
     return ledger.model_copy(update={"recovery": recovery})
 
 
-async def test_the_crds_of_0_3_0_store_the_totals(cluster, ledger, tmp_path, caplog):
-    crds = release.unpack(tmp_path / "release", "0.3.0") / "grid/deploy/crds"
+async def test_the_crds_of_0_3_0_store_the_totals(cluster, ledger, caplog):
+    crds = release.source("0.3.0") / "grid/deploy/crds"
     found = await stored(cluster, crds, [ledger, ledger])
     assert found == [ledger.model_copy(update={"recovery": None})] * 2
     assert caplog.text.count("apply the current CRDs") == 1

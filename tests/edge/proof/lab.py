@@ -21,7 +21,6 @@ import signal
 import ssl
 import subprocess
 import sys
-import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
@@ -35,6 +34,7 @@ from forge.host.files import LabFiles
 from forge.stack.template import render, render_file
 from tests.kit import simulators, topologies
 from tests.kit.certs import Authority, Leaf
+from tests.kit.eventually import soon
 from tests.kit.overlays import Json, candidate, current, put
 
 ROOT = Path(__file__).parents[3]
@@ -81,7 +81,7 @@ class Program:
         """Start the process and wait for its listeners."""
         self._spawn()
         async with httpx.AsyncClient(timeout=5, verify=False) as client:  # no TLS: skip loading the CAs
-            await soon(lambda: self._answers(client), f"{self.name} answers")
+            await soon(lambda: self._answers(client), f"{self.name} answers", WITHIN_S)
 
     def _spawn(self) -> None:
         env = {"PATH": os.environ["PATH"], **self.env, "POD_IP": self.address}
@@ -108,14 +108,6 @@ class Program:
         if self.process is not None:
             self.process.kill()
             self.process.wait()
-
-
-async def soon(holds: Any, what: str) -> None:
-    """Poll the async predicate *holds* until it is true."""
-    deadline = time.monotonic() + WITHIN_S
-    while not await holds():
-        assert time.monotonic() < deadline, f"not in {WITHIN_S} s: {what}"
-        await asyncio.sleep(0.01)
 
 
 @dataclass(frozen=True)
@@ -163,7 +155,7 @@ class Lab:
             serving = (await self.status())["serving"]
             return serving is not None and serving["revision"] == wanted
 
-        await soon(serves, f"revision {wanted} serves")
+        await soon(serves, f"revision {wanted} serves", WITHIN_S)
 
     async def status(self) -> dict[str, Any]:
         return dict((await self.admin("/status")).json())
@@ -205,7 +197,7 @@ class Lab:
                     found[line["request_id"]] = line
             return len(found) == len(wanted)
 
-        await soon(there, "the edge has logged every request")
+        await soon(there, "the edge has logged every request", WITHIN_S)
         return [found[answer.request_id] for answer in answers]
 
     async def clusters(self, *answers: Answer) -> list[str]:

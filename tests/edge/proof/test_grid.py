@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from tests.edge.proof.bad_overlays import bad_overlays
-from tests.edge.proof.lab import ALL, EAST_A, EAST_B, KEY, WEST, Lab, body, lab, logged, soon
+from tests.edge.proof.lab import ALL, EAST_A, EAST_B, KEY, WEST, WITHIN_S, Lab, body, lab, logged
 from tests.edge.proof.load import loaded
+from tests.kit.eventually import soon
 from tests.kit.overlays import candidate
 
 pytestmark = pytest.mark.slow
@@ -55,7 +56,7 @@ async def test_expiry_may_refuse_new_requests_and_cuts_no_stream(tmp_path: Path)
         async def applied() -> bool:
             return "configuration applied" in made.edge.log.read_text()
 
-        await soon(applied, "the configuration is in use")
+        await soon(applied, "the configuration is in use", WITHIN_S)
         await made.published(*ALL, valid_s=2)
         url, asked = "/v1/chat/completions", body(stream=True)
         async with made.client.stream("POST", url, headers=CUSTOMER, json=asked) as stream:
@@ -64,7 +65,7 @@ async def test_expiry_may_refuse_new_requests_and_cuts_no_stream(tmp_path: Path)
                 reply = await made.client.post("/v1/chat/completions", headers=CUSTOMER, json=body())
                 return (reply.status_code, reply.headers.get("retry-after")) == (503, "5")
 
-            await soon(refused, "new requests are refused")
+            await soon(refused, "new requests are refused", WITHIN_S)
             text = "".join([piece async for piece in stream.aiter_text()])
         assert text.rstrip().endswith("data: [DONE]"), text[-200:]
         assert (await made.status())["serving"] is None
@@ -91,7 +92,7 @@ async def test_reloads_under_load_fail_no_request(tmp_path: Path, reloads: int, 
         async def caught_up() -> bool:
             return bool((await made.status())["serving"]["revision"] == last)
 
-        await soon(caught_up, "the last revision serves")
+        await soon(caught_up, "the last revision serves", WITHIN_S)
         assert set(load.outcomes()) == {200}, load.outcomes()
         assert (made.edge.pid, made.edge.process and made.edge.process.poll()) == (pid, None)
         assert (await made.status())["rejections"] == 0
@@ -110,7 +111,7 @@ async def test_each_edge_of_the_lab_takes_its_own_overlay_alone(tmp_path: Path) 
             async def refused(before: int = before) -> bool:
                 return bool((await made.status())["rejections"] > before)
 
-            await soon(refused, f"the overlay of {consumer}")
+            await soon(refused, f"the overlay of {consumer}", WITHIN_S)
             found = await made.status()
             assert (found["last_rejection"]["reason"], found["serving"]) == ("scope_mismatch", serving)
         assert await made.clusters(await made.ask()) == [A]
@@ -132,7 +133,7 @@ async def test_invalid_missing_and_empty_replacements_retain_last_known_good(tmp
             async def refused(before: int = before) -> bool:
                 return bool((await made.status())["rejections"] > before)
 
-            await soon(refused, name)
+            await soon(refused, name, WITHIN_S)
             found = await made.status()
             assert (found["serving"], found["ready"]) == (serving, True), name
             reasons.add(found["last_rejection"]["reason"])
@@ -208,7 +209,7 @@ async def test_all_candidate_providers_unavailable_fails_closed_and_recovers(tmp
         async def served() -> bool:
             return (await made.ask()).status == 200
 
-        await soon(served, "requests are served again")
+        await soon(served, "requests are served again", WITHIN_S)
 
 
 async def test_sessions_stick_spread_over_equal_candidates_and_never_cross_tiers(tmp_path: Path) -> None:
@@ -295,7 +296,7 @@ async def test_a_configuration_reload_keeps_the_bindings(tmp_path: Path) -> None
         async def applied() -> bool:
             return "configuration applied" in made.edge.log.read_text()
 
-        await soon(applied, "the configuration is in use")
+        await soon(applied, "the configuration is in use", WITHIN_S)
         assert moved != first
         assert await placed(made) == moved
 
@@ -307,7 +308,7 @@ async def test_readiness_reflects_overlay_age_and_draining(tmp_path: Path) -> No
         async def withdrawn() -> bool:
             return (await made.admin("/readyz")).text == "overlay_expired\n"
 
-        await soon(withdrawn, "the gateway withdraws when its overlay expires")
+        await soon(withdrawn, "the gateway withdraws when its overlay expires", WITHIN_S)
         assert (await made.ask()).status == 200, "which only readiness is about"
         await made.published(*ALL)
         assert (await made.admin("/readyz")).status_code == 200

@@ -19,6 +19,7 @@ from tests.edge.proof.lab import (
     KEY,
     MODEL,
     ROOT,
+    WITHIN_S,
     Lab,
     edge_environ,
     lab,
@@ -27,9 +28,9 @@ from tests.edge.proof.lab import (
     rendered,
     rendered_provider,
     site_leaf,
-    soon,
 )
 from tests.kit.certs import Authority, client_context
+from tests.kit.eventually import soon
 from tests.kit.overlays import current, put
 
 # The production filter order. Model authorization directly follows model extraction.
@@ -153,7 +154,7 @@ async def _is_closed_to_others(made: Lab) -> None:
         metrics = (await made.admin("/metrics", made.east)).text
         return 'praxis_mtls_trust_failures_total{side="peer"} 2.0' in metrics
 
-    await soon(told, "both are counted")
+    await soon(told, "both are counted", WITHIN_S)
 
 
 async def _lists_models(made: Lab) -> None:

@@ -53,10 +53,8 @@ LATE_DEFAULTS = {"--output": "text", "--lock-timeout": 300.0}
 """The release applied these after parsing."""
 
 
-def test_released_command_lines_parse_the_same(tmp_path) -> None:
-    samples = json.loads(
-        subprocess.check_output([sys.executable, "-c", RECORD], cwd=release.unpack(tmp_path))
-    )
+def test_released_command_lines_parse_the_same() -> None:
+    samples = json.loads(subprocess.check_output([sys.executable, "-c", RECORD], cwd=release.source("0.1.0")))
     assert len({name for name, *_ in samples}) == 41
     commands = commands_of(app)
     for name, argv, variables, released in samples:

@@ -68,7 +68,7 @@ def test_a_second_command_names_the_first_and_gives_up(tmp_path: Path, where: st
 @pytest.mark.parametrize("shared", ["state directory", "name"])
 @pytest.mark.parametrize("first", ["released", "current"])
 def test_the_lock_excludes_the_last_release_both_ways(tmp_path: Path, first: str, shared: str) -> None:
-    sources = [release.unpack(tmp_path / "release"), release.ROOT]
+    sources = [release.source("0.1.0"), release.ROOT]
     holding, waiting = sources if first == "released" else reversed(sources)
     directory, name = ("a", "other") if shared == "state directory" else ("b", "lab")
     script = HOLD.replace('"lab"', repr(name)).replace("timeout_s=5", "timeout_s=0")

@@ -67,8 +67,8 @@ def test_the_set_never_makes_the_state_too_large():
     assert [(len(each.models), each.tools) for each in receive(payload)] == [(256, ("add",))] * 16
 
 
-def test_the_last_release_reads_the_overlay_and_the_gossip(tmp_path):
+def test_the_last_release_reads_the_overlay_and_the_gossip():
     _, payload, control = announce(**SPEC)
     argv = [sys.executable, "-c", RELEASED_READERS, control.stored[0].text, payload.hex()]
-    output = subprocess.check_output(argv, cwd=release.unpack(tmp_path), text=True)
+    output = subprocess.check_output(argv, cwd=release.source("0.1.0"), text=True)
     assert output.splitlines() == ["['shared-model', 'add']", "('shared-model',)"]

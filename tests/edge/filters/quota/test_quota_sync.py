@@ -78,7 +78,7 @@ async def test_tokens_used_at_one_gateway_count_at_a_new_one(start, server) -> N
 
 async def test_a_lapsed_reservation_is_released_and_a_running_one_is_restored(tmp_path, server) -> None:
     """The other gateway is the last release's script, which must see and keep the same totals."""
-    source = (release.unpack(tmp_path / "release", "0.2.0") / "edge/filters/quota/sync.py").read_text()
+    source = (release.source("0.2.0") / "edge/filters/quota/sync.py").read_text()
     old_script, store = (
         re.findall(r'_SCRIPT: Final = """(.*?)"""', source, re.DOTALL)[0],
         {"url": server.url, **PATIENT},

@@ -134,11 +134,11 @@ def test_an_unknown_trailing_field_leaves_the_all_time_spend(extension):
     assert read_spend(state) == SpendGossip({(ALL_TIME, "acme"): 7})
 
 
-def test_release_0_2_0_reads_the_all_time_spend_of_a_state_with_periods(tmp_path):
+def test_release_0_2_0_reads_the_all_time_spend_of_a_state_with_periods():
     mesh = Mesh("daily")
     mesh.spend("a", 2)
     mesh.run()
     script = "import sys, grid.mesh.lanes as l; print(l.read_state(sys.stdin.buffer.read(), 'a').spend['acme'].value)"
-    env = {**os.environ, "PYTHONPATH": str(release.unpack(tmp_path, "0.2.0")), "PYTHONSAFEPATH": "1"}
+    env = {**os.environ, "PYTHONPATH": str(release.source("0.2.0")), "PYTHONSAFEPATH": "1"}
     state = mesh.sites["a"].state(mesh.now)
     assert subprocess.check_output([sys.executable, "-c", script], input=state, env=env) == b"200\n"

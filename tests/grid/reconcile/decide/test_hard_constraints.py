@@ -175,7 +175,7 @@ def test_older_operators_read_a_provider_that_leaves_the_zone_as_restricted(tmp_
         "records = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=list[codec._Record])\n"
         "print(*[f'{each.provider}:{len(each.access)}' for each in records])"
     )
-    env = os.environ | {"PYTHONPATH": str(release.unpack(tmp_path, version))}
+    env = os.environ | {"PYTHONPATH": str(release.source(version))}
     records = encode_capacities(east(*providers)[1].published, NOW)
     seen = subprocess.check_output([sys.executable, "-c", source], input=records, env=env, cwd=tmp_path)
     assert seen.split() == [b"beside:1", b"inside:0", b"outside:1", b"own:0"]

@@ -173,11 +173,11 @@ def test_changed_spend_is_gossiped_at_the_pace_of_metrics() -> None:
     assert read_state(state, "east").spend["acme"].slots == {"east": 7}
 
 
-def test_the_released_parser_accepts_an_overlay_that_names_tenants(tmp_path) -> None:
+def test_the_released_parser_accepts_an_overlay_that_names_tenants() -> None:
     text = settle(world(cap=0))[0].stored[0].text
     assert '"exhausted_tenants": ["acme", "globex"]' in text
     script = "import sys; from grid.contract.parse import parse; print(hasattr(parse(sys.stdin.buffer.read()), 'exhausted_tenants'))"
-    env = {**os.environ, "PYTHONPATH": str(release.unpack(tmp_path)), "PYTHONSAFEPATH": "1"}
+    env = {**os.environ, "PYTHONPATH": str(release.source("0.1.0")), "PYTHONSAFEPATH": "1"}
     assert (
         subprocess.check_output([sys.executable, "-c", script], input=text, env=env, text=True) == "False\n"
     )
