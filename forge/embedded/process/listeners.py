@@ -7,7 +7,7 @@ of the lab on that port answers, as it would among plain processes.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -71,6 +71,27 @@ class Listeners:
                 break
             address = (loopback, 0)
         return Listener(process, host, (loopback,), address, is_wildcard)
+
+    def target(
+        self, caller: Host, wanted: Address, port: Port, publisher: Host | None, running: Collection[str]
+    ) -> Target | None:
+        """Return where a call to localhost goes, or None if it is refused.
+
+        publisher: the host that publishes this port on the machine. running: the names of the live processes.
+        """
+        candidates = self.hosts_on(port)
+        if caller.address in candidates:
+            candidates = {caller.address}
+        elif publisher is not None:
+            candidates &= {publisher.address} if publishes_unchanged(publisher, port) else set()
+        if not candidates:
+            return Target(wanted)
+        if len(candidates) > 1:
+            return None
+        listener = self.find(candidates.pop(), str(loopback_of(wanted)), port)
+        if listener is None or listener.process not in running:
+            return None
+        return Target(listener.address, listener.host.address)
 
     def add(self, port: Port, listener: Listener) -> None:
         """Record a listener, ahead of the earlier ones of its host."""

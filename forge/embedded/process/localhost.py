@@ -12,15 +12,7 @@ from dataclasses import replace
 from forge import borrowed_ports
 from forge.embedded.process import sockaddr
 from forge.embedded.process.hosts import LOCALHOST, Host
-from forge.embedded.process.listeners import (
-    LOCALHOST_6,
-    Listener,
-    Listeners,
-    Port,
-    Target,
-    loopback_of,
-    publishes_unchanged,
-)
+from forge.embedded.process.listeners import LOCALHOST_6, Listener, Listeners, Port, Target
 from forge.embedded.process.peer_relay import in_family
 from forge.embedded.process.relay import TcpRelay
 from forge.embedded.process.sockaddr import Address
@@ -60,22 +52,15 @@ class Localhost:
     def target(self, host: Host, own: socket.socket, wanted: Address, *, is_probe: bool) -> Target | None:
         """Return where a call to localhost goes, or None if it is refused."""
         port = _port(own, wanted)
-        candidates = self._listeners.hosts_on(port)
-        publisher = self._publisher(port)
-        if host.address in candidates:
-            candidates = {host.address}
-        elif is_probe and (candidates or borrowed_ports.is_borrowed(*port)):
+        if is_probe and self._is_anothers(host, port):
             return None  # another's answer says nothing of this host's health
-        elif publisher is not None:
-            candidates &= {publisher.address} if publishes_unchanged(publisher, port) else set()
-        if not candidates:
-            return Target(wanted)
-        if len(candidates) > 1:
-            return None
-        listener = self._listeners.find(candidates.pop(), str(loopback_of(wanted)), port)
-        if listener is None or listener.process not in self._running:
-            return None
-        return Target(listener.address, listener.host.address)
+        return self._listeners.target(host, wanted, port, self._publisher(port), self._running)
+
+    def _is_anothers(self, host: Host, port: Port) -> bool:
+        """Whether only other hosts listen on a port, in this lab or in another."""
+        if hosts := self._listeners.hosts_on(port):
+            return host.address not in hosts
+        return borrowed_ports.is_borrowed(*port)
 
     def on_exit(self, process: str) -> None:
         for port in self._listeners.ports_of(process):
