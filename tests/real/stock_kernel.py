@@ -73,8 +73,11 @@ def _version(tree: Path) -> str:
     return next(tree.glob("usr/lib/modules/*")).name
 
 
-def run_pytest(arguments: list[str], folder: Path, memory_gib: int) -> str:
-    """Return the guest's console, which is also in *folder* while the guest runs."""
+def run_pytest(arguments: list[str], folder: Path, memory_gib: int, *, may_trace: bool = True) -> str:
+    """Return the guest's console, which is also in *folder* while the guest runs.
+
+    Without *may_trace*, Yama treats pytest as it treats an ordinary user of Ubuntu.
+    """
     root = vm.initial_tree(folder, ("sh", "busybox"))
     (root / "modules").mkdir()
     where = (f"--dirname={kernel()}/usr", f"--set-version={_version(kernel())}")
@@ -103,6 +106,8 @@ def run_pytest(arguments: list[str], folder: Path, memory_gib: int) -> str:
             *arguments,
         ]
     )
+    if not may_trace:
+        command = f"setpriv --bounding-set=-sys_ptrace {command}"
     vm.pack(root, _INIT, _SCRIPT.format(command=command, **quoted))
     files = "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"
     # While the guest works, its clock counts instructions, so the emulation's slowness expires no timeout.
