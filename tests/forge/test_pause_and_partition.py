@@ -91,7 +91,7 @@ def test_an_unsupported_fault_is_refused_by_name(lab, how, target):
     forge, _ = lab
     error = forge("fault", how, "west" if how == "partition" else "door", target, check=2).stderr
     assert "FG0783" in error
-    assert f"cannot {how} " in error
+    assert f"cannot inject `fault {how}` " in error
     assert target in error
     assert forge.data("fault", "list")["faults"] == []
 
