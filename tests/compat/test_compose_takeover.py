@@ -3,7 +3,7 @@
 import pytest
 
 from tests.forge.kit.compose import BOX, HEAD, DockerLab, box_image, compose_environ, write_files
-from tests.forge.kit.released_forge import released_up
+from tests.forge.kit.released_forge import run_released
 from tests.kit.docker_engine import new_name
 
 pytestmark = pytest.mark.docker
@@ -39,11 +39,11 @@ def lab(docker, tmp_path):
 
 
 @pytest.mark.parametrize("version", ["0.5.0"])
-def test_nothing_is_replaced_and_the_volumes_keep_their_data(lab, version, tmp_path):
+def test_nothing_is_replaced_and_the_volumes_keep_their_data(lab, version):
     def in_service(script):
         return lab.docker("exec", f"{lab.folder.name}-my-db", "sh", "-ec", script)
 
-    released_up(lab, version, tmp_path / "release")
+    run_released(lab, version, "up")
     in_service("echo a >/plain/row; echo b | dd of=/disk/row conv=fsync")
 
     assert lab.data("plan")["changes"] == []

@@ -6,7 +6,7 @@ import stat
 import pytest
 
 from tests.forge.kit.forked_forge import ForkedForge
-from tests.forge.kit.released_forge import released_up
+from tests.forge.kit.released_forge import run_released
 from tests.kit import docker_engine
 
 pytestmark = pytest.mark.docker
@@ -73,9 +73,9 @@ def test_a_network_is_not_replaced_to_add_ipv6(lab, engine):
 
 
 @pytest.mark.parametrize("version", [pytest.param("0.1.0", marks=pytest.mark.long), "0.2.0"])
-def test_a_released_network_without_the_mtu_is_kept(lab, engine, version, tmp_path_factory):
+def test_a_released_network_without_the_mtu_is_kept(lab, engine, version):
     lab.write({"runtime": {"provider": "docker"}, "network": {"crossCluster": True}})
-    released_up(lab, version, tmp_path_factory.mktemp("release"))
+    run_released(lab, version, "up")
     assert MTU not in engine.get("/networks/shop-net")["Options"]
     lab("plan", "--detailed-exitcode")
 

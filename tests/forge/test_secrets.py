@@ -20,7 +20,7 @@ from forge.spec.problems import ConfigErrors
 from tests.forge.kit import leaking_program
 from tests.forge.kit.fake_lab import file
 from tests.forge.kit.forked_forge import ForkedForge
-from tests.forge.kit.released_forge import released_up
+from tests.forge.kit.released_forge import run_released
 from tests.kit.eventually import eventually
 
 EVERY_FIELD = """
@@ -236,11 +236,11 @@ def live_ids(forge):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])
-def test_a_released_lab_gets_keyed_fingerprints_and_nothing_runs_again(forge, version, tmp_path):
+def test_a_released_lab_gets_keyed_fingerprints_and_nothing_runs_again(forge, version):
     document, state = small(forge), forge.folder / ".forge/state.json"
     del document["spec"]["volumes"]
     (forge.folder / "forge.yaml").write_text(yaml.safe_dump(document))
-    released_up(forge, version, tmp_path / "release")
+    run_released(forge, version, "up")
     plain, before = hashes(state), live_ids(forge)
     forge("export", "logs", "bundle")
     assert forge.data("up")["plan"]["changes"] == forge.data("plan")["changes"] == []

@@ -8,7 +8,7 @@ import shutil
 import pytest
 
 from tests.forge.kit.forked_forge import ForkedForge
-from tests.forge.kit.released_forge import released_up
+from tests.forge.kit.released_forge import run_released
 from tests.kit.eventually import eventually
 from tests.kit.images import import_tree, python_tree
 
@@ -102,9 +102,9 @@ def test_an_images_volume_survives_every_replacement_until_down(lab, docker):
 
 @on_docker
 @pytest.mark.parametrize("version", ["0.1.0", pytest.param("0.2.0", marks=pytest.mark.long)])
-def test_a_released_container_keeps_its_anonymous_volume(lab, version, tmp_path):
+def test_a_released_container_keeps_its_anonymous_volume(lab, version):
     lab.write("a")
-    released_up(lab, version, tmp_path / "release")
+    run_released(lab, version, "up")
     assert lab.rows() == ["a"]
     assert lab.losses() == ["volume/db/data"]
     lab.write("removed, but never created again", args=["no-such-program"])
@@ -160,14 +160,14 @@ def test_a_named_volume_outlives_down_only_if_kept(lab):
 
 @on_docker
 @pytest.mark.parametrize("version", [None, pytest.param("0.3.0", marks=pytest.mark.long)])
-def test_a_kept_volume_keeps_what_the_image_declares_below_it(lab, docker, version, tmp_path):
+def test_a_kept_volume_keeps_what_the_image_declares_below_it(lab, docker, version):
     image = "praxis.test/nested:dev"
     if docker.image_id(image) is None:
         import_tree(docker, image, python_tree(), "VOLUME /srv/data")
     nested = {"image": image, "env": {"LOG": "a", "DIR": "/srv/data"}, "volumes": ["rows:/srv"]}
     lab.write("a", keep=True, **nested)
     if version:
-        released_up(lab, version, tmp_path / "release")
+        run_released(lab, version, "up")
     assert lab.rows() == ["a"]
     assert lab.losses() == []
     lab("down")

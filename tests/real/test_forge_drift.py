@@ -5,7 +5,7 @@ from base64 import b64encode
 
 import pytest
 
-from tests.forge.kit.released_forge import released_up
+from tests.forge.kit.released_forge import run_released
 from tests.real.stack_lab import HELM, MANIFEST, MAP
 
 pytestmark = pytest.mark.apiserver
@@ -127,12 +127,12 @@ def test_string_data_converges_and_is_never_shown(lab, step, path):
 
 
 @pytest.mark.parametrize("version", [pytest.param("0.1.0", marks=LONG), "0.2.0"])
-def test_nothing_of_a_released_lab_runs_again(lab, version, tmp_path_factory):
+def test_nothing_of_a_released_lab_runs_again(lab, version):
     lab.write("m.yaml", SECRET % "{a: one, b: two}" + "---\n" + MAP % ("m", "''"))
     lab.write("chart/.helmignore", "*.md")
     lab.write("chart/README.md", "one")
     lab.configure(MANIFEST, HELM)
-    released_up(lab.forge, version, tmp_path_factory.mktemp("release"))
+    run_released(lab.forge, version, "up")
     assert "No changes" in lab.forge("up").stdout
     lab.write("chart/README.md", "two")
     assert not is_drifted(lab)

@@ -2,15 +2,15 @@
 
 import subprocess
 import sys
-from pathlib import Path
 
 from tests.forge.kit.praxis_forge import Forge
 from tests.kit import release
 
 
-def released_up(forge: Forge, version: str, folder: Path) -> None:
-    """Run the release's `up` on the lab of *forge*. folder: where to extract the release."""
-    source = release.unpack(folder, version)
-    argv = [sys.executable, "-m", "forge", "up", "--config", forge.folder / "forge.yaml"]
+def run_released(forge: Forge, version: str, *arguments: str) -> str:
+    """Run a command of the release on the lab of *forge*, and return its output."""
+    argv = [sys.executable, "-m", "forge", "--config", forge.folder / "forge.yaml", *arguments]
+    source = release.source(version)
     done = subprocess.run(argv, cwd=source, env=forge.environ, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
