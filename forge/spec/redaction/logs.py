@@ -26,7 +26,9 @@ _PIECES_UP_TO = 256
 _CREDENTIALS = (
     re.compile(
         r"""(?:(?:password|passwd|passphrase|token|secret|api[-_]?key)(?:=|\\?["']:[ ]?\\?["'])["']?"""
-        r"""|(?:api-key|password):[ ]|\b(?:Bearer|Basic)[ ]+)([^\s&;"'\\]+)""",
+        r"""|(?:api-key|password):[ ]|\bBearer[ ]+"""
+        r"""|\b(?!(?-i:basic[ ][a-z]+[ ]))Basic[ ]+"""  # but not prose, such as "no basic auth credentials"
+        r""")([^\s&;"'\\]+)""",
         re.IGNORECASE,
     ),
     re.compile(

@@ -20,6 +20,8 @@ from tests.forge.spec.reading import HEAD
         ("Authorization: Bearer unknown ok", "Authorization: Bearer *** ok"),
         ('{"password": "unknown"} ?api_key=unknown&a=1', '{"password": "***"} ?api_key=***&a=1'),
         ("postgres://me:unknown@db/x", "postgres://***@db/x"),
+        ("authorization: basic bWU6cHc= ok", "authorization: basic *** ok"),
+        ("no basic auth credentials", "no basic auth credentials"),
         ("a eyJa.bb.cc z", "a *** z"),
         ("-----BEGIN EC PRIVATE KEY-----\nunknown\n-----END EC PRIVATE KEY-----\nnext", "***\nnext"),
         ('ready=true secret "db" not found', 'ready=true secret "db" not found'),
