@@ -27,7 +27,18 @@ def images(project: Project) -> dict[str, Fields]:
             entry = entries.setdefault(first_user, {"name": reference})
             if entry.setdefault(key, value) != value:
                 project.refuse(("services", name, key), f"{first_user} has the same image with another {key}")
+    _warn_of_shared_platforms(entries.values(), project)
     return entries
+
+
+def _warn_of_shared_platforms(entries: Iterable[Fields], project: Project) -> None:
+    """Compose has a platform for each service, and a lab has one for each image."""
+    platforms = {entry["name"]: entry.get("platform") for entry in entries}
+    for name, service in project.section("services").items():
+        platform = platforms.get(image_name(name, project))
+        if platform and "platform" not in service:
+            message = f"{name} runs on {platform}, because another service sets that platform for its image"
+            project.warn(("services", name, "image"), message, "give it the same `platform`, or another tag")
 
 
 def root_of_builds(entries: Iterable[Fields]) -> str:

@@ -151,6 +151,13 @@ volumes:
     assert [(volume.name, volume.suffix) for volume in spec.volumes] == [("events", "forge")]
 
 
+def test_a_platform_that_reaches_another_service_is_warned_of(make):
+    text = "services: {x: {image: app}, y: {image: app, platform: linux/arm64}, z: {image: other}}"
+    warnings = make({"compose.yaml": text}).load().warnings
+    assert len(warnings) == 1
+    assert "x runs on linux/arm64" in problems_text(warnings, coloured=False)
+
+
 def test_differences_are_warned_of(make):
     text = ONE + "    networks: [f, b]\n    command: $NOT_SET\nnetworks: {f: {}, b: {internal: true}}"
     said = problems_text(make({"compose.yaml": text}).load().warnings, coloured=False)
