@@ -19,6 +19,7 @@ from forge.plan.registries import CacheVolume
 from forge.plan.resources import (
     CopiedFile,
     HealthCheck,
+    ImageResource,
     Mount,
     NetworkMode,
     ProbeType,
@@ -249,6 +250,7 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     if change.verb is Verb.START and observed is not None:
         context.host.start_service(observed, resource)
         return observed.id
+    _ensure_platform(resource, context)  # first, so that a failed pull leaves the earlier container running
     if change.verb is Verb.REPLACE and observed is not None:
         delete.service(observed, context)
     try:
@@ -259,6 +261,13 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
         if change.verb is Verb.REPLACE:
             error.changed = True  # the earlier one is gone
         raise
+
+
+def _ensure_platform(resource: ServiceResource, context: ApplyContext) -> None:
+    """Pull the image for the service's platform. The plan takes it to be present if any platform is."""
+    if resource.platform and traits_of(context.host.runtime).runs_images:
+        image = ImageResource(resource.image, resource.pull, platform=resource.platform)
+        context.host.ensure_image(Key("image", resource.image), image, context.progress, context.cancel)
 
 
 def stop(observed: Observed, context: ApplyContext) -> None:

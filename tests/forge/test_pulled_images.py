@@ -66,6 +66,11 @@ def test_up_follows_the_clients_login_and_default_platform(lab, nginx, cache):
     assert lab.shell("cache", "cat /platform") == other
     assert lab.is_settled()
 
+    lab.shell("cache", "echo same >/container")
+    lab.env = {**lab.env, "DOCKER_DEFAULT_PLATFORM": "linux/s390x"}
+    assert "DOCKER_DEFAULT_PLATFORM" in lab("up", check=1).stderr
+    assert lab.shell("cache", "cat /container") == "same"
+
 
 def test_a_save_discards_what_an_entrypoint_wrote_and_keeps_the_images_volume(lab, nginx, cache):
     log_in(lab, cache["image"])

@@ -140,9 +140,6 @@ class ContainerHost:
     def create_service(
         self, key: Key, wanted: ServiceResource, owner: Owner, fingerprint: str, cancel: Cancel
     ) -> str:
-        if wanted.platform:  # the plan takes the image to be present whatever platforms the engine has of it
-            image = ImageResource(wanted.image, wanted.pull, platform=wanted.platform)
-            pull.ensure_image(self._engine, image, lambda _: None, cancel)
         self._state_dir.mkdir(parents=True, exist_ok=True)
         rootless = self.runtime if os.geteuid() and self._is_rootless else None
         host_user = HostUser.of(os.geteuid(), os.getegid(), self._state_dir.stat().st_gid, rootless)

@@ -17,7 +17,7 @@ from forge.host import command
 from forge.host.engine import Engine, EngineError, errors
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ImageResource, PullPolicy
-from forge.spec.images import qualify
+from forge.spec.images import DEFAULT_PLATFORM_VARIABLE, qualify
 
 _REGISTRY_S = 600.0
 """The engine stays silent until the registry responds or the engine gives up on it."""
@@ -51,11 +51,13 @@ def ensure_image(engine: Engine, image: ImageResource, progress: Progress, cance
 
 
 def image_missing(engine: Engine, reference: str, why: str) -> OperationFailed:
+    registry = qualify(reference).partition("/")[0]
     return OperationFailed(
         "FG0307",
         f"image {reference!r} is missing",
         why=why,
-        hint=f"log in (`{engine.runtime} login`), choose another spec.images[].platform, "
+        hint=f"check its name and tag, log in (`{engine.runtime} login {registry}`), "
+        f"choose another platform (spec.images[].platform or {DEFAULT_PLATFORM_VARIABLE}), "
         f"load it (`{engine.runtime} load`), or build it with spec.images[].build",
         changed=False,
     )

@@ -5,6 +5,7 @@ import pytest
 from forge.app import up
 from forge.plan.values import Key
 from tests.forge.kit.fake_lab import FakeLab, file
+from tests.forge.kit.runtime_labs import running_lab, write_lab
 
 
 @pytest.mark.parametrize(
@@ -25,3 +26,11 @@ def test_an_image_and_its_service_agree(tmp_path, monkeypatch, default, entry, p
     (image,) = (one.resource for key, one in desired.items() if key.kind == "image")
     assert image.platform == platform
     assert desired[Key("service", "web")].resource.platform == platform
+
+
+@pytest.mark.slow
+def test_the_embedded_runtime_ignores_a_platform(request, tmp_path):
+    image = {"name": "app:1", "platform": "linux/s390x", "process": ["sleep", "600"]}
+    write_lab(tmp_path, images=[image], services=[{"name": "web", "image": "app:1"}])
+    with running_lab(request, "embedded", tmp_path, None) as lab:
+        assert lab.exec("web", "echo", "running").stdout == "running\n"
