@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import errno
-from collections.abc import Sequence
+import functools
+from collections.abc import Callable, Sequence
 from typing import Annotated, Final
 
 import typer
@@ -79,10 +80,16 @@ def root(
     """Create, update and remove a lab of Kubernetes clusters and services described in forge.yaml."""
 
 
+@functools.cache
+def parser() -> Callable[..., object]:
+    """Return the function that parses and runs a command line. It is slow to build."""
+    return typer.main.get_command(app).main
+
+
 def run(arguments: Sequence[str]) -> int:
     """Run the command line and return its exit code."""
     try:
-        typer.main.get_command(app).main(args=list(arguments) or ["--help"], prog_name=PROGRAM)
+        parser()(args=list(arguments) or ["--help"], prog_name=PROGRAM)
     except SystemExit as stop:
         # typer exits with 1 on a closed pipe, but `--help | head` is not a failure.
         return 0 if isinstance(stop.__context__, BrokenPipeError) else int(stop.code or 0)

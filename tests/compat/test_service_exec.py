@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from tests.forge.kit.praxis_forge import Forge
+from tests.forge.kit.forked_forge import ForkedForge
 from tests.forge.kit.released_forge import run_released
 from tests.forge.kit.runtime_labs import runtime_environ, write_lab
 from tests.kit.ports import free_port
@@ -40,7 +40,7 @@ def forge(request, tmp_path):
         {"name": "b", **service, "env": {"PORT": str(port)}},
     ]
     write_lab(tmp_path, images=[{"name": "server:1", "process": []}], services=services)
-    forge = Forge(tmp_path, runtime_environ(request, "embedded", tmp_path, None))
+    forge = ForkedForge(tmp_path, runtime_environ(request, "embedded", tmp_path, None))
     yield forge
     forge("down")
 

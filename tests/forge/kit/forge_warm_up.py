@@ -3,13 +3,10 @@
 It does that work once, so that each forked command inherits the result.
 """
 
-import functools
 import gc
 import importlib
 
-import typer
-
-from forge.cli.main import app
+from forge.cli.main import parser
 from forge.spec.model import Environment
 from forge.spec.steps import STEP_TYPES
 
@@ -43,7 +40,6 @@ for name in _LAZY_IMPORTS:
 for model in (Environment, *STEP_TYPES):  # each builds its validator at its first use
     model.model_rebuild()
 
-typer.main.get_command = functools.cache(typer.main.get_command)
-typer.main.get_command(app)
+parser()
 
 gc.set_threshold(100_000)  # as forge.__main__ does
