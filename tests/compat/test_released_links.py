@@ -14,7 +14,7 @@ DOCSTRING = re.compile(r'(?ms)^ *""".*?"""')
 def pages_named_in(folder):
     """Docstrings and READMEs are left out, because they are read in a checkout that has its own manual."""
     for file in folder.rglob("*"):
-        if file.is_file() and file.name != "README.md":
+        if file.is_file() and file.name != "README.md" and file.suffix != ".pyc":
             text = file.read_text("utf-8", errors="replace")
             yield from PAGE.findall(DOCSTRING.sub("", text))
 
