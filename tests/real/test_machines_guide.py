@@ -104,14 +104,14 @@ def test_two_machines_form_a_grid_that_a_cluster_joins_and_that_outlasts_a_power
 
         everyone = {"east", "west", "south"}
         wait_for(views, [(everyone, 3)] * 3)
-        # This costs nothing: an embedded pod has no DNS, so south's operator cannot read its edge's spend.
         wait_for(partial(ask, client, "west-model"), "ok")
+        wait_for(views, [(everyone, 4)] * 3)
 
         west.cut_power()
         wait_for(lambda: "west" in east_site.members(), expected=False)
         west.boot()
         wait_for(partial(west_site.ask, "east-model"), "ok")
-        wait_for(views, [(everyone, 4)] * 3)
+        wait_for(views, [(everyone, 5)] * 3)
 
 
 def has_quota(machine):
