@@ -29,6 +29,6 @@ async def soon(look, what="the condition", within_s=20.0, *, passes=bool):
         await asyncio.sleep(0.05 if is_request else 0.002)
 
 
-async def becomes(look, expected):
+async def becomes(look, expected, within_s=150.0):
     """Wait until `look` returns `expected`, for as long as a grid's leases and gossip may take."""
-    await soon(look, repr(expected), 150.0, passes=lambda seen: seen == expected)
+    await soon(look, repr(expected), within_s, passes=lambda seen: seen == expected)

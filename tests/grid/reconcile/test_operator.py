@@ -19,7 +19,7 @@ from edge.simulator.process import SimulatorProcess
 from grid.kube.api import CONFIG_MAP, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, ResourceKind
 from grid.sync.file import read
 from tests.grid.kit.embedded_api import SYSTEM, EmbeddedApi, embedded_api, prepare
-from tests.grid.kit.operators import free_port, identity, operator, overlay_of, tls_gateway, told
+from tests.grid.kit.operators import DEADLINE_S, free_port, identity, operator, overlay_of, tls_gateway, told
 from tests.grid.kit.resources import gateway
 from tests.kit import simulators
 from tests.kit.certs import Authority
@@ -168,27 +168,27 @@ async def test_the_operator_renders_and_updates_overlays(grid: Grid) -> None:
     east, west = ["gateway-sim-a", "gateway-sim-b"], ["gateway-sim-c", "gateway-sim-d"]
     async with simulated(grid, "sim-b", "sim-c", "sim-d"), operator(grid.api, grid.tls, EAST) as first:
         async with simulated(grid, "sim-a") as near:
-            await becomes(lambda: tops(grid, EDGES[0]), [east, west])
-            await becomes(lambda: tops(grid, EDGES[1]), [west, east])
-            await becomes(lambda: phase(grid, GRID_NETWORK, "production"), "Active")
-            await becomes(lambda: phase(grid, GRID_SITE, WEST), "Active")
-            await becomes(lambda: phase(grid, INFERENCE_PROVIDER, "sim-a"), "Available")
+            await becomes(lambda: tops(grid, EDGES[0]), [east, west], DEADLINE_S)
+            await becomes(lambda: tops(grid, EDGES[1]), [west, east], DEADLINE_S)
+            await becomes(lambda: phase(grid, GRID_NETWORK, "production"), "Active", DEADLINE_S)
+            await becomes(lambda: phase(grid, GRID_SITE, WEST), "Active", DEADLINE_S)
+            await becomes(lambda: phase(grid, INFERENCE_PROVIDER, "sim-a"), "Available", DEADLINE_S)
 
             await press(near["sim-a"], 64)
-            await becomes(lambda: told_last(grid), "=gateway-sim-a")
+            await becomes(lambda: told_last(grid), "=gateway-sim-a", DEADLINE_S)
             await press(near["sim-a"], None)
-            await becomes(lambda: tops(grid, EDGES[0]), [east, west])
+            await becomes(lambda: tops(grid, EDGES[0]), [east, west], DEADLINE_S)
 
-        await becomes(lambda: clusters(grid), ["gateway-sim-b", *west])
-        await becomes(lambda: phase(grid, INFERENCE_PROVIDER, "sim-a"), "Unavailable")
+        await becomes(lambda: clusters(grid), ["gateway-sim-b", *west], DEADLINE_S)
+        await becomes(lambda: phase(grid, INFERENCE_PROVIDER, "sim-a"), "Unavailable", DEADLINE_S)
         assert "refused, provider_unavailable" in await first.explain("production", EDGES[0])
 
         before = await overlay_of(grid.api, EDGES[0])
         await first.kill()
         async with operator(grid.api, grid.tls, EAST) as second:
-            await becomes(second.is_leader, True)
+            await becomes(second.is_leader, True, DEADLINE_S)
             async with simulated(grid, "sim-a"):
-                await becomes(lambda: tops(grid, EDGES[0]), [east, west])
+                await becomes(lambda: tops(grid, EDGES[0]), [east, west], DEADLINE_S)
             after = await overlay_of(grid.api, EDGES[0])
             assert before is not None
             assert after is not None
@@ -210,15 +210,16 @@ async def test_a_restart_rewrites_nothing(grid: Grid) -> None:
             await becomes(
                 lambda: tops(grid, EDGES[0]),
                 [["gateway-sim-a", "gateway-sim-b"], ["gateway-sim-c", "gateway-sim-d"]],
+                DEADLINE_S,
             )
-            await becomes(lambda: phase(grid, GRID_NETWORK, "production"), "Active")
+            await becomes(lambda: phase(grid, GRID_NETWORK, "production"), "Active", DEADLINE_S)
             await quiet(grid)
-            await becomes(lambda: status_names_the_stored_version(grid), True)
+            await becomes(lambda: status_names_the_stored_version(grid), True, DEADLINE_S)
             await first.kill()
         before = await versions(grid)
         async with operator(grid.api, grid.tls, EAST) as second:
-            await becomes(second.is_leader, True)
-            await becomes(lambda: turned(second, 3), True)
+            await becomes(second.is_leader, True, DEADLINE_S)
+            await becomes(lambda: turned(second, 3), True, DEADLINE_S)
             assert await versions(grid) == before
 
 
@@ -262,17 +263,18 @@ async def test_another_replica_takes_over_and_an_edited_overlay_is_restored(grid
         simulated(grid, *grid.ports),
         operator(grid.api, grid.tls, EAST) as first,
     ):
-        await becomes(first.is_leader, True)
+        await becomes(first.is_leader, True, DEADLINE_S)
         async with operator(grid.api, grid.tls, EAST) as second:
             await becomes(
                 lambda: tops(grid, EDGES[0]),
                 [["gateway-sim-a", "gateway-sim-b"], ["gateway-sim-c", "gateway-sim-d"]],
+                DEADLINE_S,
             )
-            await becomes(second.is_leader, False)
-            await becomes(second.ready, 200)
+            await becomes(second.is_leader, False, DEADLINE_S)
+            await becomes(second.ready, 200, DEADLINE_S)
             await first.kill()
-            await becomes(second.is_leader, True)
-            await becomes(lambda: turned(second, 2), True)
+            await becomes(second.is_leader, True, DEADLINE_S)
+            await becomes(lambda: turned(second, 2), True, DEADLINE_S)
             name = f"grid-overlay-production-{EDGES[0]}"
             good = await grid.api.client.get(CONFIG_MAP, name, SYSTEM)
             await grid.api.client.apply(
@@ -283,7 +285,7 @@ async def test_another_replica_takes_over_and_an_edited_overlay_is_restored(grid
             async def text() -> str:
                 return str((await grid.api.client.get(CONFIG_MAP, name, SYSTEM))["data"]["grid-config.json"])
 
-            await becomes(text, good["data"]["grid-config.json"])
+            await becomes(text, good["data"]["grid-config.json"], DEADLINE_S)
 
 
 async def test_a_private_key_in_place_of_the_certificate_removes_no_routes(grid: Grid) -> None:
@@ -291,15 +293,15 @@ async def test_a_private_key_in_place_of_the_certificate_removes_no_routes(grid:
     halves = [["gateway-sim-a", "gateway-sim-b"], ["gateway-sim-c", "gateway-sim-d"]]
     async with simulated(grid, *grid.ports):
         async with operator(grid.api, grid.tls, EAST) as first:
-            await becomes(lambda: tops(grid, EDGES[0]), halves)
-            await becomes(lambda: readiness(grid, EAST), ("True", "IdentityVerified"))
-            await becomes(lambda: readiness(grid, WEST), ("True", "TlsVerified"))
+            await becomes(lambda: tops(grid, EDGES[0]), halves, DEADLINE_S)
+            await becomes(lambda: readiness(grid, EAST), ("True", "IdentityVerified"), DEADLINE_S)
+            await becomes(lambda: readiness(grid, WEST), ("True", "TlsVerified"), DEADLINE_S)
             (grid.tls / "tls.crt").write_bytes((grid.tls / "tls.key").read_bytes())
-            await becomes(lambda: readiness(grid, EAST), ("False", "TrustMaterialInvalid"))
+            await becomes(lambda: readiness(grid, EAST), ("False", "TrustMaterialInvalid"), DEADLINE_S)
             assert await first.stop() == 0
         async with operator(grid.api, grid.tls, EAST) as second:
-            await becomes(second.is_leader, True)
-            await becomes(lambda: turned(second, 5), True)
+            await becomes(second.is_leader, True, DEADLINE_S)
+            await becomes(lambda: turned(second, 5), True, DEADLINE_S)
             assert await readiness(grid, WEST) == ("True", "TlsVerified")
             assert await tops(grid, EDGES[0]) == halves
 
@@ -320,16 +322,16 @@ async def test_after_the_api_was_restarted_changes_still_come_to_both_files(
         await stack.enter_async_context(simulated(grid, *grid.ports))
         await stack.enter_async_context(operator(grid.api, grid.tls, EAST))
         for edge, file in files.items():
-            await becomes(partial(tops, grid, edge), NEAR_FIRST[edge])
+            await becomes(partial(tops, grid, edge), NEAR_FIRST[edge], DEADLINE_S)
             await stack.enter_async_context(following(grid, edge, file))
         for edge, file in files.items():
-            await becomes(partial(in_step, grid, edge, file), True)
+            await becomes(partial(in_step, grid, edge, file), True, DEADLINE_S)
         grid.api = await grid.restart()
         drained = {**provider_spec("sim-a", grid.ports["sim-a"]), "trafficPolicy": {"drain": "all"}}
         await apply(grid.api, INFERENCE_PROVIDER, "sim-a", drained)
-        await becomes(lambda: clusters(grid), ["gateway-sim-b", "gateway-sim-c", "gateway-sim-d"])
+        await becomes(lambda: clusters(grid), ["gateway-sim-b", "gateway-sim-c", "gateway-sim-d"], DEADLINE_S)
         for edge, file in files.items():
-            await becomes(partial(in_step, grid, edge, file), True)
+            await becomes(partial(in_step, grid, edge, file), True, DEADLINE_S)
 
 
 @contextlib.asynccontextmanager
