@@ -10,7 +10,6 @@ import argparse
 import asyncio
 import contextlib
 import gc
-import json
 import logging
 import os
 import random
@@ -19,7 +18,7 @@ import signal
 import socket
 import sys
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import aiohttp
@@ -35,6 +34,7 @@ from grid.kube.leader_election import LeaderElector
 from grid.mesh.interface import GossipMesh
 from grid.mesh.manager import MeshManager
 from grid.mesh.metrics import MeshMetrics
+from grid.reconcile.admin_routes import admin_routes, partition_route
 from grid.reconcile.apply.applier import ActionApplier
 from grid.reconcile.check import check_resources
 from grid.reconcile.explain_client import (
@@ -251,9 +251,9 @@ async def _operate(
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     try:
-        routes = _admin_routes(loop, elector, follower)
+        routes = admin_routes(loop, elector, follower)
         if settings.mesh.faults:
-            routes.append(_partition_route(mesh))
+            routes.append(partition_route(mesh))
         is_public = not admin.may_bind(settings.admin_host)
         server = await admin.serve(routes, settings.admin_host, settings.admin_port, confined=is_public)
     except OSError as error:
@@ -324,50 +324,6 @@ def assemble(
         clock_offset=clock_offset,
     )
     return ReconcileLoop(observer, applier, mesh, metrics, elector, monotonic_now, woken)
-
-
-def _admin_routes(
-    loop: ReconcileLoop, elector: LeaderElector, follower: FolderFollower | None
-) -> list[admin.AdminRoute]:
-    def not_ready() -> Iterator[str]:
-        yield from loop.not_ready()
-        if follower is not None:
-            yield from follower.not_ready()
-
-    return [
-        admin.livez(),
-        admin.readyz(not_ready),
-        admin.scrape(loop.metrics.metrics),
-        admin.status(loop.status),
-        admin.AdminRoute("/explain", lambda body: _handle_explain(loop, elector, body), "POST"),
-    ]
-
-
-def _partition_route(mesh: MeshManager) -> admin.AdminRoute:
-    """Build the test-only route that blocks gossip with a JSON list of advertised addresses."""
-
-    def sever(body: bytes) -> admin.AdminResponse:
-        try:
-            mesh.sever(frozenset(str(address) for address in json.loads(body)))
-        except (ValueError, TypeError):
-            return admin.text("expected a JSON list of addresses", 400)
-        return admin.text("severed")
-
-    return admin.AdminRoute("/mesh/sever", sever, "POST")
-
-
-def _handle_explain(loop: ReconcileLoop, elector: LeaderElector, body: bytes) -> admin.AdminResponse:
-    if not elector.is_leader:
-        return admin.text(f"this replica is not the leader; current leader: {elector.holder or 'none'}", 409)
-    try:
-        query = json.loads(body)
-        lines = list(loop.explain(str(query["network"]), str(query["gateway"]), str(query.get("model", ""))))
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
-        return admin.text("expected a JSON object with network, gateway and optionally model", 400)
-    known = ", ".join(loop.gateways()) or "none yet"
-    return admin.text(
-        "\n".join(lines) if lines else f"no such gateway; known gateways: {known}", 200 if lines else 404
-    )
 
 
 async def _explain(args: argparse.Namespace) -> int:

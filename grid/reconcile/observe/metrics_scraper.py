@@ -16,22 +16,18 @@ from urllib.parse import urlsplit
 
 import aiohttp
 
-from grid.contract.inference import without_endpoint
-from grid.crd.base import EndpointTls
-from grid.crd.durations import MIN_INTERVAL_S, seconds
-from grid.crd.network import SCRAPE_EVERY_S, GridNetwork
-from grid.crd.provider import InferenceProvider, MetricsConfig
+from grid.crd.provider import MetricsConfig
 from grid.reconcile.observe.hit_ratio import HitRatioWindow
 from grid.reconcile.observe.latency import LatencyWindow
 from grid.reconcile.observe.metrics_parser import MAX_BYTES, ScrapeRejected, ScrapeResult, read_exposition
 from grid.reconcile.observe.periodic import PeriodicTasks
 from grid.reconcile.observe.probe_credentials import ProbeCredentials
+from grid.reconcile.observe.probe_settings import ProviderProbe, provider_probes, urls_to_try
 from grid.reconcile.observe.replica_load import ReplicaHistory, combine, concurrency, with_counters
 from grid.reconcile.observe.replicas import ReplicaFinder, Replicas
 from grid.reconcile.observed_state import NO_ANSWER, UNTRUSTED, MetricsSample, ScrapeReason
 from grid.scoring.health import (
     HealthState,
-    HealthThresholds,
     ProbeResult,
     ProviderPhase,
     initial_health,
@@ -39,10 +35,9 @@ from grid.scoring.health import (
 )
 from grid.scoring.signals import Signals
 
+__all__ = ["ProviderProbe", "ProviderScraper", "provider_probes", "session"]  # the released names
+
 log = logging.getLogger("grid.reconcile.scrape")  # the released value of the `log` field
-HEALTH_EVERY_S = 5.0
-HEALTH_TIMEOUT_S = 5.0
-SCRAPE_TIMEOUT_S = 2.0
 # Larger pages are parsed in a thread. For smaller ones the hand-off costs more than parsing.
 _LARGE = 64 * 1024
 _REDIRECTS = 300
@@ -54,61 +49,6 @@ _CONNECTION_ERRORS = (aiohttp.ClientError, TimeoutError, OSError, ValueError)
 
 class _ServerError(ScrapeRejected):
     """A status from 500 up. Not 501, with which llama.cpp says that it was started without metrics."""
-
-
-@dataclass(frozen=True, slots=True)
-class ProviderProbe:
-    """The settings of one periodic health check or scrape.
-
-    config: set for a scrape, None for a health check.
-    tls: the CA to trust and an optional client certificate. None uses the system CAs.
-    empty_is_idle: the engine publishes no metrics until its first request.
-    """
-
-    url: str
-    every_s: float
-    timeout_s: float
-    thresholds: HealthThresholds = field(default_factory=HealthThresholds)
-    config: MetricsConfig | None = None
-    sets_health: bool = True
-    tls: EndpointTls | None = None
-    empty_is_idle: bool = False
-
-    @property
-    def source(self) -> tuple[object, ...]:
-        """The settings that determine what is measured. Results survive changes to the others."""
-        series = (self.config.pool_name, self.config.signal_names) if self.config else None
-        return self.url, self.tls, series
-
-
-def provider_probes(
-    providers: Iterable[InferenceProvider], networks: Mapping[str, GridNetwork]
-) -> dict[tuple[str, str], ProviderProbe]:
-    """Build the probe settings, keyed by (provider, "health" or "metrics")."""
-    found: dict[tuple[str, str], ProviderProbe] = {}
-    for provider in providers:
-        name, check, config = provider.metadata.name, provider.spec.health_check, provider.spec.metrics_config
-        if check is not None:
-            found[name, "health"] = ProviderProbe(
-                url=_url(check.endpoint or provider.spec.endpoint, check.path or "/health"),
-                every_s=max(MIN_INTERVAL_S, seconds(check.interval, HEALTH_EVERY_S)),
-                timeout_s=seconds(check.timeout, HEALTH_TIMEOUT_S),
-                thresholds=HealthThresholds(check.failure_threshold, check.success_threshold),
-                tls=check.tls,
-            )
-        if config is not None:
-            network = networks.get(provider.spec.grid_network_ref)
-            refresh = network.spec.metrics_refresh_interval if network else None
-            found[name, "metrics"] = ProviderProbe(
-                url=_url(config.metrics_endpoint or provider.spec.endpoint, config.path),
-                every_s=max(MIN_INTERVAL_S, seconds(refresh, SCRAPE_EVERY_S)),
-                timeout_s=seconds(config.timeout, SCRAPE_TIMEOUT_S),
-                config=config,
-                sets_health=check is None,
-                tls=config.tls,
-                empty_is_idle=provider.spec.provider_kind.lower() == "tgi",
-            )
-    return found
 
 
 def session() -> aiohttp.ClientSession:
@@ -128,26 +68,10 @@ def _verdict(error: Exception) -> ProbeResult:
     return ProbeResult.UNTRUSTED if isinstance(error, aiohttp.ClientSSLError) else ProbeResult.NO_ANSWER
 
 
-def _url(base: str, path: str) -> str:
-    return without_endpoint(base).rstrip("/") + "/" + path.lstrip("/")
-
-
 def _without_secrets(url: str) -> str:
     """Drop a URL's user, password and query."""
     scheme, _, rest = url.partition("://")
     return f"{scheme}://{rest.partition('?')[0].rpartition('@')[2]}"
-
-
-def _urls_to_try(url: str) -> list[str]:
-    """Return *url*, and then where the usual servers have that page."""
-    base, _, page = url.rpartition("/")
-    root = base.removesuffix("/v1") if urlsplit(base).path else base
-    urls = [url]
-    if root != base and page in ("health", "metrics"):  # the endpoint is an OpenAI client's base URL
-        urls.append(f"{root}/{page}")
-    if page == "health":
-        urls.append(f"{root}/api/version")  # Ollama has no /health
-    return urls
 
 
 @dataclass(slots=True)
@@ -361,7 +285,7 @@ class ProviderScraper:
     @asynccontextmanager
     async def _get(self, probe: ProviderProbe, address: str = "") -> AsyncIterator[aiohttp.ClientResponse]:
         """Yield the first response that is not a 404, or else the last."""
-        urls = _urls_to_try(probe.url)
+        urls = urls_to_try(probe.url)
         for url in urls:
             async with self._request(probe, url, address) as response:
                 if response.status != HTTPStatus.NOT_FOUND or url == urls[-1]:

@@ -32,9 +32,10 @@ from grid.mesh.settings import GatewayService
 from grid.mesh.site_trust import ca_identity
 from grid.reconcile.observe.gateway_probe import GatewayProber, probe_targets
 from grid.reconcile.observe.identity import SiteIdentity
-from grid.reconcile.observe.metrics_scraper import ProviderScraper, provider_probes
+from grid.reconcile.observe.metrics_scraper import ProviderScraper
 from grid.reconcile.observe.model_discovery import ModelDiscoverer
 from grid.reconcile.observe.model_lists import ModelLister
+from grid.reconcile.observe.probe_settings import provider_probes
 from grid.reconcile.observe.stored_overlays import StoredOverlayReader
 from grid.reconcile.observe.stored_topologies import read_topologies
 from grid.reconcile.observed_state import IdentityCheck, ObservedState, StoredTopology
