@@ -264,7 +264,10 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
 
 
 def _ensure_platform(resource: ServiceResource, context: ApplyContext) -> None:
-    """Pull the image for the service's platform. The plan takes it to be present if any platform is."""
+    """Pull the image for the service's platform.
+
+    The plan takes an image to be present if any platform is. Knowing more takes creating a container.
+    """
     if resource.platform and traits_of(context.host.runtime).runs_images:
         image = ImageResource(resource.image, resource.pull, platform=resource.platform)
         context.host.ensure_image(Key("image", resource.image), image, context.progress, context.cancel)
