@@ -9,6 +9,7 @@ import random
 import socket
 import struct
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import AsyncExitStack, closing, contextmanager, suppress
 from functools import partial
@@ -27,6 +28,8 @@ log = logging.getLogger(__name__)
 _ATTEMPTS = 3
 """Pods to try for one connection. An EndpointSlice lists a deleted pod for a moment longer."""
 _ACCEPT_AGAIN_S = 1.0
+_SHARE_LOOKUP_S = 1.0
+"""An older lookup may hang on a dead connection, so it must not hold up new clients."""
 
 
 @contextmanager
@@ -63,6 +66,8 @@ class ServiceRelay:
     def __init__(self, session: ApiSession, target: ServiceTarget) -> None:
         self._session = session
         self._target = target
+        self._lookup: asyncio.Task[list[Endpoint]] | None = None
+        self._lookup_started_at = 0.0
 
     def close(self) -> None:
         self._session.close()
@@ -73,10 +78,11 @@ class ServiceRelay:
 
     def try_connection(self) -> None:
         """Open and close one connection. Raises OperationFailed or OSError."""
+        found = find_endpoints(self._session, self._target)
 
         async def connect() -> None:
             async with AsyncExitStack() as stack:
-                await self._connect(stack)
+                await self._connect(found, stack)
 
         asyncio.run(connect())
 
@@ -104,8 +110,18 @@ class ServiceRelay:
             loop.call_soon_threadsafe(done.set)
             thread.join()
 
-    async def _connect(self, stack: AsyncExitStack) -> Stream:
-        found = await asyncio.to_thread(find_endpoints, self._session, self._target)
+    async def _ready_pods(self) -> list[Endpoint]:
+        """Look up the pods, or join the lookup that is under way.
+
+        With a lookup for each connection, a slow API server would make a queue that retries keep growing.
+        """
+        now = time.monotonic()
+        if self._lookup is None or self._lookup.done() or now - self._lookup_started_at > _SHARE_LOOKUP_S:
+            self._lookup_started_at = now
+            self._lookup = asyncio.create_task(asyncio.to_thread(find_endpoints, self._session, self._target))
+        return await self._lookup  # needs no shield: connections are only ever cancelled all at once
+
+    async def _connect(self, found: list[Endpoint], stack: AsyncExitStack) -> Stream:
         failure: Exception = ConnectionError("the Service has no ready pod")
         for endpoint in random.sample(found, min(len(found), _ATTEMPTS)):
             try:
@@ -142,7 +158,8 @@ class ServiceRelay:
         writer.transport.set_write_buffer_limits(0)
         try:
             async with AsyncExitStack() as stack:
-                await _exchange(TcpStream(reader, writer), await self._connect(stack))
+                pod = await self._connect(await self._ready_pods(), stack)
+                await _exchange(TcpStream(reader, writer), pod)
         except (ForgeError, OSError) as error:
             log.warning("%s", error)
             with suppress(OSError):  # a reset, so that the client does not take a cut response for whole

@@ -6,13 +6,14 @@ import os
 import socket
 import ssl
 from contextlib import ExitStack, closing, suppress
+from functools import partial
 
 import pytest
 from aiohttp import web
 
 from forge.errors import OperationFailed
 from forge.host.forwards.endpoints import Endpoint
-from forge.host.forwards.relay import ServiceRelay, forwarding
+from forge.host.forwards.relay import ServiceRelay, forwarding, listen
 from forge.host.forwards.tunnel import connect_directly
 from forge.host.kube.kubeconfig import KubeContext
 from forge.host.kube.session import ApiSession
@@ -22,7 +23,13 @@ from tests.kit.certs import Authority
 from tests.kit.ports import sockets_of
 
 
-async def service(request):
+async def service(lookups, request):
+    name = request.match_info["name"]
+    lookups.append(name)
+    if name.startswith("slow"):
+        await asyncio.sleep(0.2)
+    if name.endswith("missing"):
+        raise web.HTTPNotFound
     return web.json_response({"spec": {"ports": [{"port": 80}]}})
 
 
@@ -50,12 +57,17 @@ async def port_forward(request):
 
 
 @pytest.fixture
-async def access(tmp_path):
+def lookups():
+    return []
+
+
+@pytest.fixture
+async def access(tmp_path, lookups):
     authority = Authority(tmp_path)
     leaf, tls = authority.leaf("api.test"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(leaf.certificate, leaf.key)
     app = web.Application()
-    app.router.add_get("/api/v1/namespaces/shop/services/{name}", service)
+    app.router.add_get("/api/v1/namespaces/shop/services/{name}", partial(service, lookups))
     app.router.add_get("/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices", slices)
     app.router.add_get("/api/v1/namespaces/shop/pods/{pod}/portforward", port_forward)
     runner = web.AppRunner(app)
@@ -93,6 +105,35 @@ async def test_an_error_of_the_pod_resets_the_connection(access, caplog):
     with pytest.raises(OSError, match=r"reset|not connected"):
         await asyncio.to_thread(ask, access, "refusing", b"hello")
     assert "connection refused" in caplog.text
+
+
+@pytest.mark.parametrize(("name", "expected"), [("slow", b"hello"), ("slow-missing", b"reset")])
+async def test_a_burst_of_connections_does_not_queue_at_a_slow_api_server(access, lookups, name, expected):
+    def answer(client):
+        try:
+            client.sendall(b"hello")
+            return client.recv(5)
+        except ConnectionError:
+            return b"reset"
+
+    def burst():
+        session = ApiSession("east", access.kubeconfig, access.context)
+        with ExitStack() as stack:
+            relay = stack.enter_context(closing(ServiceRelay(session, ServiceTarget("east", name))))
+            listener = stack.enter_context(listen("127.0.0.1", 0))
+
+            def connect():
+                return stack.enter_context(socket.create_connection(listener.getsockname(), 60))
+
+            clients = [connect() for _ in range(20)]
+            with relay.serving(listener):
+                assert {answer(client) for client in clients} == {expected}
+                shared = len(lookups)
+                assert shared < len(clients)
+                assert answer(connect()) == expected
+                assert len(lookups) == shared + 1, "a later connection must not get an old result"
+
+    await asyncio.to_thread(burst)
 
 
 async def test_a_missing_permission_is_reported(access):
