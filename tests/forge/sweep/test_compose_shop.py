@@ -2,6 +2,7 @@
 
 import json
 import re
+from contextlib import contextmanager
 from importlib import metadata
 
 import pytest
@@ -16,6 +17,8 @@ from tests.kit.guides import blocks
 pytestmark = pytest.mark.docker
 
 SURVIVED = ("unaffected", "recovered")
+FAULTS = ("pause", "partition", "kill")
+SERVICES = ("balancer", "app-1", "app-2", "cache", "db")
 
 
 @pytest.fixture(scope="module")
@@ -31,13 +34,21 @@ def environ(docker, tmp_path_factory):
     docker.run("image", "rm", "--force", "nginx:1.28", "postgres:17", "redis:7", "python:3.12-slim")
 
 
+@contextmanager
+def new_lab(docker, environ, folder):
+    forge = Forge(folder, environ | {"XDG_STATE_HOME": str(folder / "xdg")}, 800)
+    forge("config", "init", "--template", "compose-shop")
+    try:
+        yield forge
+    finally:
+        forge("down")
+        docker.run("volume", "rm", "--force", "compose-shop_data.forge")
+
+
 @pytest.fixture
 def forge(docker, environ, tmp_path):
-    forge = Forge(tmp_path, environ | {"XDG_STATE_HOME": str(tmp_path / "xdg")}, 800)
-    forge("config", "init", "--template", "compose-shop")
-    yield forge
-    forge("down")
-    docker.run("volume", "rm", "--force", "compose-shop_data.forge")
+    with new_lab(docker, environ, tmp_path) as forge:
+        yield forge
 
 
 def sweep(forge, *arguments):
@@ -73,12 +84,17 @@ def test_the_readmes_sweep(forge, run):
     assert re.search("(?m)^Single points.*\n.*", output)[0] in blocks("README.md", "text")[0]
 
 
+@pytest.fixture(scope="module")
+def swept(docker, environ, tmp_path_factory):
+    with new_lab(docker, environ, tmp_path_factory.mktemp("swept")) as forge:
+        _, outcomes = sweep(forge, "--url=http://balancer/")
+    assert len(outcomes) == len(FAULTS) * len(SERVICES)
+    return outcomes
+
+
 @pytest.mark.long
-def test_each_row_is_that_fault_alone_on_a_new_lab(forge, docker):
-    _, outcomes = sweep(forge, "--url=http://balancer/")
-    by_hand = {}
-    for name in outcomes:
-        forge("down")
-        docker.run("volume", "rm", "--force", "compose-shop_data.forge")
-        by_hand[name] = outcome_by_hand(forge, name, "balancer", warm_up_s=3, hold_s=5)
-    assert outcomes == by_hand
+@pytest.mark.parametrize("service", SERVICES)
+@pytest.mark.parametrize("fault", FAULTS)
+def test_each_row_is_that_fault_alone_on_a_new_lab(swept, forge, fault, service):
+    row = f"{fault}:{service}"
+    assert swept[row] == outcome_by_hand(forge, row, "balancer", warm_up_s=3, hold_s=5)
