@@ -66,7 +66,7 @@ class ServiceRelay:
     def __init__(self, session: ApiSession, target: ServiceTarget) -> None:
         self._session = session
         self._target = target
-        self._lookup: asyncio.Task[list[Endpoint]] | None = None
+        self._lookup: asyncio.Future[list[Endpoint]] | None = None
         self._lookup_started_at = 0.0
 
     def close(self) -> None:
@@ -118,7 +118,8 @@ class ServiceRelay:
         now = time.monotonic()
         if self._lookup is None or self._lookup.done() or now - self._lookup_started_at > _SHARE_LOOKUP_S:
             self._lookup_started_at = now
-            self._lookup = asyncio.create_task(asyncio.to_thread(find_endpoints, self._session, self._target))
+            loop = asyncio.get_running_loop()
+            self._lookup = loop.run_in_executor(None, find_endpoints, self._session, self._target)
         return await self._lookup  # needs no shield: connections are only ever cancelled all at once
 
     async def _connect(self, found: list[Endpoint], stack: AsyncExitStack) -> Stream:
