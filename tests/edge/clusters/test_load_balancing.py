@@ -93,7 +93,7 @@ async def test_two_choices_leave_a_busy_endpoint_alone(tmp_path: Path) -> None:
         waiting = []
         while not held.is_set():  # half of them find both idle and draw the slow one
             waiting.append(asyncio.ensure_future(client.get(gateway.url())))
-            await asyncio.wait([waiting[-1]], timeout=0.05)
+            await soon(lambda: held.is_set() or waiting[-1].done())
         before = len(free.received)
         await ask(gateway, *[("/", {})] * 20)
         assert len(free.received) == before + 20
