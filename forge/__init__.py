@@ -7,4 +7,4 @@ describes the packages.
 PYTEST_DONT_REWRITE: because of the plugin, pytest would warn a program that imported Forge before it.
 """
 
-__version__ = "0.6.0.dev0"
+__version__ = "0.7.0.dev0"

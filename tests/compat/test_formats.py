@@ -27,7 +27,7 @@ def run(version, script, text):
     return subprocess.check_output(argv, cwd=release.source(version), text=True).strip()
 
 
-@pytest.mark.parametrize("version", release.COMMITS)
+@pytest.mark.parametrize("version", release.VERSIONS)
 def test_an_overlay_with_an_external_candidate(version):
     overlay = announce(backendKind="api_provider")[2].stored[0].text
     assert '"external":true' in overlay

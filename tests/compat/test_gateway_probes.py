@@ -15,7 +15,7 @@ from tests.kit.ports import free_port
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", [*release.COMMITS, "current"])
+@pytest.mark.parametrize("version", [*release.VERSIONS, "current"])
 async def test_a_probe_reads_the_current_certificate(tmp_path, version):
     source = release.ROOT if version == "current" else release.source(version)
     authority, port, admin = Authority(tmp_path), free_port(), free_port()

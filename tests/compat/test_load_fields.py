@@ -35,7 +35,7 @@ print(encode(decode(record, "production", site, 0, 0), 0).hex())
 """
 
 
-@pytest.mark.parametrize("version", release.COMMITS)
+@pytest.mark.parametrize("version", release.VERSIONS)
 def test_an_overlay(version):
     text = settle(lab(BUSY, capacity("provider-west")))[0].stored[0].text
     assert all(

@@ -53,6 +53,7 @@ MODULES = {
         *("forge/api/observations.py", "forge/testing/plugin.py"),
     ),
 }
+MODULES["0.6.0"] = MODULES["0.5.0"]
 PROGRAMS = (
     *("forge", "forge.embedded", "forge.embedded.process", "grid.reconcile.main", "grid.sync.main"),
     *("edge", "edge.main", "edge.simulator", "edge.simulator.main", "e2e.main"),

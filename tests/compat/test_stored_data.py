@@ -35,9 +35,9 @@ def output(tree, *arguments):
     return subprocess.check_output([sys.executable, "-m", *arguments], cwd=tree, text=True)
 
 
-def is_up(url):
+def is_up(url, headers=None):
     with suppress(httpx.TransportError):
-        return httpx.get(f"{url}/v1/models", trust_env=False).is_success
+        return httpx.get(f"{url}/v1/models", headers=headers, trust_env=False).is_success
     return False
 
 
@@ -83,6 +83,30 @@ def test_a_usage_file_keeps_its_rows_and_counts_towards_the_cap(version, model_u
     output(release.ROOT, "edge", "reprice", daily["day"], "m", "-c", config)
     assert ask_twice(released) == [200, 200]  # it can still share the file
     assert row(release.ROOT)["usd"] == 2.5
+
+
+def test_a_usage_file_keeps_what_each_person_has_spent_of_their_budget(model_url, tmp_path):
+    released = release.source("0.6.0")
+    listen = f"127.0.0.1:{free_port()}"
+    server = {"url": model_url, "spending": {"input_price": 0, "output_price": 1_000_000}}
+    settings = {"listen": listen, "keys_file": "keys.json", "usd_per_month": 3}
+    config = tmp_path / "praxis.yaml"
+    config.write_text(json.dumps({**settings, "models": [{"name": "m", "servers": [server]}]}))
+    headers = {}
+    for person in ("alice", "bob"):
+        key = output(released, "edge", "key", "create", person, "-c", config).strip()
+        headers[person] = {"Authorization": f"Bearer {key}"}
+
+    def ask(tree, *people):
+        url = f"http://{listen}/v1/chat/completions"
+        body = {"model": "m", "max_tokens": 1, "messages": [{"role": "user", "content": "Hi"}]}
+        with serving(tree, "edge", "-c", config), httpx.Client(trust_env=False, timeout=60) as client:
+            wait_for(lambda: is_up(f"http://{listen}", headers["bob"]), True)
+            return [client.post(url, json=body, headers=headers[person]).status_code for person in people]
+
+    assert ask(released, "alice", "alice", "bob") == [200, 200, 200]
+    assert ask(release.ROOT, "alice", "alice", "bob") == [200, 429, 200]
+    assert ask(released, "alice", "bob", "bob") == [429, 200, 429]
 
 
 @pytest.mark.long

@@ -71,7 +71,7 @@ class Checkout:
         pytest.param("docker", marks=[pytest.mark.kind, pytest.mark.long]),
     ],
 )
-@pytest.mark.parametrize("version", release.COMMITS)
+@pytest.mark.parametrize("version", release.VERSIONS)
 def test_a_released_lab_is_taken_over_with_nothing_lost(runtime, version, request, tmp_path) -> None:
     checkout = Checkout(tmp_path, version, {"FORGE_RUNTIME": runtime, "ECHO_BASE": BASE})
     file, port = checkout.lab / "forge.yaml", free_port()
@@ -119,3 +119,25 @@ def test_a_released_lab_is_taken_over_with_nothing_lost(runtime, version, reques
     finally:
         checkout.forge("down")
     assert not (checkout.lab / ".forge").exists()
+
+
+@pytest.mark.slow
+def test_a_lab_from_a_procfile_keeps_its_processes_and_runs_its_release_once(tmp_path) -> None:
+    checkout = Checkout(tmp_path, "0.6.0", {"FORGE_RUNTIME": "embedded"})
+    checkout.lab = tmp_path / f"shop-{secrets.token_hex(3)}"
+    checkout.lab.mkdir()
+    (checkout.lab / "Procfile").write_text("release: echo migrated >> runs\nworker: sleep 600\n")
+    checkout.forge("config", "init")
+    try:
+        checkout.forge("up")
+        checkout.forge("evidence", "mark")
+
+        checkout.upgrade()
+        assert checkout.forge("plan")["changes"] == []
+        checkout.forge("up")
+        assert checkout.forge("evidence", "diff")["differences"] == []
+        for command in ("stop", "start", "status"):
+            checkout.forge(command)
+    finally:
+        checkout.forge("down")
+    assert (checkout.lab / "runs").read_text() == "migrated\n"

@@ -16,7 +16,11 @@ COMMITS = {
     "0.3.0": "1c9654ef",
     "0.4.0": "4e28afab",
     "0.5.0": "6e5584b4",
+    "0.6.0": "42abb900",
 }
+OLDEST, *BETWEEN, NEWEST = COMMITS
+VERSIONS = [OLDEST, *(pytest.param(version, marks=pytest.mark.long) for version in BETWEEN), NEWEST]
+"""The parameters of a test that runs each release. CI runs the oldest and the newest."""
 ROOT = Path(__file__).resolve().parents[2]
 
 
