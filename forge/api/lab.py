@@ -189,9 +189,12 @@ class Lab:
         with self._fault._repairing():
             self._runner.apply(lambda *run: services.start(self._lab, names, *run))
 
-    def stop(self, *names: str, grace: Duration = "10s") -> None:
-        """Stop these services, or all, until `start` or `up`. This is not a fault, so nothing restores it."""
-        grace_s = seconds(grace, "grace")
+    def stop(self, *names: str, grace: Duration | None = None) -> None:
+        """Stop these services, or all, until `start` or `up`. This is not a fault, so nothing restores it.
+
+        Dependents end first. *grace* replaces each service's `stopGracePeriod`.
+        """
+        grace_s = None if grace is None else seconds(grace, "grace")
         self._timeline.find_crashes()
         self._runner.change(
             lambda listener, cancel, _: services.stop(

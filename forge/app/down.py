@@ -26,6 +26,7 @@ from forge.app.reconcile.executor import Executor, ExecutorContext
 from forge.app.reconcile.losses import LossFinder
 from forge.app.reconcile.suspension import thaw
 from forge.app.secrets import captured_secrets
+from forge.app.shutdown import service_dependencies
 from forge.app.up import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, UsageError
 from forge.host.files import LabFiles
@@ -138,7 +139,9 @@ def delete_cluster(
         factories = request.factories(lab, journal.state.owner)
         journal.activity.begin(f"cluster delete {name}", len(plan.actions))
         deletions = DeletionPolicy(CLUSTER_DELETE)
-        outcome = _remove(journal, plan, observed, deletions, listener, cancel, request.parallel, factories)
+        outcome = _remove(
+            lab, journal, plan, observed, deletions, listener, cancel, request.parallel, factories
+        )
         if plan.is_empty:  # already deleted outside Forge
             journal.remove_record(Key("cluster", name))
         return plan, outcome
@@ -178,7 +181,7 @@ def _plan(
 
 def _with_keys_kept(changes: Sequence[Change], observed: Mapping[Key, Observed]) -> Iterator[Change]:
     """Keep the generated secrets and CA keys as long as a volume stays."""
-    volumes = [change.key for change in changes if change.verb is Verb.KEEP and is_named_volume(change.key)]
+    volumes = [change.key for change in changes if change.verb is Verb.KEEP and change.key.traits.is_storage]
     for change in changes:
         if volumes and change.key.kind in _OPENS_DATA and not observed[change.key].kept:
             yield Change(Verb.KEEP, change.key, f"the data in {volumes[0]} may need it")
@@ -247,7 +250,7 @@ def _run(
         state_cleanup.delete_state(lab.store, state.kept, has_kept_data=False)
         return RunOutcome((), {}, {}, {})
     journal.activity.begin("down", len(plan.actions))
-    outcome = _remove(journal, plan, observed, deletions, listener, cancel, parallel, factories)
+    outcome = _remove(lab, journal, plan, observed, deletions, listener, cancel, parallel, factories)
     if not outcome.is_complete:
         journal.end_operation("interrupted" if outcome.cancelled else "failed")
         return outcome
@@ -268,7 +271,8 @@ def _run(
     return outcome
 
 
-def _remove(
+def _remove(  # noqa: PLR0913, PLR0917 - the parts of one run
+    lab: Lab,
     journal: Journal,
     plan: Plan,
     observed: dict[Key, Observed],
@@ -285,6 +289,7 @@ def _remove(
         host, adapters, deletions.admit(plan), secrets=partial(captured_secrets, journal.state)
     )
     executor = Executor(tools, journal, {}, observed, cancel, timeout_s=120.0)
+    executor.begin(plan.actions, service_dependencies(lab, journal.state, observed))
     on_event = journal.activity.recording(listener.event, is_masked=False)
     work = SchedulerCallbacks(executor.act, lambda *_: None, on_event, time.monotonic)
     outcome = apply(plan.actions, {}, work, parallel=parallel, cancel=cancel)

@@ -68,6 +68,7 @@ class Journal:
             outputs=before.outputs,
             secret=before.secret,
             refused=before.refused,
+            depends_on=desired.depends_on,
             settings=desired.settings,
         )
         self._put(record)
@@ -116,6 +117,7 @@ class Journal:
             pending=made.leftovers is not None,
             expires_at=made.expires_at,
             secret=desired.captures_secrets,
+            depends_on=desired.depends_on,
             settings=desired.settings,
         )
         self._put(record)
@@ -151,6 +153,12 @@ class Journal:
 
     def update_fingerprint(self, key: Key, fingerprint: str) -> None:
         self._change(key, lambda record: replace(record, fingerprint=fingerprint))
+
+    def update_dependencies(self, desired: Desired) -> None:
+        """Record an edit of `dependsOn`, which replaces no service."""
+        before = self.state.resources.get(desired.key)
+        if before is not None and before.depends_on != desired.depends_on:
+            self._put(replace(before, depends_on=desired.depends_on))
 
     def mark_refused(self, key: Key, name: str) -> None:
         """Record data that a run did not delete, so that the next plan names it."""

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from forge.app import lab as labs
 from forge.app.journal import Journal
 from forge.app.lab import Lab, now
+from forge.app.shutdown import Shutdown, service_dependencies
 from forge.app.up import RunListener, RunOptions, plan, up
 from forge.errors import ForgeError, LockHeld, UsageError
 from forge.plan.crashes import ServiceRun, with_exit_judged
@@ -20,7 +21,7 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.registries import with_registry_services
 from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import PortBinding
-from forge.plan.values import PAUSED, Key, Observed, Phase, Plan, Recorded, RecordPhase
+from forge.plan.values import Key, Observed, Phase, Plan, Recorded, RecordPhase
 from forge.state.model import State
 
 
@@ -112,31 +113,28 @@ def stop(
     names: Sequence[str],
     listener: RunListener,
     *,
-    grace_s: float = 10.0,
+    grace_s: float | None = None,
     open_host: labs.HostFactory = labs.open_host,
     is_cancelled: Callable[[], bool] = lambda: False,
 ) -> tuple[str, ...]:
     """Stop services until `up` or `service start`; return the names of those that were running.
 
+    *grace_s* replaces each service's own grace period.
     *is_cancelled* aborts the wait for the lock with LockHeld.
     """
     with _locked_services(lab, "praxis-forge service stop", listener, open_host, is_cancelled) as (
         found,
         journal,
     ):
-        return tuple(
-            instance.key.name
-            for instance in select_services(found, names)
-            if _stop_one(found.host, journal, instance, grace_s)
-        )
+        selected = {live.key: live for live in select_services(found, names)}
 
+        def stop_one(key: Key) -> None:
+            journal.mark_stopped(key)
+            if selected[key].is_active:
+                found.host.stop_service(selected[key], grace_s)
 
-def _stop_one(host: Host, journal: Journal, instance: Observed, grace_s: float) -> bool:
-    journal.mark_stopped(instance.key)
-    if instance.phase not in (Phase.RUNNING, Phase.STARTING) and instance.detail != PAUSED:
-        return False
-    host.stop_service(instance, grace_s)
-    return True
+        Shutdown(selected, service_dependencies(lab, found.state, selected), stop_one).stop_all()
+        return tuple(key.name for key, live in selected.items() if live.is_active)
 
 
 def start(

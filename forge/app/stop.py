@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
 
 from forge import catalog
 from forge.app.journal import Journal
 from forge.app.lab import Lab, now
 from forge.app.observed import ObservedState, observe_lab
 from forge.app.reconcile.suspension import thaw
+from forge.app.shutdown import Shutdown, service_dependencies
 from forge.app.up import DEFAULTS, RunListener, RunOptions, up
 from forge.errors import ForgeError, Interrupted
 from forge.plan.facts import RuntimeFacts
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext, StoppableKind
 from forge.plan.reports.run import RunOutcome
-from forge.plan.values import PAUSED, Key, Observed, Owner, Phase, Plan
+from forge.plan.shutdown import Dependencies
+from forge.plan.values import Key, Observed, Owner, Phase, Plan
 from forge.state.model import STOP
 
 _HAS_ENDED = (Phase.COMPLETED, Phase.FAILED)
@@ -39,13 +40,13 @@ def stop(
         outer = {key: record for key, record in state.resources.items() if key.cluster is None}
         observed = observe_lab(ObservedState(host, adapters, state.owner, now(), outer), {}, {})
         targets = dict(_stoppable(observed, state.owner))
-        running = tuple(key for key, (_, live) in targets.items() if _is_running(live))
+        running = tuple(key for key, (_, live) in targets.items() if live.is_active)
         journal.begin_operation(STOP, state.runtime, state.allocation)
         journal.activity.begin(STOP)
         journal.mark_lab_stopped(targets, running)
         context = ApplyContext(host, state.owner, note, cancel, adapters, RuntimeFacts)
         try:
-            _stop_all(targets, context)
+            _stop_all(targets, service_dependencies(lab, state, targets), context)
             host.release()
         except ForgeError as error:
             journal.end_operation("interrupted" if isinstance(error, Interrupted) else "failed")
@@ -65,24 +66,33 @@ def _stoppable(
             yield key, (kind, live)
 
 
-def _is_running(live: Observed) -> bool:
-    return live.phase in (Phase.RUNNING, Phase.STARTING) or live.detail == PAUSED
+def _stop_all(
+    targets: Mapping[Key, tuple[StoppableKind, Observed]], dependencies: Dependencies, context: ApplyContext
+) -> None:
+    """Stop the services, then the forwards that they may use, and then the clusters.
 
+    Even what looks stopped is stopped: a cluster whose API does not answer may still run.
+    """
 
-def _stop_all(targets: Mapping[Key, tuple[StoppableKind, Observed]], context: ApplyContext) -> None:
-    """Even what looks stopped is stopped: a cluster whose API does not answer may still run."""
-    stopping = []
-    for clusters in (False, True):
-        if context.cancel.is_set():
-            break
-        wave = [pair for key, pair in targets.items() if key.traits.is_cluster is clusters]
-        with ThreadPoolExecutor(len(wave) or 1) as pool:
-            stopping += [pool.submit(kind.stop, live, context) for kind, live in wave]
+    def stop_one(key: Key) -> None:
+        kind, live = targets[key]
+        if not context.cancel.is_set():
+            kind.stop(live, context)
+
+    services = [key for key in targets if key.kind == "service"]
+    clusters = [key for key in targets if key.traits.is_cluster]
+    forwards = [key for key in targets if key not in (*services, *clusters)]
+    errors = []
+    for wave in (services, forwards, clusters):
+        try:
+            Shutdown(wave, dependencies, stop_one).stop_all()
+        except ForgeError as error:
+            errors.append(error)
     if context.cancel.is_set():
         hint = "run `praxis-forge stop` again, or `praxis-forge start`"
         raise Interrupted("FG0406", "`stop` was interrupted", signal_number=2, hint=hint)
-    for future in stopping:
-        future.result()
+    if errors:
+        raise errors[0]
 
 
 def start(

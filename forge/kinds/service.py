@@ -104,6 +104,7 @@ def _desired(service: Service, spec: Environment, context: PlanContext) -> Desir
         start=service.auto_start,
         gated=service.health_check is not None and service.health_gate,
         is_server=service.is_server and service.name in spec.spec.servers,
+        depends_on=tuple(Key(KIND, dependency.name) for dependency in service.depends_on),
         replaces_with=bases,
         watched=tuple(_mount(v, spec, context).source for v in service.volumes if v.restart_on_change),
     )

@@ -294,10 +294,10 @@ def _note_swapped_volumes(
 
 def _note_abandoned_volumes(observed: Mapping[Key, Observed], changes: dict[Key, Change]) -> None:
     """Say so when a removal leaves volumes that only a resource of the same name would get again."""
-    named = {live.id for key, live in observed.items() if is_named_volume(key)}
+    lasting = {live.id for key, live in observed.items() if is_named_volume(key) or live.kept}
     for key in [key for key, change in changes.items() if change.verb is Verb.REMOVE]:
         for target, volume in observed[key].volumes.items():
-            if volume not in named and not volume.startswith(CACHE_VOLUMES):
+            if volume not in lasting and not volume.startswith(CACHE_VOLUMES):
                 note = f"under another name it starts without the data at {target}"
                 note += f", which stays in volume {volume} until `down`"
                 changes[key] = replace(changes[key], cause=f"{changes[key].cause}; {note}")

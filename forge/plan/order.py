@@ -18,7 +18,7 @@ def order(changes: Iterable[Change], desired: Mapping[Key, Desired]) -> tuple[Ac
     """Return the changes as topologically sorted actions, omitting KEEPs.
 
     A dependency on a kept resource is already met and is dropped. A kept stack step passes on its own
-    dependencies, so the steps around it stay in order.
+    dependencies, so the steps around it stay in order. So does a kept service, such as a finished migration.
     """
     active = {c.key: c for c in changes if c.verb is not Verb.KEEP}
     needs = {
@@ -82,6 +82,8 @@ def _active_needs(key: Key, active: Mapping[Key, Change], desired: Mapping[Key, 
         is_kept = need.key not in active and need.key in desired
         if need not in reached and need.key.traits.in_sequence and is_kept:
             queue += desired[need.key].needs
+        elif need not in reached and key.kind == need.key.kind == "service" and is_kept:
+            queue += [inner for inner in desired[need.key].needs if inner.key.kind == "service"]
         reached.add(need)
     return [need for need in reached if _is_applied(active.get(need.key))]
 

@@ -108,6 +108,7 @@ class Desired:
     captures_secrets: its captures are stored apart from the state.
     settings: text to record, for commands that must know the resource without reading forge.yaml.
     is_server: it must keep running, so it has not completed if it exits with 0.
+    depends_on: of a service, those that it ends before.
     """
 
     key: Key
@@ -127,6 +128,7 @@ class Desired:
     captures_secrets: bool = False
     settings: str = ""
     is_server: bool = False
+    depends_on: tuple[Key, ...] | None = None
 
 
 PENDING = "an earlier run left it unfinished"
@@ -178,6 +180,11 @@ class Observed:
     unpaused: int = 0
     size: int | None = None
 
+    @property
+    def is_active(self) -> bool:
+        """Whether it has something to stop: it runs, is paused, or is about to restart."""
+        return self.phase in (Phase.RUNNING, Phase.STARTING) or self.detail == PAUSED
+
 
 class RecordPhase(StrEnum):
     """A resource's progress in the state file, written before and after each action."""
@@ -200,6 +207,8 @@ class Recorded:
     the state. resume: it ran until the lab's `stop`. settings: as in `Desired`.
     A service is `pending` if its health gate waits for the lab's faults to end.
     refused: what its last run did not delete, because the plan had not named it.
+    depends_on: as in `Desired`; None from an earlier release.
+    left_as: RUNNING or COMPLETED, as the run that started a service left it; see lifetimes.py.
     """
 
     key: Key
@@ -220,6 +229,8 @@ class Recorded:
     resume: bool = False
     settings: str = ""
     refused: tuple[str, ...] = ()
+    depends_on: tuple[Key, ...] | None = None
+    left_as: Phase | None = None
 
     @property
     def secret_captures(self) -> Mapping[str, str]:

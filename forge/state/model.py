@@ -16,7 +16,7 @@ from forge.plan import links
 from forge.plan.faults import Direction, Fault, FaultMode, Traffic, parse
 from forge.plan.fingerprint import keyed
 from forge.plan.objects import HelmRelease, ObjectRef, StepOutput
-from forge.plan.values import Allocation, Key, Owner, Recorded, RecordPhase
+from forge.plan.values import Allocation, Key, Owner, Phase, Recorded, RecordPhase
 from forge.state.migrations import API_VERSION, MIGRATIONS, VERSION, Migration, migrate
 
 STOP = "stop"
@@ -190,7 +190,11 @@ def _suspension_json(suspension: Suspension) -> dict[str, Any]:
 
 
 def _suspension(value: Mapping[str, Any]) -> Suspension:
-    return Suspension(float(value["at"]), tuple(Key.parse(str(key)) for key in value["frozen"]))
+    return Suspension(float(value["at"]), _keys(value["frozen"]))
+
+
+def _keys(values: list[Any]) -> tuple[Key, ...]:
+    return tuple(Key.parse(str(key)) for key in values)
 
 
 def _allocation(network: Mapping[str, Any]) -> Allocation:
@@ -229,6 +233,8 @@ def record_json(record: Recorded) -> dict[str, Any]:
         **({"outputs": list(map(list, record.outputs))} if record.key.traits.in_sequence else {}),
         **({"refused": list(record.refused)} if record.refused else {}),
         **({"resume": True} if record.resume else {}),
+        **({"dependsOn": list(map(str, record.depends_on))} if record.depends_on is not None else {}),
+        **({"leftAs": record.left_as.value} if record.left_as else {}),
         **({"settings": record.settings} if record.settings else {}),
         **({"pending": True} if record.pending else {}),
         **({"defaultedObjects": _defaulted(record.objects)} if record.objects else {}),
@@ -340,6 +346,8 @@ def _record(key: str, value: Mapping[str, Any]) -> Recorded:
         pending=bool(value.get("pending")),
         expires_at=None if value.get("expiresAt") is None else float(value["expiresAt"]),
         refused=tuple(map(str, value.get("refused", ()))),
+        depends_on=_keys(value["dependsOn"]) if "dependsOn" in value else None,
+        left_as=Phase(value["leftAs"]) if "leftAs" in value else None,
     )
     if "outputs" not in value:  # an earlier release may have recorded a step's file only as its name
         return replace(record, outputs=record.all_outputs)

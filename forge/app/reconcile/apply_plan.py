@@ -23,6 +23,7 @@ from forge.app.reconcile.executor import Executor, ExecutorContext
 from forge.app.reconcile.link_sync import LinkSync
 from forge.app.reconcile.masking import RunMasking
 from forge.app.reconcile.prepare import PreparedPlan
+from forge.app.shutdown import service_dependencies
 from forge.errors import ForgeError
 from forge.plan.deletion_policy import DeletionPolicy
 from forge.plan.facts import RuntimeFacts
@@ -105,7 +106,9 @@ def apply_plan(  # noqa: PLR0913 - independent options
         require_all=require_all,
         stay_up_s=stay_up_s,
     )
-    executor.begin(plan.actions)
+    executor.begin(plan.actions, service_dependencies(lab, journal.state, prepared.observed))
+    for desired in desired_state.resources.values():
+        journal.update_dependencies(desired)
     prepared.restarts.begin(plan.actions, cancel)
 
     run = Dispatcher(journal, executor, links, prepared.restarts, awaiting, on_applied)

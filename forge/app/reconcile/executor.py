@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 
 from forge import catalog
 from forge.app.journal import Journal
+from forge.app.shutdown import Shutdown
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
 from forge.plan.deletion_policy import DeletionPolicy, NotAnnounced
 from forge.plan.facts import RuntimeFacts
@@ -17,7 +18,9 @@ from forge.plan.faults import faulted_uids
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, LabAdapters, SequenceKind
+from forge.plan.live_update import STOP_GRACE_S
 from forge.plan.reports.run import UNCHANGED
+from forge.plan.shutdown import Dependencies
 from forge.plan.values import Action, Change, Desired, Key, Observed, Phase, Verb
 from forge.retry import Deadline, retry
 from forge.spec.redaction.origins import KnownValues
@@ -25,6 +28,7 @@ from forge.spec.redaction.origins import KnownValues
 T = TypeVar("T")
 
 _RETRIES = 2
+_MAY_END = (Verb.REMOVE, Verb.REPLACE, Verb.UPDATE)
 _HEALTHY_PHASES = (Phase.PRESENT, Phase.RUNNING, Phase.COMPLETED)
 
 Handler = Callable[[Key, ApplyContext], None]
@@ -83,9 +87,21 @@ class Executor:
         self._cache: dict[str, Any] = {}
         self._last_in_sequence: dict[str | None, Key] = {}
         self._with_leftovers: dict[str | None, dict[Key, ApplyResult]] = {}
+        self._ending: dict[Key, Verb] = {}
+        self._shutdown = Shutdown((), {}, self._stop_early)
 
-    def begin(self, actions: Collection[Action]) -> None:
-        """Prepare a run that applies these actions, which are in dependency order."""
+    def begin(self, actions: Collection[Action], dependencies: Dependencies) -> None:
+        """Prepare a run.
+
+        Args:
+            actions: What it applies, in dependency order.
+            dependencies: Those of the services as they run now, which order their shutdown.
+        """
+        for change in (action.change for action in actions):
+            live = self._observed.get(change.key)
+            if change.key.kind == "service" and change.verb in _MAY_END and live and live.is_active:
+                self._ending[change.key] = change.verb
+        self._shutdown = Shutdown(self._ending, dependencies, self._stop_early)
         self._only_restarting = {action.change.key for action in actions if action.change.only_restarts}
         applied = (action.change.key for action in actions if action.change.verb is not Verb.REMOVE)
         keys = [key for key in applied if key.traits.in_sequence]
@@ -128,10 +144,29 @@ class Executor:
             raise
 
     def _remove(self, key: Key, progress: Progress, cancel: Cancel) -> None:
-        self._journal.mark_removing(key)
-        apply_context = self._with_record(key, self._apply_context(progress, cancel))
-        catalog.KINDS[key.kind].remove(self._observed[key], apply_context)
-        self._journal.remove_record(key)
+        with self._turn(key):
+            self._journal.mark_removing(key)
+            apply_context = self._with_record(key, self._apply_context(progress, cancel))
+            catalog.KINDS[key.kind].remove(self._observed[key], apply_context)
+            self._journal.remove_record(key)
+
+    @contextmanager
+    def _turn(self, key: Key) -> Iterator[None]:
+        """Wait for a service's turn to end. After an interrupt, its dependents may still run."""
+        with self._shutdown.turn(key):
+            if key in self._ending and self._cancel.is_set():
+                raise interrupt_error(key)
+            yield
+
+    def _stop_early(self, key: Key) -> None:
+        """Stop a service ahead of its own action, because one that it depends on ends now."""
+        desired = self.desired.get(key)
+        may_stay = self._ending[key] is Verb.UPDATE and not self._tools.is_outdated(self.desired[key])
+        if may_stay or self._cancel.is_set():
+            return
+        self._journal.mark_stopped(key)
+        is_live_update = desired is not None and self._tools.is_live_update(desired)
+        self._host.stop_service(self._observed[key], STOP_GRACE_S if is_live_update else None)
 
     def _prune_leftovers(self, last: Key, progress: Progress, cancel: Cancel) -> None:
         """At the end of a cluster's sequence, remove what its resources dropped and no later one adopted."""
@@ -154,9 +189,10 @@ class Executor:
             return
         apply_context = self._with_record(desired.key, self._apply_context(progress, cancel))
         apply_context = replace(apply_context, is_live_update=self._tools.is_live_update(desired))
-        self._journal.mark_creating(desired)
         change = _effective_change(action.change, desired, self._observed.get(desired.key))
-        made = retry_transient(lambda: self._apply(change, desired, apply_context), apply_context)
+        with self._turn(desired.key):
+            self._journal.mark_creating(desired)
+            made = retry_transient(lambda: self._apply(change, desired, apply_context), apply_context)
         if made.captures and any(map(self._tools.secrets().has_secret, made.captures.values())):
             desired = replace(desired, captures_secrets=True)
         self._journal.mark_created(desired, made)

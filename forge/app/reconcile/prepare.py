@@ -35,6 +35,7 @@ from forge.plan.links import with_link_causes
 from forge.plan.node_images import only_with_loads
 from forge.plan.order import order
 from forge.plan.schedule import schedule
+from forge.plan.shutdown import with_images_first
 from forge.plan.teardown import with_teardown_order
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Plan, Recorded, Verb
 from forge.state.model import State
@@ -167,10 +168,11 @@ def _plan(
     recorded: Mapping[Key, Recorded],
 ) -> Plan:
     kept = tuple(c for c in changes if c.verb is Verb.KEEP)
+    actions = with_images_first(order(changes, desired_state.resources), desired_state.resources)
     return Plan(
         desired_state.environment,
         desired_state.runtime,
-        with_teardown_order(order(changes, desired_state.resources), observed, recorded),
+        with_teardown_order(actions, observed, recorded),
         kept,
         desired_state.resources,
     )

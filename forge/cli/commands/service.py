@@ -85,7 +85,9 @@ def stop(
     flags: GlobalFlags,
     *,
     names: ServiceNames,
-    grace: Annotated[float, seconds_option("Time between a service's SIGTERM and SIGKILL.", least=0)] = 10.0,
+    grace: Annotated[
+        float | None, seconds_option("Time until SIGKILL. Default: its stopGracePeriod, or 10s.", least=0)
+    ] = None,
 ) -> None:
     """Stop services until `up` or `service start`."""
     from forge.app import services

@@ -86,9 +86,9 @@ def parent_death_hook() -> Callable[[], None] | None:
     return in_child
 
 
-def adopt_orphans() -> None:
+def adopt_orphans(*, is_on: bool = True) -> None:
     """Become the parent of each descendant whose own parent exits. This lasts across exec."""
-    _libc.prctl(_PR_SET_CHILD_SUBREAPER, *map(ctypes.c_ulong, (1, 0, 0, 0)))
+    _libc.prctl(_PR_SET_CHILD_SUBREAPER, *map(ctypes.c_ulong, (int(is_on), 0, 0, 0)))
 
 
 def _is_linux() -> bool:

@@ -69,6 +69,18 @@ def thaw(leader: int, ticks: int) -> None:
     _signal(reversed(find(leader, ticks)), signal.SIGCONT)
 
 
+def signal_all(leader: int, ticks: int, number: int) -> None:
+    """Signal every process once. What their handlers start, such as a last backup, is spared."""
+    outside_group = []
+    for pid in find(leader, ticks):
+        with contextlib.suppress(ProcessLookupError):
+            if os.getpgid(pid) != leader:
+                outside_group.append(pid)
+    with contextlib.suppress(ProcessLookupError, PermissionError):
+        os.killpg(leader, number)
+    _signal(outside_group, number)
+
+
 def kill(leader: int, ticks: int) -> bool:
     """Kill every process without waiting, and return whether there was any.
 

@@ -69,8 +69,12 @@ def with_descendants(pids: Iterable[int]) -> Iterator[int]:
             continue
         seen.add(pid)
         yield pid
-        for task in names_in(f"/proc/{pid}/task"):
-            waiting += map(int, read(f"/proc/{pid}/task/{task}/children").split())
+        waiting += children(pid)
+
+
+def children(pid: int) -> Iterator[int]:
+    for task in names_in(f"/proc/{pid}/task"):
+        yield from map(int, read(f"/proc/{pid}/task/{task}/children").split())
 
 
 def is_alive(who: ProcessIdentity) -> bool:

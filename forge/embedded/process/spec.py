@@ -5,6 +5,8 @@ Environment values may be secret, so they never appear in a repr or on disk.
 
 from __future__ import annotations
 
+import json
+import signal
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from enum import StrEnum
@@ -158,6 +160,28 @@ class ProcessStatus:
         own["phase"] = ProcessPhase(raw["phase"])
         own["ports"] = tuple((str(a), int(p)) for a, p in raw["ports"])
         return cls(**own)
+
+
+@dataclass(frozen=True, slots=True)
+class Conduct:
+    """How a process is run and stopped. It travels as a label, which an older supervisor accepts and ignores.
+
+    Attributes:
+        stop_signal: The signal that asks it to end.
+        grace_s: The time from that signal to SIGKILL.
+        signals_all: All of its processes get the signal and the time, and not only the first.
+    """
+
+    stop_signal: int = signal.SIGTERM
+    grace_s: float = 10.0
+    signals_all: bool = False
+
+    @classmethod
+    def of(cls, labels: Mapping[str, str]) -> Conduct:
+        return cls(**json.loads(labels.get("conduct", "{}")))
+
+    def labels(self) -> dict[str, str]:
+        return {"conduct": json.dumps(asdict(self))}
 
 
 def is_container(labels: Mapping[str, str]) -> bool:

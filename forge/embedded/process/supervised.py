@@ -3,7 +3,8 @@
 A RUNNING process that exits becomes STARTING during back-off, or COMPLETED or FAILED if its policy does not
 restart it. `stop` makes it STOPPED.
 
-As with a container, an exit kills every other process of the run before the next run starts.
+As with a container, an exit kills every other process of the run before the next run starts. Only during a
+stop may they outlive the first one; see group_stop.py.
 """
 
 from __future__ import annotations
@@ -12,7 +13,6 @@ import asyncio
 import contextlib
 import os
 import posixpath
-import signal
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -31,9 +31,17 @@ from forge.embedded.process import (
     spawn,
 )
 from forge.embedded.process.fork_client import Fork
+from forge.embedded.process.group_stop import GroupStop
 from forge.embedded.process.network import Network
 from forge.embedded.process.relay import TcpRelay
-from forge.embedded.process.spec import PortForward, ProcessPhase, ProcessSpec, ProcessStatus, is_container
+from forge.embedded.process.spec import (
+    Conduct,
+    PortForward,
+    ProcessPhase,
+    ProcessSpec,
+    ProcessStatus,
+    is_container,
+)
 from forge.embedded.process.udp_relay import PublishedUdpPort
 from forge.errors import OperationFailed
 
@@ -42,6 +50,7 @@ _LAST_READS = 32
 """The most reads from a pipe after exit: 2 MiB, twice the largest unprivileged pipe buffer."""
 
 _REOPEN_S = 1.0
+_SURVIVOR_POLL_S = 0.05
 _KILL_TIMEOUT_S = 10.0
 """How long to wait after SIGKILL before reporting that the stop failed."""
 
@@ -101,6 +110,7 @@ class SupervisedProcess:
         self._ended = asyncio.Event()
         self._ended.set()
         self._running_since = 0.0
+        self._group_stop: GroupStop | None = None
 
     def command(self, argv: Sequence[str]) -> ResolvedCommand:
         """Resolve *argv* with this process's environment and mounts."""
@@ -129,10 +139,10 @@ class SupervisedProcess:
             raise
 
     async def stop(self, grace_s: float) -> None:
-        """Send SIGTERM, then SIGKILL after *grace_s*, and wait for the process and its descendants.
+        """Send its stop signal, then SIGKILL after *grace_s*, and wait for the process and its descendants.
 
-        A zero grace period skips SIGTERM. A finished process keeps its phase. Raises OperationFailed if the
-        process survives SIGKILL.
+        A zero grace period sends only SIGKILL. A finished process keeps its phase. Raises OperationFailed if
+        the process survives SIGKILL.
         """
         self._stopping = True
         self._cancel_timer()
@@ -143,7 +153,7 @@ class SupervisedProcess:
         child = self._child
         self.was_stopped_while_running = True
         if grace_s > 0:
-            child.signal(signal.SIGTERM)
+            self._ask_to_end(child)
         self._timer = self._loop.call_later(grace_s, child.kill_group)
         try:
             async with asyncio.timeout(grace_s + _KILL_TIMEOUT_S):
@@ -155,6 +165,17 @@ class SupervisedProcess:
             raise OperationFailed(
                 "FG0511", f"cannot stop {self.spec.name!r}", why=why, changed=True
             ) from error
+        finally:
+            if self._group_stop is not None:
+                self._group_stop.close()
+                self._group_stop = None
+
+    def _ask_to_end(self, child: spawn.Child) -> None:
+        conduct = Conduct.of(self.spec.labels)
+        if not conduct.signals_all or child.ticks is None:
+            child.signal(conduct.stop_signal)
+        elif self._group_stop is None:
+            self._group_stop = GroupStop(child.pid, child.ticks, conduct.stop_signal)
 
     def close(self) -> None:
         """Release files and ports. The process must not be running."""
@@ -217,6 +238,9 @@ class SupervisedProcess:
         if child is None:
             return
         self._loop.remove_reader(child.exited)
+        if self._group_stop is not None and self._group_stop.has_survivors():
+            self._loop.call_later(_SURVIVOR_POLL_S, self._on_exit)
+            return
         child.kill_group()  # before reaping, while the PID cannot be reused
         code = child.collect()
         procfs.kill_once(self._marker)

@@ -26,7 +26,7 @@ from forge import atomic
 from forge.embedded.process import environ, linux, nested_mounts, sessions
 from forge.embedded.process import follow as log_files
 from forge.embedded.process.client import SupervisorClient
-from forge.embedded.process.spec import ProcessStatus
+from forge.embedded.process.spec import Conduct, ProcessStatus
 from forge.errors import ForgeError, OperationFailed, ToolMissing
 from forge.host import written_files
 from forge.host.embedded import commands, conflicts, processes, subnet_claims
@@ -114,7 +114,12 @@ class EmbeddedHost:
     def observe_services(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
         return {key: live for key, live in self.observe(owner, wanted).items() if key.kind == "service"}
 
-    def unsupported(self, resource: object) -> ForgeError | None:  # noqa: ARG002 - part of the interface
+    def unsupported(self, resource: object) -> ForgeError | None:
+        if isinstance(resource, ServiceResource):
+            try:
+                processes.stop_signal(resource)
+            except ForgeError as error:
+                return error
         return None
 
     def missing_modules(self, images: Sequence[str]) -> frozenset[str]:  # noqa: ARG002 - relays need none
@@ -213,7 +218,13 @@ class EmbeddedHost:
             with_temporary=with_temporary,
         )
 
-    def stop_service(self, observed: Observed, grace_s: float = 10.0) -> None:
+    def _grace_s(self, observed: Observed) -> float:
+        status = self._client.status(observed.key.name)
+        return Conduct.of(status.labels if status else {}).grace_s
+
+    def stop_service(self, observed: Observed, grace_s: float | None = None) -> None:
+        if grace_s is None:
+            grace_s = self._grace_s(observed)
         if grace_s > 0:
             self._resume(observed)
         self._client.stop(observed.key.name, _scope(observed), grace_s)
@@ -228,7 +239,9 @@ class EmbeddedHost:
         if observed.detail == PAUSED and (status := self._client.status(observed.key.name)) is not None:
             sessions.resume(status)
 
-    def remove_service(self, observed: Observed, grace_s: float = 10.0) -> None:
+    def remove_service(self, observed: Observed, grace_s: float | None = None) -> None:
+        if grace_s is None:
+            grace_s = self._grace_s(observed)
         self._resume(observed)
         self._client.remove(observed.key.name, observed.id, _scope(observed), grace_s)
 

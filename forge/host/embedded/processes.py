@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import posixpath
+import signal
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from forge.embedded.process.spec import (
     BindMount,
+    Conduct,
     PortForward,
     ProcessRestartPolicy,
     ProcessSpec,
     ProcessStatus,
 )
-from forge.errors import OperationFailed
+from forge.errors import OperationFailed, UsageError
 from forge.plan.no_proxy import exemptions
 from forge.plan.resources import NetworkMode, PortBinding, ServiceResource
 from forge.plan.values import Key, Observed, Owner, Phase
@@ -46,6 +48,7 @@ def process_spec(
     env |= exemptions(env, service.peers)
     service_address = address(service)
     hostname = service.hostname or service.name
+    conduct = _conduct(service)
     return ProcessSpec(
         name=key.name,
         argv=(*(service.process if service.entrypoint is None else service.entrypoint), *service.args),
@@ -61,7 +64,7 @@ def process_spec(
             if p.listen
         ),
         restart=ProcessRestartPolicy(service.restart.value),
-        grace_s=GRACE_S,
+        grace_s=conduct.grace_s,
         groups=(settings.group,) if service.inherit_host_group else (),
         labels={
             "kind": key.kind,
@@ -72,8 +75,31 @@ def process_spec(
             "owner": owner.environment_id,
             "fingerprint": fingerprint,
             "published": _describe_ports(service.ports, service_address),
+            **conduct.labels(),
         },
     )
+
+
+def _conduct(service: ServiceResource) -> Conduct:
+    return Conduct(
+        stop_signal=stop_signal(service),
+        grace_s=float(service.flag("--stop-timeout") or GRACE_S),
+        signals_all=not service.image,
+    )
+
+
+def stop_signal(service: ServiceResource) -> int:
+    """Read `stopSignal` as Docker does: SIGINT, int or 2. Raises UsageError FG0501."""
+    text = service.flag("--stop-signal") or "SIGTERM"
+    name, _, offset = text.upper().removeprefix("SIG").partition("+")
+    try:
+        number = int(name) if name.isdecimal() else signal.Signals[f"SIG{name}"] + int(offset or 0)
+    except (KeyError, ValueError):
+        number = 0
+    if number not in signal.valid_signals():
+        what = f"the stopSignal {text!r} of service {service.name!r} is no signal of this machine"
+        raise UsageError("FG0501", what, hint="write a name such as SIGINT", changed=False)
+    return number
 
 
 def _working_dir(service: ServiceResource) -> str | None:

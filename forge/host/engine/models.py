@@ -38,6 +38,7 @@ class ContainerInfo:
     was created from. manifest: (platform, digest) of the manifest that it runs, in the containerd store only.
     mounts: the path of each volume and bind mount. health_check: its image's, as the engine reports it.
     mount_sources: mount path -> path on the engine's machine. writable_sources: those that it can write.
+    image_volumes: the paths that its image declares with VOLUME.
     """
 
     id: str
@@ -61,6 +62,7 @@ class ContainerInfo:
     writable_sources: tuple[str, ...] = ()
     tmpfs: tuple[str, ...] = ()
     stop_timeout_s: float = _STOP_TIMEOUT_S
+    image_volumes: tuple[str, ...] = ()
 
     @classmethod
     def parse(cls, raw: Mapping[str, Any]) -> ContainerInfo:
@@ -102,6 +104,7 @@ class ContainerInfo:
             tmpfs=tuple(raw["HostConfig"].get("Tmpfs") or ()),
             stop_timeout_s=_STOP_TIMEOUT_S if stop_timeout is None else stop_timeout,
             image=raw["Config"].get("Image") or "",
+            image_volumes=tuple(raw["Config"].get("Volumes") or ()),
             manifest=_manifest(raw.get("ImageManifestDescriptor") or {}),
         )
 

@@ -7,6 +7,9 @@ removed, an empty labelled volume is created that points to the anonymous one.
 A volume that an image declares below one of the service's mounts would hide that part of the mount. Below a
 directory, the subdirectory is mounted instead. Below a named volume, it becomes a part of that volume, which
 is kept, reused and deleted with it.
+
+A Compose service may rely on the hiding, as with node_modules, so it gets a volume below a directory too.
+That volume is a part of the user's directory: Forge reuses it, and never deletes it.
 """
 
 from __future__ import annotations
@@ -58,10 +61,12 @@ def observe(
         for key, name in _anonymous(container):
             if name not in parts:
                 yield Observed(key, owner, None, Phase.PRESENT, id=_name(key, owner))
+        for key, _, _, name in _below_folders(container):
+            yield Observed(key, owner, None, Phase.PRESENT, id=name, kept=True)
 
 
 def inside_named(found: Mapping[str, Labels], containers: Iterable[ContainerInfo]) -> set[str]:
-    """Return the volumes whose data belongs to a named volume, because it was written below its mount."""
+    """Return the volumes whose data belongs to the named volume or the folder that is mounted above."""
     names = {labels.get(DATA_IN, name) for name, labels in found.items() if PART_OF in labels}
     for container in containers:
         names.update(name for _, _, name in _shadowing(container))
@@ -108,7 +113,8 @@ def for_image(engine: Engine, service: ServiceResource, owner: Owner) -> Iterato
     """Provide a mount for each anonymous volume, and each of the image that the service does not mount."""
     anonymous = set(map(_normal, service.anonymous_volumes))
     in_memory = {_normal(entry.partition(":")[0]) for entry in service.tmpfs}
-    declared = anonymous | set(map(_normal, engine.image_volumes(service.image))) - in_memory
+    of_image = set(map(_normal, engine.image_volumes(service.image))) - in_memory
+    declared = anonymous | of_image
     mounts = {_normal(mount.target): mount for mount in service.mounts}
     for target in sorted(declared - mounts.keys()):
         key = image_volume_key(service.name, target)
@@ -120,12 +126,13 @@ def for_image(engine: Engine, service: ServiceResource, owner: Owner) -> Iterato
         outer = mounts[above]
         path = posixpath.relpath(target, above)
         # A named volume that is mounted again shows all that it had, whatever the service wrote meanwhile.
-        has_part = outer.volume and engine.volume(_part_name(outer.source, path)) is not None
+        whole = outer.source if outer.volume else _folder_name(owner, service.name, outer.source)
+        has_part = engine.volume(_part_name(whole, path)) is not None
         if not has_part and engine.volume(own_name) is not None:
             yield Mount(ensure(engine, key, own_name, owner), target, volume=True)
-        elif outer.volume:
-            yield Mount(_ensure_part(engine, outer.source, path, owner), target, volume=True)
-        elif target in anonymous or service.compose_defaults:  # hiding is the purpose, as with node_modules
+        elif has_part or outer.volume or (service.compose_defaults and target in of_image):
+            yield Mount(_ensure_part(engine, whole, path, owner), target, volume=True)
+        elif target in anonymous:  # hiding is the purpose, as with node_modules
             yield Mount(ensure(engine, key, own_name, owner), target, volume=True)
         else:
             yield Mount(posixpath.join(outer.source, path), target, create=True)
@@ -143,7 +150,7 @@ def keep_data(engine: Engine, container: ContainerInfo) -> None:
 
 
 def _shadowing(container: ContainerInfo) -> Iterator[tuple[str, str, str]]:
-    """Yield (named volume, path in it, volume) for each volume of the image that lies below a named one."""
+    """Yield (whole, path in it, volume) for each volume of the image below a named one or a folder."""
     owner, service = owner_of(container.labels), key_of(container.labels)
     if owner is None or service is None:
         return
@@ -158,6 +165,34 @@ def _shadowing(container: ContainerInfo) -> Iterator[tuple[str, str, str]]:
         above = _nearest_above(target, set(map(_normal, container.mounts)) - own.keys())
         if above is not None and volumes.get(above, "").startswith(f"{owner.environment}_"):
             yield volumes[above], posixpath.relpath(target, above), name
+    for _, whole, path, name in _below_folders(container):
+        if name in own.values():
+            yield whole, path, name
+
+
+def _below_folders(container: ContainerInfo) -> Iterator[tuple[Key, str, str, str]]:
+    """Yield (key, whole, path in it, volume) for each volume of the image below a writable folder."""
+    owner, service = owner_of(container.labels), key_of(container.labels)
+    if owner is None or service is None:
+        return
+    volumes = {_normal(target): name for target, name in container.volumes.items()}
+    sources = {_normal(target): source for target, source in container.mount_sources.items()}
+    own_prefix = f"{owner.environment}_{service.name}_"  # a named volume's name has no second underscore
+    own = {}
+    for target in volumes.keys() & map(_normal, container.image_volumes):
+        if volumes[target].startswith(own_prefix) or _ANONYMOUS.fullmatch(volumes[target]):
+            own[target] = volumes[target]
+    for target, name in own.items():
+        above = _nearest_above(target, sources.keys() - own.keys())
+        if above is not None and above not in volumes and sources[above] in container.writable_sources:
+            whole = _folder_name(owner, service.name, sources[above])
+            yield image_volume_key(service.name, target), whole, posixpath.relpath(target, above), name
+
+
+def _folder_name(owner: Owner, service: str, source: str) -> str:
+    """Return what stands for a folder in the names of its parts. Unlike the lab's id, it outlives `down`."""
+    digest = hashlib.sha256(posixpath.normpath(source).encode()).hexdigest()
+    return f"{owner.environment}_{service}_{digest[:8]}"
 
 
 def _nearest_above(target: str, others: Iterable[str]) -> str | None:

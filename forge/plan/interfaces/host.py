@@ -170,15 +170,18 @@ class Host(Protocol):
         """List the files that a service wrote outside its mounts, apart from logs and temporary ones."""
         ...
 
-    def stop_service(self, observed: Observed, grace_s: float = 10.0) -> None:
-        """Send SIGTERM, then SIGKILL after `grace_s` (0 sends only SIGKILL). Keeps logs; does not restart."""
+    def stop_service(self, observed: Observed, grace_s: float | None = None) -> None:
+        """Send its stop signal, then SIGKILL after its grace period. Keeps logs; does not restart.
+
+        `grace_s` replaces that period, and 0 sends only SIGKILL.
+        """
         ...
 
     def pause_service(self, observed: Observed) -> None:
         """Freeze a running service. It is then observed as STOPPED, with the detail PAUSED."""
         ...
 
-    def remove_service(self, observed: Observed, grace_s: float = 10.0) -> None:
+    def remove_service(self, observed: Observed, grace_s: float | None = None) -> None:
         """Stop and remove the service and its logs, but not its volumes. Succeeds if it is already gone."""
         ...
 

@@ -146,9 +146,13 @@ class ServiceResource:
     @property
     def platform(self) -> str | None:
         """The platform among its flags; None for the engine's own."""
+        return self.flag("--platform")
+
+    def flag(self, name: str) -> str | None:
+        """Return the value of one of its flags."""
         for flag in self.flags:
-            if flag.startswith("--platform="):
-                return flag.removeprefix("--platform=")
+            if flag.startswith(f"{name}="):
+                return flag.removeprefix(f"{name}=")
         return None
 
     @property

@@ -225,7 +225,8 @@ class FakeHost:
         containers = list(self.machine.containers.values())
         return next((thing.written for thing in containers if thing.id == observed.id), ())
 
-    def stop_service(self, observed: Observed, grace_s: float = 10.0) -> None:
+    def stop_service(self, observed: Observed, grace_s: float | None = None) -> None:
+        grace_s = 10.0 if grace_s is None else grace_s
         with self._mutation(f"stop_service {observed.key.name}"):
             thing = self._container(observed)
             words = thing.resource.args if isinstance(thing.resource, ServiceResource) else ()

@@ -9,13 +9,14 @@ import pytest
 
 from forge.embedded.process.spec import (
     BindMount,
+    Conduct,
     PortForward,
     ProcessPhase,
     ProcessRestartPolicy,
     ProcessSpec,
     ProcessStatus,
 )
-from forge.errors import OperationFailed
+from forge.errors import OperationFailed, UsageError
 from forge.host.embedded import processes
 from forge.host.embedded.processes import HostSettings
 from forge.plan import values
@@ -68,6 +69,7 @@ def test_a_service_becomes_a_process() -> None:
         "owner": "eid",
         "fingerprint": "fp",
         "published": "",
+        **Conduct().labels(),
     }
 
 
@@ -197,3 +199,15 @@ def test_every_phase_is_mapped(phase: ProcessPhase) -> None:
 @pytest.mark.parametrize("policy", list(RestartPolicy))
 def test_every_restart_policy_is_mapped(policy: RestartPolicy) -> None:
     assert spec(restart=policy).restart.value == policy.value
+
+
+@pytest.mark.parametrize("name", ["SIGINT", "int", "2"])
+def test_a_service_has_its_own_signal_and_grace_period(name) -> None:
+    made = spec(flags=(f"--stop-signal={name}", "--stop-timeout=0"))
+    assert Conduct.of(made.labels) == Conduct(stop_signal=2, grace_s=0)
+
+
+@pytest.mark.parametrize("name", ["SIGNOPE", "0", "999", "RTMIN+x"])
+def test_an_unknown_signal_is_refused(name) -> None:
+    with pytest.raises(UsageError, match="stopSignal"):
+        spec(flags=(f"--stop-signal={name}",))

@@ -1,0 +1,87 @@
+"""The one shutdown of services, for `stop`, `down` and a replacement.
+
+A worker that gets SIGTERM hands its job back, so its queue must still run. Whoever ends a service therefore
+takes its *turn*, which first stops the dependents that end in the same command. Services that do not depend
+on each other end in parallel. A turn is exclusive, because many programs take a second signal as an order to
+drop their work. The host knows each service's signal and grace period.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
+
+from forge.app.lab import Lab
+from forge.errors import ForgeError
+from forge.plan.shutdown import Dependencies, dependents_among
+from forge.plan.values import Key
+from forge.state.model import State
+from forge.threads import parallel_map
+
+
+class Shutdown:
+    """Ends the services of one command in order, from any number of threads.
+
+    Args:
+        ending: The services that the command may end.
+        dependencies: Those of all the lab's services; see `service_dependencies`.
+        stop: Stops one service and waits for its end. Raises ForgeError.
+    """
+
+    def __init__(
+        self, ending: Collection[Key], dependencies: Dependencies, stop: Callable[[Key], None]
+    ) -> None:
+        self._dependents = dependents_among(ending, dependencies)
+        self._stop = stop
+        self._locks = {key: threading.Lock() for key in ending}
+        self._ended: set[Key] = set()
+        self._errors: list[ForgeError] = []
+
+    def stop_all(self) -> None:
+        """Stop every service. Raises the first ForgeError after trying the rest."""
+        self._stop_each(list(self._dependents))
+        if self._errors:
+            raise self._errors[0]
+
+    @contextmanager
+    def turn(self, key: Key) -> Iterator[None]:
+        """Enclose the removal or replacement of a resource. Only a service that ends has to wait."""
+        if key not in self._locks:
+            yield
+            return
+        with self._locks[key]:
+            self._stop_each(self._dependents[key])
+            self._ended.add(key)
+            yield
+
+    def _stop_each(self, keys: Sequence[Key]) -> None:
+        parallel_map(self._stop_once, keys, len(keys))
+
+    def _stop_once(self, key: Key) -> None:
+        with self._locks[key]:
+            if key in self._ended:
+                return
+            self._stop_each(self._dependents[key])
+            self._ended.add(key)
+            try:
+                self._stop(key)
+            except ForgeError as error:
+                self._errors.append(error)
+
+
+def service_dependencies(lab: Lab, state: State, existing: Collection[Key]) -> Dependencies:
+    """Return the dependencies that the last `up` recorded for the *existing* services.
+
+    Earlier releases recorded none. Then forge.yaml tells, if it loads.
+    """
+    dependencies: dict[Key, Collection[Key]] = {}
+    for key, record in state.resources.items():
+        if record.depends_on is not None:
+            dependencies[key] = record.depends_on
+    if any(key.kind == "service" and key not in dependencies for key in existing):
+        with suppress(ForgeError):
+            for service in lab.load().environment.spec.services:
+                declared = [Key("service", needed.name) for needed in service.depends_on]
+                dependencies.setdefault(Key("service", service.name), declared)
+    return dependencies

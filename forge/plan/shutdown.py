@@ -1,0 +1,67 @@
+"""Decide the order in which services end: each after those that depend on it. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+
+from forge.plan.order import topological
+from forge.plan.values import Action, Desired, Key, Need, Verb
+from forge.spec.rules.graph import without_cycles
+
+Dependencies = Mapping[Key, Collection[Key]]
+"""For each service, those in its `dependsOn`."""
+
+
+def dependents_among(ending: Collection[Key], dependencies: Dependencies) -> dict[Key, list[Key]]:
+    """Return, for each service that ends, those that must have ended before it.
+
+    A service that does not end passes its dependencies on. So a worker that only names a finished migration
+    still ends before the database.
+    """
+    pairs = []
+    for dependent in ending:
+        seen = {dependent}
+        unvisited = list(dependencies.get(dependent, ()))
+        while unvisited:
+            needed = unvisited.pop()
+            if needed in seen:
+                continue
+            seen.add(needed)
+            if needed in ending:
+                pairs.append((needed, dependent))
+            else:
+                unvisited += dependencies.get(needed, ())
+    dependents: dict[Key, list[Key]] = {key: [] for key in ending}
+    # After a partial run, the records may stem from two versions of forge.yaml that contradict each other.
+    for needed, dependent in without_cycles(dependents, pairs):
+        dependents[needed].append(dependent)
+    return dependents
+
+
+def with_images_first(actions: Sequence[Action], desired: Mapping[Key, Desired]) -> tuple[Action, ...]:
+    """Replace a service only once the dependents that end with it have their new images.
+
+    Otherwise they would be down during their builds, and stay down if one fails.
+    """
+    by_key = {action.change.key: action for action in actions}
+    replaced = []
+    for key, action in by_key.items():
+        if key.kind == "service" and action.change.verb in (Verb.REPLACE, Verb.UPDATE):
+            replaced.append(key)
+    dependencies = {key: one.depends_on or () for key, one in desired.items()}
+    dependents = dependents_among(replaced, dependencies)
+    needs = {key: [need.key for need in action.after] for key, action in by_key.items()}
+    images: dict[Key, set[Key]] = {}
+    wanted: list[tuple[Key, Key]] = []
+    for key in reversed(replaced):
+        images[key] = {needed for needed in needs[key] if needed.kind == "image"}
+        for dependent in dependents[key]:
+            images[key].update(images.get(dependent, ()))
+        wanted += [(key, image) for image in sorted(images[key])]
+    added = without_cycles(needs, wanted)
+    if not added:
+        return tuple(actions)
+    for key, image in added:
+        by_key[key] = replace(by_key[key], after=(*by_key[key].after, Need(image)))
+    return tuple(by_key[key] for key in topological(by_key))
