@@ -7,8 +7,8 @@ Anthropic      529 or an error event, with the type `overloaded_error`
 
 An empty account is 402 at OpenRouter and DeepSeek, 400 at Anthropic, and 429 `insufficient_quota` at OpenAI.
 
-Known wording only makes the judgement quicker. `edge.routing.health` also notices a server that refuses
-everything in other words.
+In other words, a shut account is still noticed by its status: 401, 402, 403 or lasting 429s. A 400 in other
+words looks like a client's mistake, which `edge.routing.health` leaves to a probe.
 """
 
 from __future__ import annotations
@@ -26,10 +26,16 @@ _LOAD: Final = re.compile(
 _NO_CREDIT: Final = re.compile(
     rb"insufficient.(?:quota|credit|balance|funds)|credit.balance|billing.(?:error|hard.limit|not.active)"
     rb"|API usage limits|spend(?:ing)?.limit"
-    rb"|(?:account|organization).{1,20}(?:disabled|deactivated|suspended)",
+    rb"|(?:account|organi[sz]ation|project|workspace|subscription|billing)[^\"]{1,40}"
+    rb"(?:disabled|deactivated|suspended|closed|terminated|banned|locked|inactive|not active|good standing)"
+    rb"|arrear|enable billing|location is not supported",
     re.IGNORECASE,
 )
 _BAD_KEY: Final = re.compile(rb"API.key.(?:not valid|invalid|expired)|incorrect API key", re.IGNORECASE)
+_NO_MODEL: Final = re.compile(
+    rb"(?:model|deployment)[^,]{0,300}(?:not.?found|not exist)|(?:no such|unknown) model|\"model: ",
+    re.IGNORECASE,
+)
 _LOADING: Final = re.compile(rb"loading model|model is (?:currently |still )?loading", re.IGNORECASE)
 _CODE: Final = re.compile(rb'"code"\s*:\s*"?([45][0-9][0-9])\b')
 _CLIENTS_FAULT: Final = re.compile(rb"invalid_request|BadRequest")
@@ -49,7 +55,9 @@ def status_result(status: int, text: bytes) -> Result:
         return Result.UNAUTHORIZED
     if status == 504:
         return Result.SILENCE
-    if status >= 500 or (status == 404 and b"model" in text.lower()):
+    if status == 501:  # llama.cpp's answer at a route that its model does not have
+        return Result.REFUSED
+    if status >= 500 or (status == 404 and _NO_MODEL.search(text)):
         return Result.ERROR
     return Result.REFUSED
 

@@ -10,8 +10,11 @@ suspect, and the gateway's own probe decides. Where no probe can be sent, it cou
 met it. Until then the state does not change, and only the tenant that met it prefers other servers. If the
 gateway has no other tenant, nothing more can be learned, so that tenant may go to a paid API too.
 
-Only a success shows that a server is healthy. A server that has refused everything for a while, with nothing
-running there, is suspect whatever its refusals say.
+A refusal that blames the request, such as a 400 or 404, never counts against a server, however many tenants
+meet it. It can only start a probe. A sound server may refuse the probe too, so that counts only where the
+same probe has passed before.
+
+A server that has claimed to be busy for a while, with nothing running there, is suspect as well.
 
 A server that is not serving is avoided for a while. Then a probe or one request tries it again. Times are
 monotonic seconds.
@@ -33,6 +36,7 @@ _ERRORS_IN_A_ROW: Final = 5
 _ABANDONED_IN_A_ROW: Final = 3
 _REFUSALS_IN_A_ROW: Final = 3
 _REFUSING_FOR_S: Final = 2.0
+_REFUSALS_EXPIRE_S: Final = 300.0
 
 
 class State(StrEnum):
@@ -85,21 +89,25 @@ class AttemptReport:
 
 
 class RefusalRun:
-    """The refusals since a server last completed or worked on a request."""
+    """A count of refusals in a row. It starts again after a long pause."""
 
-    def __init__(self, since: float, tenant: str | None) -> None:
-        self.since = since
-        self.count = 0
-        self.tenant = tenant
-        self.has_several_tenants = False
+    def __init__(self) -> None:
+        self._count = 0
+        self._first_at = 0.0
+        self._last_at = 0.0
 
-    def add(self, tenant: str | None) -> None:
-        self.count += 1
-        if tenant != self.tenant:
-            self.has_several_tenants = True
+    def add(self, now: float) -> None:
+        if self._count == 0 or now - self._last_at > _REFUSALS_EXPIRE_S:
+            self._count = 0
+            self._first_at = now
+        self._count += 1
+        self._last_at = now
+
+    def reset(self) -> None:
+        self._count = 0
 
     def is_long(self, now: float) -> bool:
-        return self.count >= _REFUSALS_IN_A_ROW and now - self.since >= _REFUSING_FOR_S
+        return self._count >= _REFUSALS_IN_A_ROW and now - self._first_at >= _REFUSING_FOR_S
 
 
 @dataclass(slots=True)
@@ -122,6 +130,7 @@ class ServerHealth:
     unconfirmed: the failures that nothing has confirmed, by the tenant that met them.
     is_circuit_open: an open circuit keeps requests away, so only a probe can notice that it is unreachable.
     refuses_probes: it takes the probe for a bad request, so clients' requests have to decide.
+    passed_probes: the paths at which it has ever answered a probe.
     good_path: the path at which it last succeeded, and so where a probe goes.
     avoid_until: when it may be tried again.
     listed_at: since when Grid had reported it as up, at its last failure.
@@ -137,6 +146,7 @@ class ServerHealth:
         self.unconfirmed: dict[str | None, UnconfirmedFailure] = {}
         self.is_circuit_open = False
         self.refuses_probes = False
+        self.passed_probes: set[bytes] = set()
         self.good_path = b""
         self.avoid_until = 0.0
         self.listed_at = 0.0
@@ -149,7 +159,8 @@ class ServerHealth:
         self._abandoned = 0
         self._erring_tenant: str | None = None
         self._several_tenants_erred = False
-        self._refusals: RefusalRun | None = None
+        self._refusals = RefusalRun()
+        self._bad_requests = 0
 
     @property
     def is_troubled(self) -> bool:
@@ -157,10 +168,10 @@ class ServerHealth:
 
     @property
     def holds_requests(self) -> bool:
-        """Whether requests should wait for the probe. Impatient clients or an old error are too weak."""
+        """Whether requests should wait for the probe. Clients' mistakes or an old error are too weak."""
         if self.suspicion is None:
             return False
-        return self.suspicion is not Result.ABANDONED and self.suspicion is not Result.CIRCUIT_OPEN
+        return self.suspicion not in (Result.ABANDONED, Result.REFUSED, Result.CIRCUIT_OPEN)
 
     def unconfirmed_failure(self, tenant: str | None, now: float) -> UnconfirmedFailure | None:
         failure = self.unconfirmed.get(tenant)
@@ -178,7 +189,7 @@ class ServerHealth:
         elif self._refuses_everything(report, now):
             self._suspect(report, now, _AFTER_SILENCE_S)
         elif result is Result.REFUSED:
-            return
+            self._observe_bad_request(report)
         elif result is Result.UNREACHABLE:
             self._avoid(State.DOWN, report, now, BRIEFLY_S)
         elif result is Result.SHED:
@@ -203,7 +214,8 @@ class ServerHealth:
         self._abandoned = 0
         if is_complete:
             self._errors = 0
-            self._refusals = None
+            self._refusals.reset()
+            self._bad_requests = 0
             self.suspicion = None
             self.refuses_probes = False
         if self.unconfirmed:
@@ -228,15 +240,16 @@ class ServerHealth:
         if self.state is State.FAILING:
             self.restore(cause)
 
-    def probe_passed(self) -> None:
-        self._refusals = None
+    def probe_passed(self, path: bytes) -> None:
+        self.passed_probes.add(path)
+        self._refusals.reset()
         self.refuses_probes = False
         self.clear("passed a probe")
 
     def probe_failed(self, failure: AttemptReport, now: float) -> None:
         """Take the failure of the gateway's own probe, which no client can have caused."""
         if failure.result is Result.REFUSED:
-            self._probe_refused(failure, now)
+            self._probe_refused(now)
             return
         self._end_suspicion()
         self.avoid_until = now
@@ -278,34 +291,29 @@ class ServerHealth:
     def _count_refusal(self, report: AttemptReport, now: float) -> None:
         result = report.result
         if result is Result.ABANDONED or result is Result.SILENCE:  # that request was running
-            self._refusals = None
-        elif result not in (Result.SUCCESS, Result.UNREACHABLE, Result.CIRCUIT_OPEN):
-            if self._refusals is None:
-                self._refusals = RefusalRun(now, report.tenant)
-            self._refusals.add(report.tenant)
+            self._refusals.reset()
+        elif result not in (Result.SUCCESS, Result.REFUSED, Result.UNREACHABLE, Result.CIRCUIT_OPEN):
+            self._refusals.add(now)
 
     def _refuses_everything(self, report: AttemptReport, now: float) -> bool:
-        """Return whether a refusal that blames load or the request is no longer believed."""
-        if report.result not in (Result.SHED, Result.UNAVAILABLE, Result.REFUSED) or report.may_be_working:
+        """Return whether a refusal that blames load is no longer believed."""
+        if report.result not in (Result.SHED, Result.UNAVAILABLE) or report.may_be_working:
             return False
-        return self._refusals is not None and self._refusals.is_long(now)
+        return self._refusals.is_long(now)
 
-    def _probe_refused(self, failure: AttemptReport, now: float) -> None:
-        """A sound server may dislike the probe, so this shows neither health nor a failure by itself."""
-        if self.refuses_probes:
-            return
-        run = self._refusals
-        self._end_suspicion()
-        if self.state is State.FAILING:
-            self.refuses_probes = True
+    def _observe_bad_request(self, report: AttemptReport) -> None:
+        """Ask for a probe after several in a row, since the server may be refusing everybody."""
+        self._bad_requests += 1
+        if report.can_probe and self.suspicion is None and self._bad_requests >= _REFUSALS_IN_A_ROW:
+            self._bad_requests = 0
+            self.suspicion = Result.REFUSED
+
+    def _probe_refused(self, now: float) -> None:
+        """Leave the judgement to clients' requests, since this server has never accepted the probe."""
+        self.suspicion = None
+        if self.state is State.FAILING and not self.refuses_probes:
             self.avoid_until = now
-        elif run is not None and self._refuses_everything(failure, now):
-            self.refuses_probes = True
-            if run.has_several_tenants:
-                self._avoid(State.FAILING, failure, now, _AFTER_SILENCE_S)
-            else:
-                failure.tenant = run.tenant
-                self._suspect(failure, now, _AFTER_SILENCE_S)
+        self.refuses_probes = True
 
     def _observe_refused_account(self, report: AttemptReport, now: float) -> None:
         """A client's header can cause a 401, and its output limit a 402, so get a second opinion if any."""
@@ -360,7 +368,7 @@ class ServerHealth:
     def _suspect(self, report: AttemptReport, now: float, avoid_s: float) -> None:
         """Take a failure that the request itself may have caused."""
         has_other_witness = any(tenant != report.tenant for tenant in self.unconfirmed)
-        is_final = (report.is_only_tenant or self.refuses_probes) and not report.can_probe
+        is_final = report.is_only_tenant and not report.can_probe
         is_everyone = is_final and report.tenant is None  # without keys, all clients are one tenant
         is_confirmed = has_other_witness or is_everyone or self.state is State.FAILING
         if is_confirmed and not report.can_probe:

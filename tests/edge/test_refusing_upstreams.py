@@ -70,7 +70,6 @@ LATE_ERROR = chunk({"id": "1", "error": {"code": 502}, "choices": [{"finish_reas
 UNKNOWN_WORDS = {
     "429": [response(429, body=b'[{"error": {"message": "Your project is past its monthly cap."}}]')],
     "400": [response(400, body=b'{"error": {"message": "Your location is not supported."}}')],
-    "422": [response(422, body=b"no")],
     "busy for ever": [response(503, body=b"server busy")],
     "an error as the body": [response(200, body=b'{"id": "1", "error": {"code": 502}}')],
     "an error after a comment": [STREAM_HEAD + COMMENT, LATE_ERROR + STREAM_END],
@@ -121,18 +120,38 @@ async def test_a_server_that_refuses_beside_one_long_request_is_only_busy(tmp_pa
     assert prompts(paid) == []
 
 
+@pytest.mark.parametrize("path", [b"/v1/chat/completions", b"/v1/audio/speech"])
+@pytest.mark.parametrize("status", [400, 404, 501])
 @pytest.mark.parametrize("refuses_probes", [False, True])
 @in_virtual_time
-async def test_one_tenants_bad_requests_move_nobody_else(tmp_path, refuses_probes):
+async def test_bad_requests_move_nobody(tmp_path, refuses_probes, status, path):
     async def answer(request, wire):
-        is_bad = b"bad" in request.body or (refuses_probes and b"max_tokens" in request.body)
-        await wire.send(response(400) if is_bad else OK)
+        is_bad = b"bad" in request.body or (refuses_probes and b"good" not in request.body)
+        await wire.send(response(status, body=b"This model has no such API.") if is_bad else OK)
 
     async with Office(tmp_path) as office:
         bob = create_key(tmp_path / "keys.json", "bob")
         _, paid = await start(office, answer)
-        for _ in range(30):
-            await office.ask("bad")
+        for key in [office.key, bob] * 6:
+            await office.ask("bad", key=key, path=path)
             await asyncio.sleep(0.5)
         assert (await office.ask("good", key=bob)).status == 200
-    assert set(prompts(paid)) == ({"bad"} if refuses_probes else set())
+    assert prompts(paid) == []
+
+
+@pytest.mark.parametrize(
+    ("earlier", "status"), [("bad", 422), ("good", 404)], ids=["the probe has passed", "the path has worked"]
+)
+@in_virtual_time
+async def test_a_server_that_refuses_what_it_used_to_accept_is_failing(tmp_path, earlier, status):
+    async def answer(request, wire):
+        await wire.send(response(400) if b"bad" in request.body else OK)
+
+    async with Office(tmp_path) as office:
+        server, paid = await start(office, answer)
+        for prompt in (earlier, "later"):
+            for _ in range(6):
+                await office.ask(prompt)
+                await asyncio.sleep(0.5)
+            server.answer = lambda _, wire: wire.send(response(status))
+    assert prompts(paid) == ["later"] * 3

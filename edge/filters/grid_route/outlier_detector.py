@@ -142,12 +142,8 @@ class OutlierDetector:
         return True
 
     def _record_refusal(self, exchange: Exchange, reply: Reply, result: Result) -> None:
-        if reply.status == 404:
-            # A probe can tell a wrong URL from a client's wrong ID. An MCP server's 404 is about a session.
-            result = Result.ERROR if self._probe_path(exchange) else result
-            result = result if exchange.mcp is None else Result.REFUSED
-        elif reply.status == 403 and result is Result.REFUSED and self._probe_path(exchange):
-            result = Result.ERROR  # a probe can tell a refused prompt from a server that refuses everything
+        if reply.status == 404 and exchange.mcp is not None:  # it is about a session
+            result = Result.REFUSED
         retry_after_s = parse_retry_after(reply.get(b"retry-after") or b"", self._wall())
         cause = f"status {reply.status}" if reply.status >= 300 else "error event"
         self._record(exchange, result, cause, retry_after_s or 0.0)
@@ -193,7 +189,8 @@ class OutlierDetector:
         )
         server.observe(report, self._now())
         server.listed_at = self._overlays.listed_at.get(key, 0.0)
-        is_doubted = server.state is State.FAILING or server.suspicion is not None or bool(server.unconfirmed)
+        is_suspect = server.suspicion is not None and server.suspicion is not Result.REFUSED
+        is_doubted = server.state is State.FAILING or is_suspect or bool(server.unconfirmed)
         self._note_no_answer(stable_id, result, cause, is_doubted=is_doubted)
         exchange.was_shed = result is Result.UNAVAILABLE and server.state is State.BUSY
         self.registry.publish(key, server)

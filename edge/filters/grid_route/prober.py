@@ -101,14 +101,14 @@ class Prober:
         if connector is None or built is None:
             self._conclude(None, "could not be probed")
             return
-        on_outcome = partial(self._on_outcome, self._count, paths[1:], first_failure)
+        on_outcome = partial(self._on_outcome, self._count, paths, first_failure)
         self._current = OwnRequest(connector, built[0], built[1], on_outcome)
         self._current.start()
 
     def _on_outcome(
         self,
         count: int,
-        other_paths: list[bytes],
+        paths: list[bytes],
         first_failure: AttemptReport | None,
         outcome: int | Cause,
         body: bytes,
@@ -121,28 +121,36 @@ class Prober:
         if count != self._count:  # a late probe
             self._late = None
             if is_answered:
-                self._pass()
+                self._pass(paths[0])
             return
         self._current = None
         if is_answered:
-            self._pass()
+            self._pass(paths[0])
         elif isinstance(outcome, Cause):
             self._on_fault(outcome)
         elif outcome in _NO_SUCH_PATH or first_failure is not None:
-            failure = first_failure or self._failure(Result.ERROR, f"status {outcome}")
-            if other_paths:
-                self._send(other_paths, failure)
+            failure = first_failure or self._judge_refusal(paths[0], outcome, body)
+            if len(paths) > 1:
+                self._send(paths[1:], failure)
             else:
                 self._conclude(failure)
-        elif outcome == _FORBIDDEN:
-            self._conclude(self._failure(Result.NOT_READY, f"status {outcome}"))
-        elif error:
-            self._conclude(self._failure(event_result(error), "error event"))
         else:
-            self._conclude(self._failure(status_result(outcome, body), f"status {outcome}"))
+            self._conclude(self._judge_refusal(paths[0], outcome, error or body))
 
-    def _pass(self) -> None:
-        self._server.probe_passed()
+    def _judge_refusal(self, path: bytes, status: int, text: bytes) -> AttemptReport:
+        """Classify an error. One that blames the probe counts only if the server used to accept it."""
+        server = self._server
+        is_event = status < 300
+        result = event_result(text) if is_event else status_result(status, text)
+        has_lost_path = status in _NO_SUCH_PATH and path == server.good_path
+        if status == _FORBIDDEN:
+            result = Result.NOT_READY
+        elif result is Result.REFUSED and (path in server.passed_probes or has_lost_path):
+            result = Result.ERROR
+        return self._failure(result, "error event" if is_event else f"status {status}")
+
+    def _pass(self, path: bytes) -> None:
+        self._server.probe_passed(path)
         self._conclude(None)
 
     def _on_fault(self, cause: Cause) -> None:
