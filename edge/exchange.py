@@ -52,6 +52,8 @@ class Exchange(RequestState):
         "_resume_at",
         "_skip_fault",
         "configuration",
+        "left_at",
+        "on_left",
         "spending_stop",
         "take_back",
     )
@@ -64,6 +66,8 @@ class Exchange(RequestState):
         self._skip_fault: RemoteFault | None = None
         self._proceed: Callable[[Response | Cluster], None] | None = None
         self._resume_at = 0
+        self.left_at: float | None = None  # when the client left a request that goes on without it
+        self.on_left: Callable[[Exchange], None] | None = None  # grid_route: told at that moment
         self.spending_stop: LocalFault | None = None  # usage: see `skip_paid_api`
         self.take_back: Callable[[Exchange, Reply], bool] | None = None  # grid_route: see `takes_back`
 
@@ -150,6 +154,9 @@ class Exchange(RequestState):
             return False
         self.take_back = None
         self.next_upstream = None
+        self.left_at = self.clock()
+        if self.on_left is not None:
+            self.on_left(self)
         return True
 
     def clear_route(self) -> None:
@@ -273,12 +280,16 @@ class Exchange(RequestState):
 
     def refuse(self, fault: LocalFault) -> Response:
         """Build the response for a request that was rejected, such as one that is too large or too slow."""
-        response = refuse(
-            self, fault.status, fault.code, fault.why, param=fault.param, retry_after_s=fault.retry_after_s
+        return refuse(
+            self,
+            fault.status,
+            fault.code,
+            fault.why,
+            param=fault.param,
+            retry_after_s=fault.retry_after_s if fault.may_retry else None,
+            fields=fault.fields if fault.may_retry else (*fault.fields, _NO_RETRY),
+            error_type=fault.error_type,
         )
-        if fault.may_retry or _NO_RETRY in response.fields:
-            return response
-        return replace(response, fields=(*response.fields, _NO_RETRY))
 
     def on_first_event(self) -> None:
         """Record when the first server-sent event arrived."""
@@ -349,6 +360,7 @@ def refuse(
     param: str | None = None,
     retry_after_s: int | None = None,
     fields: tuple[tuple[bytes, bytes], ...] = (),
+    error_type: str | None = None,
 ) -> Response:
     """Build an error response in the shape of the request's API, and record *code* for logs and metrics.
 
@@ -363,5 +375,6 @@ def refuse(
         retry_after_s=retry_after_s,
         request_id=exchange.request_id,
         is_anthropic=exchange.request.path.endswith(b"/messages"),
+        error_type=error_type,
     )
     return replace(response, fields=response.fields + fields) if fields else response

@@ -76,9 +76,14 @@ def usage_report(totals: Mapping[UsageKey, Amounts], *, as_json: bool, daily: bo
     if as_json:
         return json.dumps({"usage": rows}) + "\n"
     total = _usage_row(("TOTAL", "", ""), _sum(whole.values()), _sum(paid.values()))
+    columns = dict(_USAGE_COLUMNS)
+    for row in (*rows, total):
+        if row["unpriced_requests"]:
+            columns["unpriced_requests"] = "UNPRICED REQUESTS"
+            row["usd"] = row["usd"] or "unpriced"
     if daily:
-        return _table({"day": "DAY"} | _USAGE_COLUMNS, [*rows, total | {"day": "TOTAL", "tenant": None}])
-    return _table(_USAGE_COLUMNS, [*rows, total])
+        return _table({"day": "DAY"} | columns, [*rows, total | {"day": "TOTAL", "tenant": None}])
+    return _table(columns, [*rows, total])
 
 
 def key_report(keys: Iterable[ApiKey], now: float, *, as_json: bool) -> str:
@@ -110,6 +115,7 @@ def _usage_row(names: tuple[str, str, str], whole: Amounts, paid: Amounts) -> di
         "paid_input_tokens": paid.input_tokens,
         "paid_output_tokens": paid.output_tokens,
         "estimated_usd": round(whole.estimated_usd, 6),
+        "unpriced_requests": whole.unpriced_requests,
         "usd": round(whole.usd, 6),
     }
 

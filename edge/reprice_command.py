@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import os
-import time
 from pathlib import Path
 
 from pydantic import ValidationError
@@ -15,7 +14,7 @@ from edge.filters.usage.options import Options, read_tariffs
 from edge.money.correction import reprice, set_total
 from edge.money.price_list import PriceList
 from edge.money.tariffs import Payee
-from edge.money.usage_file import UsageFileError
+from edge.money.usage_file import ROUNDING_USD, UsageFileError
 from edge.output import print_text
 from edge.reports import configured_usage_file
 
@@ -29,9 +28,12 @@ def reprice_day(args: argparse.Namespace, config: Path) -> int:
         change = reprice(file, args.day, args.model, _configured_prices(config))
     else:
         change = set_total(file, args.day, args.model, args.usd)
-    return print_text(
-        f"{args.model} on {args.day}: {change.before_usd:.4f} USD are now {change.after_usd:.4f}\n"
-    )
+    text = f"{args.model} on {args.day}: {change.before_usd:.4f} USD are now {change.after_usd:.4f}\n"
+    if change.kept_usd > ROUNDING_USD:
+        text += f"{change.kept_usd:.4f} USD were kept, since tokens alone do not price them: use --usd\n"
+    if change.unpriced_requests:
+        text += f"Requests that remain unpriced: {change.unpriced_requests}\n"
+    return print_text(text)
 
 
 def _configured_prices(config: Path) -> dict[Payee, PriceList]:
@@ -43,7 +45,7 @@ def _configured_prices(config: Path) -> dict[Payee, PriceList]:
                 continue
             try:
                 options = Options.model_validate(entry.options, context=loaded.load_context)
-                tariffs = read_tariffs(options, time.time())
+                tariffs = read_tariffs(options)
             except (ValidationError, FilterConfigError):
                 raise UsageFileError(f"{config} has invalid prices: check it with -t") from None
             prices |= {tariff.payee: tariff.prices for tariff in tariffs.values()}

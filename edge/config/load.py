@@ -19,6 +19,7 @@ from edge.config.document import YamlDocument
 from edge.config.expand import LoadContext
 from edge.config.model import Gateway, Listener
 from edge.config.problems import ConfigProblem, ConfigRejected, Path, did_you_mean
+from edge.config.short_billing import billing_warnings
 from edge.config.short_expansion import expand_short_form
 from edge.config.short_form import ShortForm, conflicts, is_short_form
 from edge.config.validate import ValidationResult
@@ -114,7 +115,8 @@ def parse_partial(file: str, text: str, load_context: LoadContext) -> LoadedConf
     read = document.read(file, text)
     warnings = find_warnings(read)
     if is_short_form(read.value):
-        read = _expand(read, load_context)
+        read, assumptions = _expand(read, load_context)
+        warnings += assumptions
     first = validate.validate_model(Gateway, read.value, read, load_context, placeholders=_PLACEHOLDERS)
     rest: ValidationResult[Any] = first
     if first.model is None:
@@ -132,8 +134,8 @@ def parse_partial(file: str, text: str, load_context: LoadContext) -> LoadedConf
     return replace(loaded, problems=tuple(dict.fromkeys(problems)), warnings=warnings)
 
 
-def _expand(read: YamlDocument, load_context: LoadContext) -> YamlDocument:
-    """Validate a short form and return its expansion, whose paths are absolute. Raises ConfigRejected."""
+def _expand(read: YamlDocument, load_context: LoadContext) -> tuple[YamlDocument, tuple[ConfigProblem, ...]]:
+    """Return a short form's expansion, whose paths are absolute, and its warnings. Raises ConfigRejected."""
     folder = load_context.folder.absolute()
     context = replace(load_context, folder=folder.resolve() if ".." in folder.parts else folder)
     found = validate.validate_model(ShortForm, read.value, read, context)
@@ -142,7 +144,8 @@ def _expand(read: YamlDocument, load_context: LoadContext) -> YamlDocument:
         problems = [read.problem(path, why) for path, why in conflicts(found.model)]
     if found.model is None or problems:
         raise ConfigRejected(problems)
-    return expand_short_form(found.model, read, context.folder)
+    warnings = tuple(read.problem(path, why) for path, why in billing_warnings(found.model))
+    return expand_short_form(found.model, read, context.folder), warnings
 
 
 def _names_are_unique(gateway: Gateway) -> Iterator[tuple[Path, str]]:

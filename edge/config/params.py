@@ -8,6 +8,18 @@ from typing import Annotated, Any
 from pydantic import AfterValidator, Field
 
 OUTPUT_LIMITS = ("max_tokens", "max_completion_tokens", "max_output_tokens")
+TIER_PARAMS = ("service_tier", "speed")
+SEARCH_PARAMS = ("web_search_options", "search_parameters", "plugins", "mcp_servers")
+COST_PARAMS = (
+    *TIER_PARAMS,
+    *SEARCH_PARAMS,
+    "background",
+    "best_of",
+    "max_tool_calls",
+    "modalities",
+    "n",
+    "tools",
+)
 
 
 def _check_name(name: str) -> str:

@@ -15,6 +15,7 @@ from edge.config.document import YamlDocument
 from edge.config.jwt import Jwt
 from edge.config.problems import ConfigProblem, Path
 from edge.config.proxy_url import FROM_ENVIRONMENT
+from edge.config.short_billing import billed_models
 from edge.config.short_form import BUDGETS, QUOTA_WINDOWS_S, ShortForm, default_usage_file
 from edge.config.short_upstreams import (
     SITE,
@@ -24,7 +25,6 @@ from edge.config.short_upstreams import (
     cluster_of,
     find_upstreams,
     forwarding_filters,
-    priced_models,
 )
 from grid.contract.inference import INFERENCE_PATHS
 
@@ -33,6 +33,8 @@ _ATTEMPT_S = 8  # every server may use up the connect timeout of 5 s before the 
 _PREFIX_MIN_BYTES = 1024  # a shorter prompt gains more from an idle server than from a cache
 _MAX_QUEUED = 4096
 _SPEND_PATH = "/v1/spend"
+_MODERATION_PATH = "/v1/moderations"
+_DEFAULT_MODERATION = "omni-moderation-latest"
 _NO_ROUTE = {
     "message": "No such endpoint. The base URL ends in /v1.",
     "type": "invalid_request_error",
@@ -121,12 +123,25 @@ def _admission(short: ShortForm) -> Iterator[Plain | Sourced]:
         "field": "model",
         "header": "X-Model",
         "max_body_bytes": short.max_request_bytes,
+        "default_models": _default_models(short),
     }
     for name, window_s in QUOTA_WINDOWS_S.items():
         if limits := getattr(short, name):
             tenants = {tenant: {"tokens": tokens} for tenant, tokens in limits.items()}
             quota = {"filter": "quota", "name": name, "window_secs": window_s, "request_usage": False}
             yield quota | {"default": tenants.pop("default")} | ({"tenants": tenants} if tenants else {})
+
+
+def _default_models(short: ShortForm) -> dict[str, str]:
+    """Return the model for moderation requests that name none: OpenAI's default, or else the first."""
+    found: dict[str, str] = {}
+    for model in short.models:
+        name = model.name_at(model.servers[0])
+        if _DEFAULT_MODERATION in (model.name, name):
+            return {_MODERATION_PATH: model.name}
+        if not found and ("moderation" in name or "moderation" in model.name):
+            found[_MODERATION_PATH] = model.name
+    return found
 
 
 def _jwt_auth(jwt: Jwt, *, allow_api_keys: bool) -> Plain:
@@ -179,8 +194,9 @@ def _usage(short: ShortForm, upstreams: list[Upstream], default_file: str) -> Pl
     if free:
         usage["free_clusters"] = free
     paid: list[Sourced] = []
-    for upstream in upstreams:
-        paid += priced_models(upstream, has_budgets=short.has_budgets)
+    if _has_usage_file(short):
+        for upstream in upstreams:
+            paid += billed_models(upstream, has_budgets=short.has_budgets)
     if paid:
         usage |= {"upstreams": paid, "wait_secs": short.timeout_secs}
     limits = short.model_dump(include={"accounts", *BUDGETS}, exclude_defaults=True)

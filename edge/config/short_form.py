@@ -54,7 +54,8 @@ class Server(StrictModel):
         set different numbers, each is held to its own, and all together to the highest.
     retry_when_busy: its refusals for load, or while it loads the model, prove that it did no work, so such a
         request goes to another server.
-    spending: its prices, and the most that may be spent on it for this model.
+    spending: its prices, and the most that may be spent on it for this model. If unset, a URL that
+        `genai-prices` knows has the prices listed there.
     set_params: top-level fields that replace the client's, except in requests that only count tokens. An
         output limit such as `max_tokens` is a ceiling, and is sent under the name that the request's API has.
     drop_params: top-level fields that are removed from JSON requests to it.
@@ -106,11 +107,6 @@ class Server(StrictModel):
     def has_key(self) -> bool:
         return bool(self.api_key_file or self.api_key_env)
 
-    @property
-    def may_bill(self) -> bool:
-        """Whether it looks like a paid API: it takes a key, and has a public CA's certificate."""
-        return self.has_key and parse_base_url(self.url).is_tls and not self.ca_file
-
     @rule
     def _check_key_and_ca(self) -> None:
         if self.api_key_file and self.api_key_env:
@@ -125,10 +121,6 @@ class Server(StrictModel):
 
 class Fallback(Server):
     """A third party's API. It has the settings of a server."""
-
-    @property
-    def may_bill(self) -> bool:
-        return self.has_key
 
 
 class Model(StrictModel):

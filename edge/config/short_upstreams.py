@@ -6,15 +6,12 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from pathlib import PurePath
 from typing import Any
 
 from edge.config.base_url import parse_base_url
-from edge.config.params import output_limit
 from edge.config.problems import Path
 from edge.config.proxy_url import FROM_ENVIRONMENT
 from edge.config.short_form import Server, ShortForm
-from edge.config.spending import Spending
 
 Plain = dict[str, Any]
 
@@ -128,39 +125,15 @@ def find_upstreams(short: ShortForm) -> tuple[list[Upstream], list[Plain]]:
 
 def forwarding_filters(upstreams: list[Upstream]) -> Iterator[Plain]:
     """Yield the filters that turn a client's request into the upstream's. The key is added last."""
-    yield {"filter": "upstream_rewrite", "clusters": [_rewrite(each) for each in upstreams]}
+    yield {
+        "filter": "upstream_rewrite",
+        "clusters": [_rewrite(each) for each in upstreams],
+        "allow_background": False,
+    }
     keyed = [each for each in upstreams if each.has_key]
     if keyed:
         yield {"filter": "credential_inject", "credentials": [_credential(each) for each in keyed]}
     yield {"filter": "load_balancer"}
-
-
-def priced_models(upstream: Upstream, *, has_budgets: bool) -> Iterator[Sourced]:
-    """Yield the `usage` filter's entries. Under budgets, no API that may bill goes without prices.
-
-    The key's name tells two accounts at one vendor apart.
-    """
-    url = parse_base_url(upstream.server.url)
-    key_name = upstream.server.api_key_env or PurePath(upstream.server.api_key_file or "").name
-    for model, entry in upstream.entries.items():
-        if entry.spending is None and not (has_budgets and entry.may_bill):
-            continue
-        spending = entry.spending or Spending()
-        priced: Plain = {
-            "cluster": upstream.name,
-            "model": model,
-            "spending": spending.model_dump(exclude_defaults=True),
-            "billed_as": f"{url.authority}{url.path} {upstream.models[model]} {key_name}".rstrip(),
-            "output_limit": output_limit(entry.set_params, entry.drop_params),
-        }
-        if entry.request_usage is False:
-            priced["request_usage"] = False
-        if spending.input_price is None or spending.output_price is None:
-            priced["url"] = f"{'https' if url.is_tls else 'http'}://{url.authority}{url.path}"
-            # An Azure deployment serves its own model, whatever a request names.
-            deployment = [PurePath(url.path).name] if url.query else []
-            priced["listed_as"] = [*deployment, upstream.models[model]]
-        yield Sourced(upstream.sources[model], priced)
 
 
 def cluster_of(upstream: Upstream, timeout_s: int) -> Sourced:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 from pydantic import BeforeValidator, Field
 
@@ -11,6 +11,7 @@ from edge.config.values import AnyTenant, Name
 
 Usd = Annotated[float, Field(ge=0, le=1e9, allow_inf_nan=False)]
 UsdPerMillion = Annotated[float, Field(ge=0, le=1e6, allow_inf_nan=False)]
+Billing = Literal["priced", "if_listed", "unknown"]
 
 
 class Price(StrictModel):
@@ -36,11 +37,6 @@ class Price(StrictModel):
         long_price = write_price if self.long_cache_write is None else self.long_cache_write
         cached = read * read_price + (written - long) * write_price + long * long_price
         return (prompt - read - written) * self.input + cached + output * self.output
-
-    def most_micro_usd(self, prompt: int, output: int) -> float:
-        """Return the cost if the whole prompt has its highest price."""
-        highest = max(self.input, self.cache_write or 0.0, self.long_cache_write or 0.0)
-        return prompt * highest + output * self.output
 
 
 class Caps(StrictModel):
@@ -72,7 +68,8 @@ class Spending(Caps):
     usd_per_month: the most that may be spent in a calendar month; unlimited if unset.
     account: the entry of `accounts` whose caps also count this spend.
     read_after_hang_up: read the answer to its end after the client has left, to get its usage. Set it for
-        an API that bills the whole answer anyway.
+        an API that bills the whole answer anyway. If unset, only an answer that does not stream is awaited,
+        and only under a cap or budget.
     """
 
     input_price: UsdPerMillion | None = None
@@ -81,7 +78,7 @@ class Spending(Caps):
     cache_write_price: UsdPerMillion | None = None
     long_cache_write_price: UsdPerMillion | None = None
     account: Name | None = None
-    read_after_hang_up: bool = False
+    read_after_hang_up: bool | None = None
 
     @property
     def typed_prices(self) -> dict[str, float]:

@@ -11,12 +11,13 @@ from edge.filters.multipart import find_field, is_multipart
 
 def replace_model(request: Request, model: str) -> None:
     """Give *request* a new body that names *model*. Raises ValueError or RecursionError."""
-    content_type, body = request.fields.get(b"content-type", b""), bytes(request.body)
+    content_type, body = request.fields.get(b"content-type", b""), request.body
     position = find_field(content_type, body, "model") if is_multipart(content_type) else None
     if position is None:
         request.body = msgspec.json.encode({**read_members(body), "model": model})
     else:
-        request.body = body[: position.start] + model.encode() + body[position.stop :]
+        view = memoryview(body)
+        request.body = b"".join([view[: position.start], model.encode(), view[position.stop :]])
 
 
 def replace_model_or_refuse(exchange: Exchange, model: str) -> Response | None:

@@ -48,6 +48,15 @@ def find_field(content_type: bytes, body: bytes | bytearray, name: str) -> slice
     return found
 
 
+def form_fields(content_type: bytes, body: bytes | bytearray) -> Iterator[tuple[str, slice]]:
+    """Yield the name of each field or file, with the position of its value. Raises ValueError."""
+    for headers, value in _parts(content_type, body):
+        disposition = _DISPOSITION.fullmatch(headers.get(b"content-disposition", b""))
+        if disposition is None:
+            raise ValueError(_MALFORMED)
+        yield disposition[2].decode(), value
+
+
 def _fold(name: str) -> str:
     return re.sub(r"[\W_]", "", name.lstrip("[").partition("[")[0].lower())
 

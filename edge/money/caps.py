@@ -1,7 +1,8 @@
 """Decide whether a request fits under its upstream's caps, its account's and its tenant's budget. No I/O.
 
-A request leaves while what was spent, plus the most that the running requests can cost, is below each cap.
-So the bill passes a cap by one request at most.
+A request's cost is known only at its end, so parallel requests could pass a cap together. Each one therefore
+reserves the most that it can cost. A request leaves while the spend plus those reservations is below each
+cap, so the bill passes a cap by one request at most.
 """
 
 from __future__ import annotations
@@ -22,7 +23,9 @@ Costs = dict[tuple[str, Scope], float]
 """USD by day and scope."""
 
 
-class Verdict(Enum):
+class Admission(Enum):
+    """The decision whether a paid request may leave, has to wait, or is refused."""
+
     ADMITTED = auto()
     WAIT = auto()  # only reservations fill a cap
     WAIT_FOR_BUDGET = auto()  # only the tenant's own reservations fill its budget
@@ -32,12 +35,15 @@ class Verdict(Enum):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Claim:
-    """One request's bid for room under its caps.
+    """A paid request's application for a reservation.
 
-    caps: as `Tariff.caps_for` returns them.
-    reserved_usd: the most that it can cost.
-    first_charge: what is booked as it leaves, and so stays if the gateway is killed then.
-    arrived_at: Unix seconds.
+    Attributes:
+        tariff: The prices and caps of its upstream.
+        usage_key: The row of the usage file that counts it.
+        caps: The caps of each scope that counts it.
+        reserved_usd: The most that it can cost.
+        first_charge: What is booked as it leaves, and so stays if the gateway is killed then.
+        arrived_at: When it applied, in Unix seconds.
     """
 
     tariff: Tariff
@@ -47,10 +53,17 @@ class Claim:
     first_charge: Charge
     arrived_at: float
 
+    @property
+    def is_limited(self) -> bool:
+        """Whether any cap or budget applies to the request."""
+        return any(caps.has_cap for caps in self.caps.values())
+
     def running(self, day: str, charged_usd: float) -> list[Reservation]:
+        """Return the reservations that the request holds while it runs, one for each scope."""
         return [Reservation(day, scope, self.reserved_usd, charged_usd, 0.0) for scope in self.caps]
 
     def waiting(self, day: str, scope: Scope) -> Reservation:
+        """Return the reservation that keeps the request's place in the queue for *scope*."""
         return Reservation(day, scope, self.reserved_usd, 0.0, self.arrived_at)
 
     def charge_ahead(self, entries: Entries, day: str, charge: Charge, sign: int = 1) -> None:
@@ -64,7 +77,15 @@ class Claim:
 
 
 class Reservation(NamedTuple):
-    """Room that is kept from the requests that arrive after `since`, which is 0 once the request runs."""
+    """Money under one cap that is set aside for a running or waiting request.
+
+    Attributes:
+        day: The day on which the request is booked.
+        scope: Whose cap it counts against.
+        reserved_usd: The most that the request can cost.
+        charged_usd: The estimate that is already booked for it.
+        since: It holds back the requests that arrive after this Unix time; 0, so all, once it runs.
+    """
 
     day: str
     scope: Scope
@@ -74,7 +95,12 @@ class Reservation(NamedTuple):
 
 
 class Spend(NamedTuple):
-    """The USD of ended requests."""
+    """What one scope's ended requests have cost.
+
+    Attributes:
+        day: Today's USD.
+        month: This month's USD, including today's.
+    """
 
     day: float = 0.0
     month: float = 0.0
@@ -84,19 +110,25 @@ class Spend(NamedTuple):
         return min(_left(caps.usd_per_day, self.day), _left(caps.usd_per_month, self.month))
 
     def fills_month(self, caps: Caps) -> bool:
+        """Return whether the monthly cap is used up."""
         return _left(caps.usd_per_month, self.month) <= 0
 
 
 def _left(cap: float | None, spent: float) -> float:
+    """Return the USD left under *cap*; infinite without one."""
     return math.inf if cap is None else cap - spent - ROUNDING_USD
 
 
 def reached_caps(caps: Mapping[Scope, Caps], spend: Mapping[Scope, Spend]) -> list[Scope]:
+    """Return the scopes whose daily or monthly cap is used up by ended requests."""
     return [scope for scope, cap in caps.items() if spend.get(scope, Spend()).room(cap) <= 0]
 
 
 def matching_payees(paid: Payee, configured: Collection[Payee]) -> list[Payee]:
-    """Return whose caps count money that went to *paid*, which may have been renamed or replaced since."""
+    """Return the configured upstreams whose caps count the money that went to *paid*.
+
+    That is *paid* itself, or else the same upstream under a new model name, or else its model's upstreams.
+    """
     if paid in configured:
         return [paid]
     if paid.billed_as == UNPRICED:
@@ -106,7 +138,7 @@ def matching_payees(paid: Payee, configured: Collection[Payee]) -> list[Payee]:
 
 
 def settled(booked: Costs, reservations: Iterable[Reservation]) -> Costs:
-    """Return *booked* without what running requests were charged ahead."""
+    """Return the costs of ended requests: *booked* without the estimates for those that still run."""
     costs = dict(booked)
     for each in reservations:
         key = (each.day, each.scope)
@@ -118,10 +150,12 @@ def settled(booked: Costs, reservations: Iterable[Reservation]) -> Costs:
 def spend_by_scope(
     month: Costs, configured: Mapping[Payee, str], past_accounts: Mapping[Payee, set[str]], today: str
 ) -> dict[Scope, Spend]:
-    """Add up the costs of payees and tenants.
+    """Return today's and this month's spend of each upstream, account and tenant.
 
-    configured: each payee's account, or an empty name.
-    past_accounts: the accounts through which a payee was paid this month. They keep that spend.
+    Args:
+        month: This month's costs, by day and by payee or tenant.
+        configured: Each configured payee's account, or an empty name.
+        past_accounts: The accounts through which a payee was paid this month. They keep that spend.
     """
     totals: dict[Scope, Spend] = dict.fromkeys(configured, Spend())
     for (day, paid), usd in month.items():
@@ -143,8 +177,8 @@ def decide(
     reservations: Iterable[Reservation],
     configured: Collection[Payee],
     today: str,
-) -> tuple[dict[Claim, Verdict], list[Reservation]]:
-    """Return the verdicts on *claims*, which come oldest first, and the reservations that they add.
+) -> tuple[dict[Claim, Admission], list[Reservation]]:
+    """Return the decisions on *claims*, which come oldest first, and the reservations that they add.
 
     The oldest request that waits for a cap reserves too, or a busier process would always take its turn.
     One that waits for its tenant's budget reserves nothing else, so that it delays no other tenant.
@@ -155,10 +189,10 @@ def decide(
     awaited: set[Scope] = set()
     for claim in claims:
         if claim.tariff.payee not in configured:  # a reload has removed it
-            verdicts[claim] = Verdict.WAIT
+            verdicts[claim] = Admission.WAIT
             continue
         if reached_caps(claim.caps, spend):
-            verdicts[claim] = Verdict.CAPPED
+            verdicts[claim] = Admission.CAPPED
             continue
         full = []
         for scope, caps in claim.caps.items():
@@ -166,15 +200,15 @@ def decide(
             if scope in awaited or ahead_usd >= spend.get(scope, Spend()).room(caps):
                 full.append(scope)
         if not full:
-            verdicts[claim] = Verdict.ADMITTED
+            verdicts[claim] = Admission.ADMITTED
             for reservation in claim.running(today, claim.first_charge.usd):
                 held[reservation.scope].append(reservation)
                 added.append(reservation)
             continue
         tenant = Payer("tenant", claim.usage_key.tenant)
-        verdicts[claim] = Verdict.WAIT
+        verdicts[claim] = Admission.WAIT
         if tenant in full:
-            verdicts[claim] = Verdict.WAIT_FOR_BUDGET
+            verdicts[claim] = Admission.WAIT_FOR_BUDGET
             full = [tenant]
         added += [claim.waiting(today, scope) for scope in full if scope not in awaited]
         awaited.update(full)
@@ -184,6 +218,7 @@ def decide(
 def _by_scope(
     reservations: Iterable[Reservation], configured: Collection[Payee]
 ) -> dict[Scope, list[Reservation]]:
+    """Group reservations by the configured scope that they count against."""
     held: dict[Scope, list[Reservation]] = defaultdict(list)
     for reservation in reservations:
         if isinstance(reservation.scope, Payer):

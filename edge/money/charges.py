@@ -6,7 +6,7 @@ spent shows as the difference between `usage` and them. Every function that take
 
 from __future__ import annotations
 
-from dataclasses import astuple, dataclass, field
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -29,6 +29,18 @@ _CREATE_CHARGES: Final = """
         PRIMARY KEY (day, tenant, key, model, is_paid, billed_as, account, basis)
     ) WITHOUT ROWID
 """
+_CREATE_UNPRICED: Final = """
+    CREATE TABLE IF NOT EXISTS unpriced (
+        day TEXT, tenant TEXT, key TEXT, model TEXT, is_paid INTEGER, billed_as TEXT, account TEXT,
+        basis TEXT, requests INTEGER,
+        PRIMARY KEY (day, tenant, key, model, is_paid, billed_as, account, basis)
+    ) WITHOUT ROWID
+"""
+_ADD_UNPRICED: Final = """
+    INSERT INTO unpriced VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)
+    ON CONFLICT (day, tenant, key, model, is_paid, billed_as, account, basis) DO UPDATE SET
+        requests = requests + excluded.requests
+"""
 _ADD_SPENDING: Final = """
     INSERT INTO spending VALUES (?, ?, ?, ?)
     ON CONFLICT (day, model, billed_as) DO UPDATE SET usd = usd + excluded.usd
@@ -46,17 +58,26 @@ _ADD_CHARGE: Final = """
 
 
 class Basis(StrEnum):
-    """The evidence for a charge. The values are stored."""
+    """The evidence for a charge, which decides whether it can be priced again. The values are stored."""
 
-    COST = "cost"  # the API reported it
+    COST = "cost"  # the API reported the USD
     TOKENS = "tokens"  # the API reported the tokens
-    ESTIMATE = "estimate"
+    DETAILED = "detailed"  # the same, with media, a tier or tool calls, which the file does not keep
+    ESTIMATE = "estimate"  # the gateway estimated the tokens
+    DETAILED_ESTIMATE = "detailed_estimate"  # the same, with such details
     RUNNING = "running"  # an estimate for a request that runs, or ran when its gateway was killed
-    SHARE = "share"  # a key's share of what an earlier release booked for several upstreams together
+    SHARE = "share"  # a key's share of what was booked without a record of the evidence
 
 
 class ChargeKey(NamedTuple):
-    """What a charge is added to. account: empty without one."""
+    """The identity of a row of charges.
+
+    Attributes:
+        usage: The day, tenant, key and model.
+        billed_as: The upstream that was paid, as in `Payee`.
+        account: The account that paid; empty without one.
+        basis: The evidence for the amount.
+    """
 
     usage: UsageKey
     billed_as: str
@@ -66,7 +87,17 @@ class ChargeKey(NamedTuple):
 
 @dataclass(slots=True)
 class Charge:
-    """Tokens and their USD. The input includes the cache's tokens, and the writes include the long ones."""
+    """The tokens and the cost of one request, or the sum for several.
+
+    Attributes:
+        input_tokens: The whole prompt, including the cached parts.
+        output_tokens: The generated tokens, including reasoning.
+        cache_read_tokens: The part of the prompt that was read from a cache.
+        cache_write_tokens: The part that was written to a cache.
+        long_cache_write_tokens: The part of those writes that lasts an hour or more.
+        usd: The cost, as far as it is known.
+        unpriced_requests: The requests whose cost is missing from `usd`, wholly or in part.
+    """
 
     input_tokens: int = 0
     output_tokens: int = 0
@@ -74,35 +105,52 @@ class Charge:
     cache_write_tokens: int = 0
     long_cache_write_tokens: int = 0
     usd: float = 0.0
+    unpriced_requests: int = 0
 
     def add(self, other: Charge, sign: int = 1) -> None:
+        """Add *other* to this charge, or subtract it with a *sign* of -1."""
         self.input_tokens += sign * other.input_tokens
         self.output_tokens += sign * other.output_tokens
         self.cache_read_tokens += sign * other.cache_read_tokens
         self.cache_write_tokens += sign * other.cache_write_tokens
         self.long_cache_write_tokens += sign * other.long_cache_write_tokens
         self.usd += sign * other.usd
+        self.unpriced_requests += sign * other.unpriced_requests
+
+    @property
+    def token_counts(self) -> tuple[int, int, int, int, int]:
+        """The five counts, in the order of the attributes."""
+        cached = (self.cache_read_tokens, self.cache_write_tokens, self.long_cache_write_tokens)
+        return (self.input_tokens, self.output_tokens, *cached)
 
     def usd_at(self, price: Price) -> float:
-        cached = (self.cache_read_tokens, self.cache_write_tokens, self.long_cache_write_tokens)
-        return price.micro_usd(self.input_tokens, self.output_tokens, *cached) / 1e6
+        """Return what these tokens cost as plain text at *price*."""
+        return price.micro_usd(*self.token_counts) / 1e6
 
 
 @dataclass(slots=True)
 class Entries:
-    """Changes to the usage file. The USD of `rows` are the sums of `charges`."""
+    """Additions to the usage file that have yet to be written.
+
+    Attributes:
+        rows: Those to the totals. Their USD are the sums of `charges`.
+        charges: Those to the itemised charges.
+    """
 
     rows: dict[UsageKey, Amounts] = field(default_factory=dict)
     charges: dict[ChargeKey, Charge] = field(default_factory=dict)
 
     def count(self, usage_key: UsageKey, amounts: Amounts, sign: int = 1) -> None:
+        """Add *amounts* to a row of totals, or subtract them with a *sign* of -1."""
         self.rows.setdefault(usage_key, Amounts()).add(amounts, sign)
 
     def charge(self, key: ChargeKey, charge: Charge, sign: int = 1) -> None:
+        """Add a charge, and its USD to the totals. A *sign* of -1 subtracts both."""
         self.charges.setdefault(key, Charge()).add(charge, sign)
         self.count(key.usage, Amounts(usd=charge.usd), sign)
 
     def add(self, other: Entries) -> None:
+        """Merge *other* into these entries."""
         for usage_key, amounts in other.rows.items():
             self.count(usage_key, amounts)
         for key, charge in other.charges.items():
@@ -110,12 +158,18 @@ class Entries:
 
 
 def create_tables(database: sqlite3.Connection) -> None:
+    """Create the tables of charges, unless the file has them."""
     database.execute(_CREATE_SPENDING)
     database.execute(_CREATE_CHARGES)
+    database.execute(_CREATE_UNPRICED)
 
 
 def book(database: sqlite3.Connection, entries: Entries) -> None:
+    """Add *entries* to the file's tables, within the caller's transaction."""
     add_rows(database, entries.rows)
     for (usage_key, billed_as, account, basis), charge in entries.charges.items():
-        database.execute(_ADD_CHARGE, (*usage_key, billed_as, account, basis.value, *astuple(charge)))
+        key = (*usage_key, billed_as, account, basis.value)
+        database.execute(_ADD_CHARGE, (*key, *charge.token_counts, charge.usd))
+        if charge.unpriced_requests:
+            database.execute(_ADD_UNPRICED, (*key, charge.unpriced_requests))
         database.execute(_ADD_SPENDING, (usage_key.day, usage_key.model, billed_as, charge.usd))

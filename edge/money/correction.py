@@ -1,6 +1,9 @@
 """Book one model's requests of one day again: at the prices that hold now, or at the vendor's total.
 
-Every function blocks, and raises UsageFileError. A gateway may be running meanwhile.
+The usage file keeps daily token totals, not requests. Those are enough to price plain text again, but not
+media, tiers or searches. A charge that cannot be recomputed from them is changed only by `set_total`.
+
+A correction is one transaction, so a gateway may be running meanwhile. It blocks, and raises UsageFileError.
 """
 
 from __future__ import annotations
@@ -9,6 +12,7 @@ import calendar
 import time
 from collections.abc import Callable, Mapping
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -18,14 +22,20 @@ from edge.money.charges import Basis, Charge, ChargeKey, Entries, book, create_t
 from edge.money.liveness_lock import LivenessLock
 from edge.money.price_list import PriceList
 from edge.money.tariffs import ANY_EXTERNAL, Payee
-from edge.money.usage_file import ROUNDING_USD, UsageFileError, UsageKey, writing
+from edge.money.usage_file import ESTIMATED_BASES, ROUNDING_USD, UsageFileError, UsageKey, writing
 
 if TYPE_CHECKING:
     import sqlite3
 
-_NOON_S: Final = 12 * 3600
-_ESTIMATED: Final = (Basis.ESTIMATE, Basis.RUNNING)
-_CHARGES: Final = "SELECT * FROM charges WHERE day = ? AND model = ?"
+_HALF_HOURS_S: Final = range(0, 86_400, 1800)
+_PLAIN_TEXT: Final = (Basis.TOKENS, Basis.ESTIMATE)
+_UNRECORDED_UNITS: Final = frozenset(
+    ("requests", "output_reasoning_tokens", "input_characters", "audio_seconds")
+)
+_CHARGES: Final = """
+    SELECT charges.*, coalesce(requests, 0) FROM charges NATURAL LEFT JOIN unpriced
+    WHERE day = ? AND model = ?
+"""
 _ROWS: Final = """
     SELECT tenant, key, is_paid, input_tokens, output_tokens, cache_read_tokens, cache_write_tokens, usd
     FROM usage WHERE day = ? AND model = ?
@@ -37,58 +47,99 @@ Charges = dict[ChargeKey, Charge]
 
 
 class Correction(NamedTuple):
+    """The result of correcting one model's day.
+
+    Attributes:
+        before_usd: The day's total before.
+        after_usd: The day's total now.
+        kept_usd: The part of both that could not be recomputed.
+        unpriced_requests: The requests that still lack a price.
+    """
+
     before_usd: float
     after_usd: float
+    kept_usd: float
+    unpriced_requests: int
 
 
 def reprice(file: Path, day: str, model: str, prices: Mapping[Payee, PriceList]) -> Correction:
-    """Price the day's tokens again. A cost that the API reported stays."""
-    noon = calendar.timegm(time.strptime(day, "%Y-%m-%d")) + _NOON_S
+    """Price the day's tokens again at *prices*, and keep each charge that they do not determine."""
 
-    def new_usd(key: ChargeKey, charge: Charge) -> float:
-        if key.basis is Basis.COST:
-            return charge.usd
-        if not _tokens(charge) and key.basis is not Basis.SHARE:
-            return charge.usd
-        payees = matching_payees(Payee(model, key.billed_as), prices)
-        if len(payees) != 1 or key.basis is Basis.SHARE:
-            why = f"the configuration does not say which prices {model!r} had on {day}"
-            raise UsageFileError(f"nothing was changed, because {why}: give its total with --usd")
-        price = prices[payees[0]].price(0, noon)
-        if price != prices[payees[0]].price(charge.input_tokens, noon):
-            why = f"long prompts cost more at {model!r}, and the file does not say which were long"
-            raise UsageFileError(f"nothing was changed, because {why}: give its total with --usd")
-        return charge.usd_at(price)
+    def recompute_all(charges: Charges) -> Charges:
+        corrected = {}
+        for key, charge in charges.items():
+            recomputed = _recompute(key, charge, prices)
+            if recomputed is not None:
+                corrected[key] = recomputed
+        return corrected
 
-    return _correct(file, day, model, lambda charges: {key: new_usd(key, charges[key]) for key in charges})
+    return _correct(file, day, model, recompute_all)
+
+
+def _recompute(key: ChargeKey, charge: Charge, configured: Mapping[Payee, PriceList]) -> Charge | None:
+    """Return *charge* at the configured prices; None if it has to stay as it is."""
+    day, model = key.usage.day, key.usage.model
+    if key.basis is Basis.SHARE:
+        raise _needs_total(f"the file does not say how {model!r} was priced on {day}")
+    if key.basis is Basis.COST:
+        return charge
+    payees = matching_payees(Payee(model, key.billed_as), configured)
+    if not _tokens(charge) or (len(payees) != 1 and charge.unpriced_requests):
+        return None
+    if len(payees) != 1:
+        raise _needs_total(f"the configuration does not say which prices {model!r} had on {day}")
+    prices = configured[payees[0]]
+    midnight = calendar.timegm(time.strptime(day, "%Y-%m-%d"))
+    rates = prices.rates(0, midnight)
+    needs_details = key.basis not in _PLAIN_TEXT or not _UNRECORDED_UNITS.isdisjoint(rates.per_unit)
+    if not prices.is_known or (needs_details and prices.listing is not None):
+        return None
+    if rates != prices.rates(charge.input_tokens, midnight):
+        raise _needs_total(f"long prompts cost more at {model!r}, and the file does not say which were long")
+    if any(rates != prices.rates(0, midnight + offset) for offset in _HALF_HOURS_S):
+        raise _needs_total(f"the prices of {model!r} depend on the hour, which the file does not keep")
+    unpriced_requests = charge.unpriced_requests if needs_details else 0
+    return replace(charge, usd=charge.usd_at(rates.text), unpriced_requests=unpriced_requests)
+
+
+def _needs_total(why: str) -> UsageFileError:
+    """Return the error for a day that only `set_total` can correct."""
+    return UsageFileError(f"nothing was changed, because {why}: give its total with --usd")
 
 
 def set_total(file: Path, day: str, model: str, usd: float) -> Correction:
-    """Make the day's charges add up to *usd*. If lowering the estimates does that, the rest stays."""
+    """Make the day's charges add up to *usd*, changing the least certain ones first."""
 
-    def new_usd(charges: Charges) -> dict[ChargeKey, float]:
-        booked = {key: charge.usd for key, charge in charges.items()}
-        estimates = {key: charge for key, charge in charges.items() if key.basis in _ESTIMATED}
-        reported = sum(amount for key, amount in booked.items() if key not in estimates)
-        if reported - ROUNDING_USD <= usd <= sum(booked.values()):
-            return booked | _share(max(usd - reported, 0), estimates)
-        return _share(usd, charges)
+    def fit_to_total(charges: Charges) -> Charges:
+        paid = {
+            key: charge for key, charge in charges.items() if key.usage.is_paid or charge.usd > ROUNDING_USD
+        }
+        charges = paid or charges  # an own server gets no share of a paid API's bill
+        if usd > _total(charges):
+            doubtful = {key: charge for key, charge in charges.items() if charge.unpriced_requests}
+        else:
+            doubtful = {key: charge for key, charge in charges.items() if key.basis in ESTIMATED_BASES}
+        rest_usd = usd - (_total(charges) - _total(doubtful))
+        if doubtful and rest_usd >= -ROUNDING_USD:
+            shared = charges | _share(max(rest_usd, 0), doubtful)
+        else:
+            shared = _share(usd, charges)
+        return {key: replace(charge, unpriced_requests=0) for key, charge in shared.items()}
 
-    return _correct(file, day, model, new_usd)
+    return _correct(file, day, model, fit_to_total)
 
 
-def _share(usd: float, charges: Charges) -> dict[ChargeKey, float]:
-    """*usd* in proportion to the charges, or to their tokens if they were 0."""
+def _share(usd: float, charges: Charges) -> Charges:
+    """Divide *usd* among *charges* in proportion to their USD, or to their tokens if those are all 0."""
     weights = {key: charge.usd for key, charge in charges.items()}
     if sum(weights.values()) <= ROUNDING_USD:
-        weights = {key: _tokens(charge) for key, charge in charges.items()}
+        weights = {key: _tokens(charge) or charge.unpriced_requests for key, charge in charges.items()}
     whole = sum(weights.values())
-    return {key: usd * weight / whole for key, weight in weights.items()}
+    return {key: replace(charges[key], usd=usd * weight / whole) for key, weight in weights.items()}
 
 
-def _correct(
-    file: Path, day: str, model: str, new_usd: Callable[[Charges], dict[ChargeKey, float]]
-) -> Correction:
+def _correct(file: Path, day: str, model: str, recompute: Callable[[Charges], Charges]) -> Correction:
+    """Replace the day's charges by those that *recompute* returns, and keep the ones that it leaves out."""
     try:
         with writing(file) as database, closing(LivenessLock(file)) as liveness_lock:
             create_tables(database)
@@ -98,17 +149,21 @@ def _correct(
                 charges = {key: charge for key, charge in charges.items() if key.basis is not Basis.RUNNING}
             if not charges:
                 raise UsageFileError(f"{file} has no paid request for {model!r} on {day}")
-            corrected = new_usd(charges)
+            corrected = recompute(charges)
             entries = Entries()
-            for key, charge in charges.items():
-                entries.charge(key, Charge(usd=corrected[key] - charge.usd))
+            for key, charge in corrected.items():
+                entries.charge(key, charges[key], -1)
+                entries.charge(key, charge)
             book(database, entries)
     except OSError as error:
         raise UsageFileError(f"a lock file beside {file} cannot be used: {error.strerror}") from None
-    return Correction(sum(charge.usd for charge in charges.values()), sum(corrected.values()))
+    after = charges | corrected
+    unpriced_requests = sum(charge.unpriced_requests for charge in after.values())
+    return Correction(_total(charges), _total(after), _total(after) - _total(corrected), unpriced_requests)
 
 
 def _is_running(database: sqlite3.Connection, liveness_lock: LivenessLock, day: str, model: str) -> bool:
+    """Return whether a live gateway still holds a reservation for *model* on *day*."""
     for live in reservations.read_live(database, liveness_lock).values():
         if any(
             each.day == day and isinstance(each.scope, Payee) and each.scope.model == model for each in live
@@ -118,25 +173,31 @@ def _is_running(database: sqlite3.Connection, liveness_lock: LivenessLock, day: 
 
 
 def _read_charges(database: sqlite3.Connection, day: str, model: str) -> Charges:
+    """Return the model's charges on *day*, without those that were taken back."""
     charges = {}
     for row in database.execute(_CHARGES, (day, model)):
         _, tenant, key, _, is_paid, billed_as, account, basis, *amounts = row
         usage_key = UsageKey(day, tenant, key, model, bool(is_paid))
         charge = Charge(*amounts)
-        if _tokens(charge) or charge.usd > ROUNDING_USD:
+        if _tokens(charge) or charge.unpriced_requests or charge.usd > ROUNDING_USD:
             charges[ChargeKey(usage_key, billed_as, account, Basis(basis))] = charge
     return charges
 
 
 def _itemise_earlier_releases(database: sqlite3.Connection, day: str, model: str) -> None:
-    """Add charges for the USD that a release without them has booked. No total changes."""
+    """Add charges for the totals that have none, such as those of releases before 0.6.0. No total changes.
+
+    Nothing says whether those USD were reported or computed, so they all get the basis SHARE.
+    """
     rows: dict[UsageKey, Charge] = {}
     for tenant, key, is_paid, *tokens, usd in database.execute(_ROWS, (day, model)):
         row = Charge(*tokens)
         row.usd = usd
         rows[UsageKey(day, tenant, key, model, bool(is_paid))] = row
     by_payee: dict[str, float] = dict(database.execute(_PAYEES, (day, model)).fetchall())
-    for charge_key, charge in _read_charges(database, day, model).items():
+    itemised = _read_charges(database, day, model)
+    has_no_costs = not itemised and all(row.usd <= ROUNDING_USD for row in rows.values())
+    for charge_key, charge in itemised.items():
         rows[charge_key.usage].add(charge, -1)
         by_payee[charge_key.billed_as] -= charge.usd
     payees = {billed_as: usd for billed_as, usd in by_payee.items() if usd > ROUNDING_USD}
@@ -144,11 +205,11 @@ def _itemise_earlier_releases(database: sqlite3.Connection, day: str, model: str
         database.execute(_TAKE_FROM_PAYEE, (usd, day, model, billed_as))
     entries = Entries()
     for usage_key, rest in rows.items():
-        if rest.usd <= ROUNDING_USD:
+        if rest.usd <= ROUNDING_USD and not has_no_costs:
             continue
         if len(payees) <= 1:
             rest.long_cache_write_tokens = 0
-            entries.charges[ChargeKey(usage_key, next(iter(payees), ANY_EXTERNAL), "", Basis.TOKENS)] = rest
+            entries.charges[ChargeKey(usage_key, next(iter(payees), ANY_EXTERNAL), "", Basis.SHARE)] = rest
             continue
         for billed_as, usd in payees.items():  # it did not record which key used which upstream
             share = Charge(usd=rest.usd * usd / sum(payees.values()))
@@ -157,4 +218,10 @@ def _itemise_earlier_releases(database: sqlite3.Connection, day: str, model: str
 
 
 def _tokens(charge: Charge) -> int:
+    """Return the input and output tokens together."""
     return charge.input_tokens + charge.output_tokens
+
+
+def _total(charges: Charges) -> float:
+    """Return the USD of all *charges*."""
+    return sum(charge.usd for charge in charges.values())

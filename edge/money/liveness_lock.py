@@ -1,7 +1,9 @@
-"""Tell whether the process behind a reservation still runs. Every function blocks, and raises OSError.
+"""Tell whether the process behind a reservation still runs, so that a crash does not block a cap for ever.
 
-Each holds a lock on an empty file beside the usage file, which the kernel releases when it dies. A PID would
-mean nothing in another container, and a lease would end during a stall. Use these within a transaction.
+Each process locks an empty file beside the usage file, and the kernel releases that lock when it dies. A PID
+would mean nothing in another container, and a lease would end during a stall.
+
+Call these functions within a transaction. They block, and raise OSError.
 """
 
 from __future__ import annotations
@@ -15,7 +17,11 @@ from typing import IO
 
 
 class LivenessLock:
-    """This process at one usage file."""
+    """The file lock by which this process shows the other users of a usage file that it is alive.
+
+    Attributes:
+        id: The random number that names this process in its reservations and its lock file.
+    """
 
     def __init__(self, usage_file: Path) -> None:
         self.id = secrets.randbits(62)
@@ -35,9 +41,11 @@ class LivenessLock:
         fcntl.flock(self._lock, fcntl.LOCK_EX)
 
     def is_running(self, process: int) -> bool:
+        """Return whether the process with that `id` still holds its lock."""
         return _is_locked(self._path(process))
 
     def close(self) -> None:
+        """Release the lock and remove its file, which voids this process's reservations."""
         if self._lock is not None:
             self._lock.close()
             self._lock = None
@@ -49,6 +57,7 @@ class LivenessLock:
 
 
 def _is_locked(path: Path) -> bool:
+    """Return whether some process holds the lock file at *path*."""
     try:
         with path.open("rb") as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)

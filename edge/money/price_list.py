@@ -1,125 +1,243 @@
 """An upstream's prices: those that the operator typed, and for the rest those in `genai-prices`.
 
-Only the data in the installed package is used. It is imported on demand, since that takes half a second.
+The package computes what an ended request costs, with its media, tier and searches. That takes about a tenth
+of a millisecond, so reservations and running requests use the plain rates of `PriceList.rates` instead.
+
+A missing price is never taken for 0. A `Cost` says whether it covers all that was used.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from copy import copy
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from decimal import Decimal
-from typing import TYPE_CHECKING, Final
+from functools import cached_property
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from edge.config.spending import Price, Spending
+from edge.config.spending import Billing, Price, Spending
+from edge.config.vendors import Listing, find_listing, find_vendor
+from edge.money.units import TOOL_CALLS, Tier, Units
 
 if TYPE_CHECKING:
-    from genai_prices.types import ModelInfo, TieredPrices
+    from genai_prices.types import ModelPrice, TieredPrices
 
-_PUBLISHED_NAMES: Final = {
-    "input": "input_mtok",
-    "output": "output_mtok",
-    "cache_read": "cache_read_mtok",
-    "cache_write": "cache_write_mtok",
-    "long_cache_write": "cache_write_1h_mtok",
+TEXT_UNITS: Final = {
+    "input": "input_tokens",
+    "output": "output_tokens",
+    "cache_read": "cache_read_tokens",
+    "cache_write": "cache_write_tokens",
+    "long_cache_write": "cache_write_1h_tokens",
 }
+"""The package's unit for each price that an operator can type."""
+
+SPECIAL_TIERS: Final = frozenset(("flex", "priority", "fast", "ultrafast"))
+"""The tiers that are not billed at a model's standard prices."""
+
+_BASE_UNITS: Final = ("input_tokens", "output_tokens", "input_characters", "audio_seconds")
+_MAX_CACHED_RATES: Final = 64
 
 
 class UnknownPrice(Exception):
     """No price is published for a model, for the reason in the message."""
 
 
-@dataclass(frozen=True, slots=True)
-class Listing:
-    """A model's entry in `genai-prices`."""
+class Cost(NamedTuple):
+    """The price of what a request used.
 
-    vendor: str
-    model: str
-    info: ModelInfo = field(compare=False)
+    Attributes:
+        usd: The sum of the parts that have a price.
+        is_complete: Whether every part has one.
+    """
 
-    def rates(self, wall: float) -> dict[str, Decimal | TieredPrices]:
-        """Return the prices that hold at the Unix time *wall*, under the names of `Price`."""
-        published = self.info.get_prices(datetime.fromtimestamp(wall, UTC))
-        rates = {}
-        for ours, theirs in _PUBLISHED_NAMES.items():
-            rate = getattr(published, theirs)
-            if rate is not None:
-                rates[ours] = rate
-        return rates
+    usd: float
+    is_complete: bool
 
 
-@dataclass(frozen=True, slots=True)
+class Rates(NamedTuple):
+    """The prices that hold at one time, in one tier and for one length of prompt.
+
+    Attributes:
+        text: The prices of text tokens.
+        per_unit: The USD for one of each unit that has a price.
+    """
+
+    text: Price
+    per_unit: dict[str, float]
+
+
+@dataclass(frozen=True)
 class PriceList:
-    """typed: by the names of `Price`. listing: None if the input and output prices are both typed."""
+    """The prices of one model at one upstream. With neither attribute, they are unknown.
+
+    Attributes:
+        typed: The operator's prices, under the names of `Price`. They win in every tier.
+        listing: The published prices; None if the input and output prices are both typed.
+    """
 
     typed: dict[str, float]
     listing: Listing | None = None
+    _cache: dict[object, Rates] = field(default_factory=dict, init=False, compare=False, repr=False)
 
     @property
-    def is_free(self) -> bool:
-        return self.listing is None and not any(self.typed.values())
+    def is_known(self) -> bool:
+        """Whether any price is typed or published, even one of 0."""
+        return self.listing is not None or bool(self.typed)
 
-    def price(self, prompt_tokens: int, wall: float) -> Price:
-        """Return the prices of a request with such a prompt, at the Unix time *wall*."""
-        rates = {"input": 0.0}
+    def is_free(self, wall: float) -> bool:
+        """Return whether every price is known to be 0 at the Unix time *wall*."""
+        return self.is_known and not any(self.rates(0, wall).per_unit.values())
+
+    def cost(self, units: Units, tier: Tier, wall: float) -> Cost:
+        """Return what *units* cost in *tier* at the Unix time *wall*."""
+        rates = self.rates(int(units.get("input_tokens", 0)), wall, tier)
+        if not any(rates.per_unit.values()):
+            return Cost(0.0, self.is_known)
+        is_complete = self._covers(units, tier, rates)
         if self.listing is not None:
-            for name, rate in self.listing.rates(wall).items():
-                rates[name] = _rate_for(rate, prompt_tokens)
-        return Price(**rates | self.typed)
+            # The package refuses to infer the overlap of two units, so each one that has a price is stated.
+            counts = {unit: units.get(unit, 0) for unit in rates.per_unit if unit != "requests"}
+            try:
+                return Cost(self._published_usd(self.listing, counts, tier, wall), is_complete)
+            except ValueError:  # the counts contradict each other, so only the totals can be priced
+                is_complete = False
+        tokens = [int(units.get(unit, 0)) for unit in TEXT_UNITS.values()]
+        return Cost(rates.text.micro_usd(*tokens) / 1e6, is_complete)
+
+    def rates(self, prompt_tokens: int, wall: float, tier: Tier | None = None) -> Rates:
+        """Return the prices for a prompt of that length at the Unix time *wall*."""
+        tier = tier or {}
+        thresholds_passed = sum(prompt_tokens > start for start in self.long_context_starts)
+        key = (thresholds_passed, wall // 60, *tier.items())  # published prices change on the minute
+        if key not in self._cache:
+            if len(self._cache) >= _MAX_CACHED_RATES:
+                self._cache.clear()
+            self._cache[key] = self._look_up_rates(prompt_tokens, wall, tier)
+        return self._cache[key]
+
+    @cached_property
+    def long_context_starts(self) -> list[int]:
+        """The lengths of prompt above which a published price changes, at any date and in any tier."""
+        if self.listing is None:
+            return []
+        info = self.listing.info
+        tables = [each.prices for each in info.prices] if isinstance(info.prices, list) else [info.prices]
+        tables += [variant.prices for variant in info.price_variants or ()]
+        starts: set[int] = set()
+        for table in tables:
+            for rate in vars(table).values():
+                starts.update(step.start for step in getattr(rate, "tiers", ()))
+        return sorted(starts)
 
     def describe(self, wall: float) -> str:
-        """Return the prices at the Unix time *wall*, with each long-context tier."""
-        starts: set[int] = set()
-        if self.listing is not None:
-            for name, rate in self.listing.rates(wall).items():
-                if name not in self.typed and not isinstance(rate, Decimal):
-                    starts.update(tier.start for tier in rate.tiers)
-        tiers = [self._describe_tier(0, wall)]
-        for start in sorted(starts):
-            tiers.append(f"above {start:,} prompt tokens: {self._describe_tier(start + 1, wall)}")
-        return "; ".join(tiers)
+        """Return the standard prices at the Unix time *wall* as text, with those for long prompts."""
+        shorter = self.rates(0, wall)
+        parts = [self._describe_rates(shorter)]
+        for start in self.long_context_starts:
+            longer = self.rates(start + 1, wall)
+            if longer != shorter:
+                parts.append(f"above {start:,} prompt tokens: {self._describe_rates(longer)}")
+            shorter = longer
+        return "; ".join(parts)
 
-    def _describe_tier(self, prompt_tokens: int, wall: float) -> str:
+    def _describe_rates(self, rates: Rates) -> str:
+        """Return *rates* as text, with those of tokens in USD per million."""
         parts = []
-        for name, usd in self.price(prompt_tokens, wall).model_dump(exclude_none=True).items():
-            parts.append(f"{name}_price {usd:g}" + (" (yours)" if name in self.typed else ""))
-        return ", ".join(parts)
+        for name, unit in TEXT_UNITS.items():
+            if unit in rates.per_unit:
+                source = " (yours)" if name in self.typed else ""
+                parts.append(f"{name}_price {rates.per_unit[unit] * 1e6:g}{source}")
+        for unit, usd in rates.per_unit.items():
+            if not unit.endswith("_tokens"):
+                parts.append(f"{unit} {usd:g} USD each")
+            elif unit not in TEXT_UNITS.values():
+                parts.append(f"{unit} {usd * 1e6:g}")
+        return ", ".join(parts) or "free"
+
+    def _covers(self, units: Units, tier: Tier, rates: Rates) -> bool:
+        """Return whether there is a price for the model's work, for each tool call and for the tier."""
+        if any(unit in units and unit not in rates.per_unit for unit in TOOL_CALLS.values()):
+            return False
+        for name, value in tier.items():
+            if (
+                self.listing is not None
+                and value in SPECIAL_TIERS
+                and (name, value) not in self._listed_tiers
+            ):
+                return False
+        has_priced_work = any(units.get(unit) and unit in rates.per_unit for unit in _BASE_UNITS)
+        return has_priced_work or "requests" in rates.per_unit
+
+    @cached_property
+    def _listed_tiers(self) -> set[tuple[str, str]]:
+        """The tiers that have prices. A reseller that borrows the maker's entry has none."""
+        listing = self.listing
+        tiers: set[tuple[str, str]] = set()
+        if listing is not None and any(model is listing.info for model in listing.provider.models):
+            for variant in listing.info.price_variants or ():
+                tiers.update(variant.when.items())
+        return tiers
+
+    def _published_usd(self, listing: Listing, counts: Units, tier: Tier, wall: float) -> float:
+        """Have the package compute the price. Raises ValueError."""
+        from genai_prices import Usage
+
+        model = copy(listing.info)
+        model.prices = self._price_table(listing, tier, wall)
+        return float(model.calc_price(Usage(**counts), listing.provider).total_price)
+
+    def _price_table(self, listing: Listing, tier: Tier, wall: float) -> ModelPrice:
+        """Return the published prices, overridden by the typed ones."""
+        from genai_prices.types import ModelPrice
+
+        context = dict(self._listed_tiers.intersection(tier.items()))
+        published = listing.info.get_prices(datetime.fromtimestamp(wall, UTC), context)
+        if not self.typed:
+            return published
+        table = dict(vars(published))
+        for name, usd in self.typed.items():
+            table[TEXT_UNITS[name].replace("_tokens", "_mtok")] = Decimal(str(usd))
+        if "long_cache_write" in self.typed:  # the package wants a price for the unit that includes it
+            table.setdefault("cache_write_mtok", table.get("input_mtok"))
+        return ModelPrice(**table)
+
+    def _look_up_rates(self, prompt_tokens: int, wall: float, tier: Tier) -> Rates:
+        """Compute the result of `rates`, without its cache."""
+        per_unit = {TEXT_UNITS[name]: usd / 1e6 for name, usd in self.typed.items()}
+        if self.listing is not None:
+            from genai_prices.data_units import unit_data
+
+            table = vars(self._price_table(self.listing, tier, wall))
+            for unit, definition in unit_data.items():
+                rate = table.get(definition.get("price_key", unit))
+                if rate is not None:
+                    per_unit[unit] = _rate_for(rate, prompt_tokens) / definition["per"]
+        text = {name: per_unit[unit] * 1e6 for name, unit in TEXT_UNITS.items() if unit in per_unit}
+        return Rates(Price(**{"input": 0.0} | text | self.typed), per_unit)
 
 
-def find_prices(spending: Spending, url: str | None, names: Sequence[str], wall: float) -> PriceList:
-    """Return the prices of the model that has one of *names* at *url*. Raises UnknownPrice."""
+def find_prices(
+    spending: Spending, url: str | None, names: Sequence[str], billing: Billing = "priced"
+) -> PriceList:
+    """Return the prices of the model that has one of *names* at *url*.
+
+    Raises UnknownPrice if there are none, and *billing* demands them.
+    """
     typed = spending.typed_prices
     if "input" in typed and "output" in typed:
         return PriceList(typed)
-    listing = _find_listing(url, names)
-    is_free = not str(listing.info.get_prices(datetime.fromtimestamp(wall, UTC)))
-    if not is_free and not listing.rates(wall):
-        raise UnknownPrice(f"{listing.vendor} does not bill {listing.model} by tokens")
+    listing = None if billing == "unknown" else find_listing(url, names)
+    if listing is None and (billing == "priced" or typed):
+        vendor = find_vendor(url)
+        where = "" if vendor is None else f" at {vendor.id}"
+        raise UnknownPrice(f"genai-prices has no price for {names[0]!r}{where}")
     return PriceList(typed, listing)
 
 
-def _find_listing(url: str | None, names: Sequence[str]) -> Listing:
-    """Behind an unknown address, such as a proxy's, a model is taken to have its maker's prices."""
-    from genai_prices.data_snapshot import get_snapshot
-
-    published = get_snapshot()
-    try:
-        vendor = published.find_provider(None, None, url)
-    except LookupError:
-        vendor = None
-    for name in names:
-        try:
-            seller, info = published.find_provider_model(name, vendor, None, None)
-        except LookupError:
-            continue
-        return Listing(seller.id, info.id, info)
-    where = "" if vendor is None else f" at {vendor.id}"
-    raise UnknownPrice(f"genai-prices has no price for {names[0]!r}{where}")
-
-
 def _rate_for(rate: Decimal | TieredPrices, prompt_tokens: int) -> float:
-    """A prompt beyond a tier's start has that tier's price for all its tokens."""
+    """Return the rate for a prompt of that length. A long prompt has the higher rate for all its tokens."""
     if isinstance(rate, Decimal):
         return float(rate)
-    reached = [tier.price for tier in rate.tiers if prompt_tokens > tier.start]
+    reached = [step.price for step in rate.tiers if prompt_tokens > step.start]
     return float(reached[-1] if reached else rate.base)

@@ -1,6 +1,9 @@
-"""The reservations in the usage file. Those of payers have their own table, which 0.5.0 does not know.
+"""Keep each process's reservations in the usage file, where the other processes count them.
 
-Every function blocks, and belongs within a transaction.
+A process replaces all its rows at once. Reservations for tenants and accounts have a table of their own, so
+that 0.5.0, which knows only upstreams, can share the file.
+
+Call these functions within a transaction. They block.
 """
 
 from __future__ import annotations

@@ -16,7 +16,12 @@ UNPRICED: Final = "-"
 
 
 class Payee(NamedTuple):
-    """Where money goes. Either part may change without restarting a cap."""
+    """A model at a paid upstream, as the books name it. Renaming one part does not restart its caps.
+
+    Attributes:
+        model: The name that clients use.
+        billed_as: The upstream's identity: in the short form its URL, its model and its key's name.
+    """
 
     model: str
     billed_as: str
@@ -24,7 +29,12 @@ class Payee(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Payer:
-    """Whose money it is, across models."""
+    """A tenant or a vendor account, whose spend is added up across models.
+
+    Attributes:
+        kind: Which of the two it is.
+        name: Its name in the keys or in `accounts`.
+    """
 
     kind: Literal["tenant", "account"]
     name: str
@@ -36,16 +46,23 @@ Scope = Payee | Payer
 
 @dataclass(frozen=True, slots=True)
 class TenantBudgets:
-    """USD by tenant, with a `default`. None is unlimited."""
+    """The USD that each tenant may spend. The entry `default` covers the others, and None is unlimited.
+
+    Attributes:
+        per_day: The daily budgets, by tenant.
+        per_month: The monthly budgets, by tenant.
+    """
 
     per_day: Mapping[str, float | None] = field(default_factory=dict)
     per_month: Mapping[str, float | None] = field(default_factory=dict)
 
     @property
     def are_set(self) -> bool:
+        """Whether the configuration has any budget."""
         return bool(self.per_day or self.per_month)
 
     def of(self, tenant: str) -> Caps:
+        """Return the daily and monthly budget of *tenant*."""
         return Caps(
             usd_per_day=self.per_day.get(tenant, self.per_day.get("default")),
             usd_per_month=self.per_month.get(tenant, self.per_month.get("default")),
@@ -54,7 +71,20 @@ class TenantBudgets:
 
 @dataclass(frozen=True, slots=True)
 class Tariff:
-    """The terms of one model at one cluster. output_limit, request_usage: as in `PaidUpstream`."""
+    """The prices and caps of one model at one upstream.
+
+    Attributes:
+        cluster: The upstream's cluster, or ANY_EXTERNAL.
+        payee: The name under which its spend is booked.
+        spending: The operator's settings, with the upstream's own caps.
+        prices: The typed and published prices.
+        output_limit: The operator's ceiling on output tokens; 0 if the client's limit is dropped.
+        request_usage: Whether the upstream may be asked to report usage.
+        account_caps: The caps of its account.
+        budgets: The tenants' budgets.
+        fixed_params: The operator's request fields that change the cost; None for a dropped one.
+        is_known_to_bill: False for a server that may be the operator's own.
+    """
 
     cluster: str
     payee: Payee
@@ -64,6 +94,8 @@ class Tariff:
     request_usage: bool = True
     account_caps: Caps = field(default_factory=Caps)
     budgets: TenantBudgets = field(default_factory=TenantBudgets)
+    fixed_params: Mapping[str, object] = field(default_factory=dict)
+    is_known_to_bill: bool = True
 
     @property
     def account(self) -> str:
@@ -72,6 +104,7 @@ class Tariff:
 
     @property
     def has_cap(self) -> bool:
+        """Whether its own cap, its account's or any budget is set."""
         return self.spending.has_cap or self.account_caps.has_cap or self.budgets.are_set
 
     def shared_caps(self) -> dict[Scope, Caps]:
@@ -84,6 +117,5 @@ class Tariff:
     def caps_for(self, tenant: str) -> dict[Scope, Caps]:
         """Return the scopes that count a request of *tenant*, with their caps."""
         caps = self.shared_caps()
-        if not self.prices.is_free:
-            caps[Payer("tenant", tenant)] = self.budgets.of(tenant)
+        caps[Payer("tenant", tenant)] = self.budgets.of(tenant)
         return caps

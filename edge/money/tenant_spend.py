@@ -13,7 +13,10 @@ _ENTRY_BYTES: Final = 20
 
 
 class SpendCounter:
-    """Growing totals under a random source ID, so that the operator can tell a restart from a repeat."""
+    """Each tenant's total spend since this process started, in millionths of a USD.
+
+    Reports carry a random source ID, so that the operator can tell a restart from a repeated report.
+    """
 
     def __init__(self, started_at: float, workers: int = 1) -> None:
         self._started_at = int(started_at)
@@ -31,6 +34,7 @@ class SpendCounter:
         return True
 
     def report(self) -> SpendReport:
+        """Return the totals in the form that `/status` serves."""
         self._source = self._source or secrets.token_hex(8)  # chosen late: forked workers need their own
         totals = {tenant: min(MAX_MICRO_USD, int(amount)) for tenant, amount in self._micro_usd.items()}
         return SpendReport(source=self._source, started_at=self._started_at, micro_usd=totals)

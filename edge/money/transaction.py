@@ -1,4 +1,8 @@
-"""The transaction that adds a process's usage to the file, and checks and reserves for its paid requests."""
+"""The transaction that adds a process's usage to the file, and checks and reserves for its paid requests.
+
+Processes share their caps only through the usage file. So booking, reading the spend and reserving happen
+under one write lock, and two processes can never be granted the same money.
+"""
 
 from __future__ import annotations
 
@@ -9,35 +13,44 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from edge.money import reservations
-from edge.money.caps import Claim, Costs, Reservation, Spend, Verdict, decide, settled, spend_by_scope
+from edge.money.caps import Admission, Claim, Costs, Reservation, Spend, decide, settled, spend_by_scope
 from edge.money.charges import Entries, book, create_tables
 from edge.money.liveness_lock import LivenessLock
 from edge.money.tariffs import ANY_EXTERNAL, Payee, Payer, Scope
-from edge.money.usage_file import ROUNDING_USD, UsageFileError, spent_by_model, writing
+from edge.money.usage_file import ESTIMATED_BASES, ROUNDING_USD, UsageFileError, spent_by_model, writing
 
 if TYPE_CHECKING:
     import sqlite3
 
 _SPENT: Final = "SELECT day, model, billed_as, usd FROM spending WHERE day >= ? AND usd > 0"
-_ESTIMATED: Final = """
-    SELECT day, model, billed_as, sum(usd) FROM charges WHERE day >= ? AND basis IN ('estimate', 'running')
+_ESTIMATED: Final = f"""
+    SELECT day, model, billed_as, sum(usd) FROM charges WHERE day >= ? AND basis IN {ESTIMATED_BASES}
     GROUP BY day, model, billed_as
+"""  # noqa: S608 - only a constant is inserted
+_COST_REPORTERS: Final = """
+    SELECT DISTINCT model, billed_as FROM charges WHERE day >= ? AND basis = 'cost' AND usd > 0
 """
 _ACCOUNTS: Final = "SELECT DISTINCT model, billed_as, account FROM charges WHERE day >= ? AND account != ''"
 # Naming each day lets SQLite find a tenant's rows by the primary key.
 _TENANTS_MONTH: Final = f"WHERE day IN ({', '.join('?' * 31)}) AND tenant = ?"
 _TENANT_SPENT: Final = f"SELECT day, sum(usd) FROM usage {_TENANTS_MONTH} GROUP BY day"  # noqa: S608
+_TENANT_UNPRICED: Final = f"SELECT day, sum(requests) FROM unpriced {_TENANTS_MONTH} GROUP BY day"  # noqa: S608
 _TENANT_ESTIMATED: Final = f"""
-    SELECT day, sum(usd) FROM charges {_TENANTS_MONTH} AND basis IN ('estimate', 'running') GROUP BY day
+    SELECT day, sum(usd) FROM charges {_TENANTS_MONTH} AND basis IN {ESTIMATED_BASES} GROUP BY day
 """  # noqa: S608 - only a constant is inserted
 
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """What one process brings to the transaction.
+    """The input of one transaction: all that a process has to write and to ask.
 
-    payees: the configured ones, with the name of each one's account.
-    tenants: those whose spend is wanted, besides the tenants of `claims`.
+    Attributes:
+        today: The date in UTC.
+        entries: The usage since its last transaction.
+        running: The reservations of its running requests.
+        claims: Its requests that wait to leave, oldest first.
+        payees: The configured upstreams, with the name of each one's account.
+        tenants: Those who have asked what they have spent.
     """
 
     today: str
@@ -50,18 +63,27 @@ class Batch:
 
 @dataclass(frozen=True, slots=True)
 class CommitResult:
-    """The transaction's result.
+    """The state of the books after a transaction, for all processes together.
 
-    month: what this month's ended requests cost at each payee, in all processes.
-    estimated: the part of `spend` that no API reported.
+    Attributes:
+        today: The date of the batch.
+        month: What this month's ended requests cost, by day and upstream.
+        spend: The spend of each upstream and account, and of the batch's tenants.
+        estimated: The part of `spend` that no API reported.
+        verdicts: The decision on each claim.
+        is_new_file: The transaction had to create the usage file.
+        unpriced: This month's unpriced requests by tenant and day, for the tenants who asked.
+        cost_reporters: The upstreams that have reported a cost above 0 this month.
     """
 
     today: str = ""
     month: dict[tuple[str, Payee], float] = field(default_factory=dict)
     spend: dict[Scope, Spend] = field(default_factory=dict)
     estimated: dict[Scope, Spend] = field(default_factory=dict)
-    verdicts: dict[Claim, Verdict] = field(default_factory=dict)
+    verdicts: dict[Claim, Admission] = field(default_factory=dict)
     is_new_file: bool = False
+    unpriced: dict[str, dict[str, int]] = field(default_factory=dict)
+    cost_reporters: set[Payee] = field(default_factory=set)
 
 
 def commit(file: Path, liveness_lock: LivenessLock, batch: Batch) -> CommitResult:
@@ -80,6 +102,7 @@ def commit(file: Path, liveness_lock: LivenessLock, batch: Batch) -> CommitResul
 def _check_and_reserve(
     database: sqlite3.Connection, liveness_lock: LivenessLock, batch: Batch
 ) -> CommitResult:
+    """Decide on the batch's claims, and store this process's reservations."""
     today = batch.today
     by_process = reservations.read_live(database, liveness_lock)
     own_before = by_process.pop(liveness_lock.id, [])
@@ -92,7 +115,7 @@ def _check_and_reserve(
 
     ahead = Entries()
     for claim, verdict in verdicts.items():
-        if verdict is Verdict.ADMITTED:
+        if verdict is Admission.ADMITTED:
             claim.charge_ahead(ahead, today, claim.first_charge)
     book(database, ahead)
     own = batch.running + added
@@ -104,15 +127,18 @@ def _check_and_reserve(
 
 
 def _read_statement(database: sqlite3.Connection, batch: Batch, live: list[Reservation]) -> CommitResult:
+    """Read this month's spend, without the estimates for the *live* reservations' requests."""
     month = batch.today[:7]
     booked: Costs = {}
     estimated: Costs = {}
     accounts: dict[Payee, set[str]] = {}
+    cost_reporters: set[Payee] = set()
     if batch.payees:
         since = f"{month}-01"
         booked = _read_costs(database, since)
         for day, model, billed_as, usd in database.execute(_ESTIMATED, (since,)):
             estimated[day, Payee(model, billed_as)] = max(0.0, usd)
+        cost_reporters = {Payee(*row) for row in database.execute(_COST_REPORTERS, (since,))}
         if any(batch.payees.values()):
             for model, billed_as, account in database.execute(_ACCOUNTS, (since,)):
                 accounts.setdefault(Payee(model, billed_as), set()).add(account)
@@ -121,12 +147,15 @@ def _read_statement(database: sqlite3.Connection, batch: Batch, live: list[Reser
         for query, costs in ((_TENANT_SPENT, booked), (_TENANT_ESTIMATED, estimated)):
             for day, usd in database.execute(query, (*days, tenant)):
                 costs[day, Payer("tenant", tenant)] = max(0.0, usd)
+    unpriced = {tenant: dict(database.execute(_TENANT_UNPRICED, (*days, tenant))) for tenant in batch.tenants}
     ended = settled(booked, live)
     return CommitResult(
         batch.today,
         {(day, scope): usd for (day, scope), usd in ended.items() if isinstance(scope, Payee)},
         spend_by_scope(ended, batch.payees, accounts, batch.today),
         spend_by_scope(settled(estimated, live), batch.payees, accounts, batch.today),
+        unpriced=unpriced,
+        cost_reporters=cost_reporters,
     )
 
 

@@ -19,6 +19,9 @@ if TYPE_CHECKING:
 ROUNDING_USD: Final = 1e-9
 """What floating point may leave of a charge that was taken back."""
 
+ESTIMATED_BASES: Final = ("estimate", "detailed_estimate", "running")
+"""The values of `edge.money.charges.Basis` for charges that no API reported."""
+
 _VERSION: Final = 1
 _LOCK_WAIT_S: Final = 5.0
 _CREATE: Final = """
@@ -48,9 +51,14 @@ _TOTALS: Final = f"""
     HAVING sum(requests) > 0 OR sum(usd) > {ROUNDING_USD}
     ORDER BY CASE WHEN :daily THEN day END, tenant, key, model, is_paid
 """  # noqa: S608 - only a constant is inserted
-_ESTIMATED: Final = """
+_ESTIMATED: Final = f"""
     SELECT CASE WHEN :daily THEN day END AS period, tenant, key, model, is_paid, sum(usd)
-    FROM charges WHERE day BETWEEN :since AND :until AND basis IN ('estimate', 'running')
+    FROM charges WHERE day BETWEEN :since AND :until AND basis IN {ESTIMATED_BASES}
+    GROUP BY period, tenant, key, model, is_paid
+"""  # noqa: S608 - only a constant is inserted
+_UNPRICED: Final = """
+    SELECT CASE WHEN :daily THEN day END AS period, tenant, key, model, is_paid, sum(requests)
+    FROM unpriced WHERE day BETWEEN :since AND :until
     GROUP BY period, tenant, key, model, is_paid
 """
 _columns: Final = attrgetter(
@@ -66,7 +74,15 @@ class UsageFileError(Exception):
 
 
 class UsageKey(NamedTuple):
-    """What a row counts. day: in UTC, as `2026-12-31`. key: its ID; empty without one."""
+    """The identity of a row of totals.
+
+    Attributes:
+        day: The date in UTC, such as `2026-12-31`.
+        tenant: Who sent the requests; empty without authentication.
+        key: The ID of the client's key; empty without one.
+        model: The name that the client used.
+        is_paid: Whether a paid upstream answered.
+    """
 
     day: str
     tenant: str
@@ -77,9 +93,18 @@ class UsageKey(NamedTuple):
 
 @dataclass(slots=True)
 class Amounts:
-    """A row's totals. The estimated tokens are part of the input and output.
+    """The totals in one row of the usage file.
 
-    estimated_usd: the part of `usd` that no API reported. The file keeps it in `edge.money.charges`.
+    Attributes:
+        requests: The number of requests.
+        input_tokens: Their prompts, including the cached parts.
+        output_tokens: The generated tokens.
+        cache_read_tokens: The part of the input that was read from a cache.
+        cache_write_tokens: The part that was written to a cache.
+        estimated_tokens: The part of the input and output that no API reported.
+        usd: The cost, as far as it is known.
+        estimated_usd: The part of `usd` that no API reported. It is stored with the charges.
+        unpriced_requests: The requests whose cost is not all in `usd`. It is stored with the charges.
     """
 
     requests: int = 0
@@ -90,8 +115,10 @@ class Amounts:
     estimated_tokens: int = 0
     usd: float = 0.0
     estimated_usd: float = 0.0
+    unpriced_requests: int = 0
 
     def add(self, other: Amounts, sign: int = 1) -> None:
+        """Add *other* to these totals, or subtract it with a *sign* of -1."""
         self.requests += sign * other.requests
         self.input_tokens += sign * other.input_tokens
         self.output_tokens += sign * other.output_tokens
@@ -100,6 +127,7 @@ class Amounts:
         self.estimated_tokens += sign * other.estimated_tokens
         self.usd += sign * other.usd
         self.estimated_usd += sign * other.estimated_usd
+        self.unpriced_requests += sign * other.unpriced_requests
 
 
 Spent = dict[tuple[str, str], float]
@@ -113,6 +141,7 @@ def add_usage(file: Path, rows: Mapping[UsageKey, Amounts]) -> None:
 
 
 def add_rows(database: sqlite3.Connection, rows: Mapping[UsageKey, Amounts]) -> None:
+    """Add *rows* to the totals, within the caller's transaction."""
     database.executemany(_ADD, [(*usage_key, *_columns(amounts)) for usage_key, amounts in rows.items()])
 
 
@@ -141,36 +170,42 @@ def read_totals(
     with _reading(file) as database:
         if database is None:
             return {}
-        database.execute("BEGIN")  # so that both queries see the same requests
+        database.execute("BEGIN")  # so that all queries see the same requests
         rows = database.execute(_TOTALS, days).fetchall()
-        has_charges = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'charges'").fetchone()
-        estimates = database.execute(_ESTIMATED, days).fetchall() if has_charges else []
+        tables = {name for (name,) in database.execute("SELECT name FROM sqlite_master")}
+        estimates = database.execute(_ESTIMATED, days).fetchall() if "charges" in tables else []
+        unpriced = database.execute(_UNPRICED, days).fetchall() if "unpriced" in tables else []
+    unpriced_requests = {tuple(names): count for *names, count in unpriced}
     estimated_usd = {tuple(names): usd for *names, usd in estimates if usd > ROUNDING_USD}
     totals = {}
     for day, tenant, key, model, is_paid, *columns in rows:
         amounts = Amounts(*columns)
-        amounts.estimated_usd = estimated_usd.get((day if daily else None, tenant, key, model, is_paid), 0.0)
+        group = (day if daily else None, tenant, key, model, is_paid)
+        amounts.estimated_usd = estimated_usd.get(group, 0.0)
+        amounts.unpriced_requests = unpriced_requests.get(group, 0)
         totals[UsageKey(day, tenant, key, model, bool(is_paid))] = amounts
     return totals
 
 
 def read_spent(file: Path, since: str) -> Spent:
+    """Return the USD by day and model, from the date *since* on."""
     with _reading(file) as database:
         return {} if database is None else spent_by_model(database, since)
 
 
 def spent_by_model(database: sqlite3.Connection, since: str) -> Spent:
+    """Return the USD by day and model in an open file, from the date *since* on."""
     return {(day, model): usd for day, model, usd in database.execute(_SPENT, (since,))}
 
 
 def is_writable(file: Path) -> bool:
-    """SQLite also needs the directory, for its journal."""
+    """Return whether this process may write the file and its directory, where SQLite keeps its log."""
     return os.access(file.parent, os.W_OK) and (not file.exists() or os.access(file, os.W_OK))
 
 
 @contextmanager
 def _reading(file: Path) -> Iterator[sqlite3.Connection | None]:
-    """Yield None if nothing has been saved yet."""
+    """Open the file for reading. Yield None if nothing has been saved yet."""
     if not os.path.lexists(file):
         yield None
         return
@@ -179,7 +214,7 @@ def _reading(file: Path) -> Iterator[sqlite3.Connection | None]:
 
 
 def _has_table(database: sqlite3.Connection, file: Path) -> bool:
-    """Return False for an empty file, and refuse another program's or a later version's."""
+    """Return whether the file has been set up. Refuse another program's or a later version's."""
     (version,) = database.execute("PRAGMA user_version").fetchone()
     if version == _VERSION:
         return True
@@ -190,6 +225,7 @@ def _has_table(database: sqlite3.Connection, file: Path) -> bool:
 
 @contextmanager
 def _connect(file: Path) -> Iterator[sqlite3.Connection]:
+    """Open the file, and turn SQLite's errors into UsageFileError."""
     try:
         import sqlite3  # some builds of Python lack it, and a gateway without a usage file runs there too
     except ImportError:

@@ -87,7 +87,8 @@ class SpendReporter:
     def _tariffs(self) -> Iterator[tuple[Journal, Tariff]]:
         for journal in self._journals:
             for tariff in journal.tariffs:
-                yield journal, tariff
+                if tariff.prices.is_known or tariff.payee in journal.cost_reporters:  # or it would show 0
+                    yield journal, tariff
 
 
 def _labels(tariff: Tariff) -> tuple[str, ...]:

@@ -50,9 +50,24 @@ def text_tokens(value: object, bytes_per_token: int) -> int:
                     size += _size(key)
                     pending.append((item, False))
                 elif _is_text(value, key):
-                    is_arguments = key == "input" and "name" in value and "type" in value and "id" in value
-                    pending.append((item, key in _PARTS and not is_arguments))
+                    pending.append((item, _holds_parts(value, key)))
     return -(-size // bytes_per_token)
+
+
+def message_parts(messages: object) -> list[dict[str, object]]:
+    """Return the decoded messages and all their parts, without looking into a tool call's arguments."""
+    parts: list[dict[str, object]] = []
+    pending = [messages]
+    while pending:
+        value = pending.pop()
+        if isinstance(value, list):
+            pending.extend(value)
+        elif isinstance(value, dict):
+            parts.append(value)
+            for key, item in value.items():
+                if _holds_parts(value, key):
+                    pending.append(item)
+    return parts
 
 
 def body_tokens(body: object, bytes_per_token: int) -> int | None:
@@ -74,6 +89,11 @@ def event_bytes(event: Event) -> int:
     for choice in choices:
         size += _delta_bytes(choice.delta or choice.text)
     return size
+
+
+def _holds_parts(part: dict[str, object], key: str) -> bool:
+    is_arguments = key == "input" and "name" in part and "type" in part and "id" in part
+    return key in _PARTS and not is_arguments
 
 
 def _is_text(part: dict[str, object], key: str) -> bool:

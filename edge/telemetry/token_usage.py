@@ -46,6 +46,7 @@ class UsageReader(BodyObserver):
     long_cache_write: the part of `cache_write` that lasts an hour or more.
     reported_usd: the cost, if the API reported one.
     is_priced_upstream, is_free_upstream: set by the `usage` filter.
+    report_texts: for pricing, the body, or the first and the last event that have usage.
     has_final_report: `tokens` is more than the opening report of a stream.
     is_running_total: that report came beside a choice that had not finished.
     unreported: the estimated output since the last report; None if the body's text could not be read.
@@ -64,6 +65,7 @@ class UsageReader(BodyObserver):
         self.reported_usd: float | None = None
         self.is_priced_upstream = False
         self.is_free_upstream = False
+        self.report_texts: list[bytes] = []
         self.has_final_report = False
         self.is_running_total = False
         self.unreported: int | None = None
@@ -139,7 +141,7 @@ class UsageReader(BodyObserver):
         if self._scanner is not None:
             self._scanner.feed(data)
             if is_last:
-                self._report(scanned_usage(self._scanner))
+                self._report_scanned(self._scanner)
         elif is_last and not self._is_stream:
             self._read_body(data)
         else:
@@ -151,6 +153,7 @@ class UsageReader(BodyObserver):
             self.error = error_of(text)
         if not self.is_object:
             return
+        self._keep(text)
         self._report(read_body(text))
         if self.bytes_per_token and (self.tokens is None or self.is_batch):
             try:
@@ -170,7 +173,7 @@ class UsageReader(BodyObserver):
             lines = data[:end].splitlines()
             if scanner is not None:
                 scanner.feed(lines.pop(0))
-                self._report(scanned_usage(scanner))
+                self._report_scanned(scanner)
                 self._scanner = None
             for line in lines:
                 if line.startswith(b"data:") and (size or USAGE_HINT in line) and _BRACE in line:
@@ -198,12 +201,24 @@ class UsageReader(BodyObserver):
         if self.bytes_per_token:
             self._count_text(event_bytes(event))
         if event.choices is None:
-            self._report(usage_of(event))
+            usage = usage_of(event)
+            if usage is not None:
+                self._keep(text)
+                self._report(usage)
             if event.type == "message_start":
                 self.has_final_report = False
         elif event.usage is not None:
+            self._keep(text)
             self._report(event.usage)
             self.is_running_total = any(choice.finish_reason is None for choice in event.choices)
+
+    def _report_scanned(self, scanner: UsageScanner) -> None:
+        if scanner.found:
+            self._keep(b'{"usage":' + scanner.found + b"}")
+            self._report(scanned_usage(scanner))
+
+    def _keep(self, text: bytes) -> None:
+        self.report_texts = [*self.report_texts[:1], text]
 
     def _count_text(self, size: int) -> None:
         """An event with text has at least one token, however short it is."""

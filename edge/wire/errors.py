@@ -64,11 +64,12 @@ def error_body(
     request_id: str | None = None,
     *,
     is_anthropic: bool = False,
+    error_type: str | None = None,
 ) -> bytes:
     """Encode an error as JSON, for a response body or an SSE error event. Anthropic's API adds a `type`."""
     error = {
         "message": message or MESSAGES.get(code) or code.replace("_", " ").capitalize() + ".",
-        "type": TYPES.get(status, "server_error" if status >= 500 else "invalid_request_error"),
+        "type": error_type or TYPES.get(status, "server_error" if status >= 500 else "invalid_request_error"),
         "param": param,
         "code": code,
     }
@@ -78,7 +79,7 @@ def error_body(
     return json.dumps(body, separators=(",", ":")).encode()
 
 
-def error_response(
+def error_response(  # noqa: PLR0913 - all but three are options
     status: int,
     code: str,
     message: str | None = None,
@@ -88,6 +89,7 @@ def error_response(
     request_id: str | None = None,
     close: bool = False,
     is_anthropic: bool = False,
+    error_type: str | None = None,
 ) -> Response:
     """Build an error response that intermediaries must not cache or transform."""
     fields = [(b"content-type", b"application/json"), (b"cache-control", b"no-store, no-transform")]
@@ -95,5 +97,7 @@ def error_response(
         fields.append((b"retry-after", b"%d" % retry_after_s))
         if retry_after_s > LONGEST_RETRY_S:
             fields.append((b"x-should-retry", b"false"))
-    body = error_body(status, code, message, param, request_id, is_anthropic=is_anthropic)
+    body = error_body(
+        status, code, message, param, request_id, is_anthropic=is_anthropic, error_type=error_type
+    )
     return Response(status, body, tuple(fields), close)

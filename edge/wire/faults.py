@@ -18,7 +18,9 @@ class LocalFault:
     why: a one-sentence message.
     param: the offending field, as in OpenAI errors.
     retry_after_s: for 429 and 503.
-    may_retry: false tells SDKs to give up at once.
+    may_retry: false tells SDKs to give up at once, and keeps `retry_after_s` from clients that would sleep.
+    error_type: the `type` in the body, if not the usual one for the status.
+    fields: further headers.
     """
 
     status: int
@@ -27,6 +29,8 @@ class LocalFault:
     param: str | None = None
     retry_after_s: int | None = None
     may_retry: bool = True
+    error_type: str | None = None
+    fields: tuple[tuple[bytes, bytes], ...] = ()
 
 
 class Cause(StrEnum):

@@ -3,7 +3,6 @@
 import asyncio
 import calendar
 import json
-import time
 
 import anthropic
 import openai
@@ -15,7 +14,7 @@ from edge.money.periods import end_of_day, end_of_month
 from tests.edge.kit.gateway_process import gateway_process
 from tests.edge.kit.in_process_gateway import built, write
 from tests.edge.kit.model_servers import USAGE
-from tests.edge.kit.short_form_gateway import Office, in_virtual_time, is_midnight, prompts
+from tests.edge.kit.short_form_gateway import Office, in_virtual_time, prompts
 from tests.edge.kit.two_hops import response
 from tests.kit.backends import backend
 from tests.kit.ports import free_port
@@ -58,11 +57,14 @@ async def test_a_tenant_over_budget_is_told_when_it_resets(tmp_path, path, has_s
         reply = await office.ask(path=path)
     body = json.loads(reply.body)
     assert (reply.status, reply.fields[b"x-should-retry"]) == (429, b"false")
-    assert (body["error"]["type"], body["error"]["code"]) == ("rate_limit_error", "budget_exhausted")
+    assert (body["error"]["type"], body["error"]["code"]) == (
+        "rate_limit_error" if path == b"/v1/messages" else "insufficient_quota",
+        "budget_exhausted",
+    )
     assert body.get("type") == ("error" if path == b"/v1/messages" else None)
     assert "monthly budget of 0 USD" in body["error"]["message"]
     assert body["error"]["message"].endswith("-01T00:00:00Z.")
-    assert is_midnight(time.time() + int(reply.fields[b"retry-after"]))
+    assert b"retry-after" not in reply.fields
 
 
 @pytest.mark.parametrize("free", [{}, {"spending": {"input_price": 0, "output_price": 0}}])

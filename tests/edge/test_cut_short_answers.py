@@ -98,7 +98,7 @@ FINAL_REPORT = chunk({"choices": [], "usage": USAGE})
 @pytest.mark.parametrize(
     ("sent", "fields", "tokens"),
     [
-        pytest.param(b"", {"max_tokens": 128_000}, 500, id="before the headers"),
+        pytest.param(b"", {"max_tokens": 128_000}, 0, id="before the headers"),
         pytest.param(STREAM_HEAD, {"max_tokens": 128_000}, 500, id="during hidden reasoning"),
         pytest.param(STREAM_HEAD + text(3), {"max_tokens": 128_000}, 500, id="after a few words"),
         pytest.param(STREAM_HEAD + text(3), {}, 500, id="without a limit"),

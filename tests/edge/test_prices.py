@@ -44,17 +44,26 @@ def usd_by_tenant(folder):
     ],
 )
 def test_a_published_price_is_the_packages_own(url, model, prompt):
-    price = find_prices(Spending(), url, [model], WALL).price(prompt, WALL)
+    prices = find_prices(Spending(), url, [model])
     usage = genai_prices.Usage(input_tokens=prompt, output_tokens=700, cache_read_tokens=500)
     when = datetime.fromtimestamp(WALL, UTC)
     theirs = genai_prices.calc_price(usage, model, provider_api_url=url, genai_request_timestamp=when)
-    assert Charge(prompt, 700, 500).usd_at(price) == pytest.approx(float(theirs.total_price))
+    assert Charge(prompt, 700, 500).usd_at(prices.rates(prompt, WALL).text) == pytest.approx(
+        float(theirs.total_price)
+    )
+    assert prices.cost(vars(usage), {}, WALL) == (float(theirs.total_price), True)
+
+
+@pytest.mark.parametrize(("model", "is_free"), [("omni-moderation-latest", True), ("whisper-1", False)])
+def test_a_model_without_token_prices_is_free_only_if_it_has_no_others(model, is_free):
+    assert find_prices(Spending(), "https://api.openai.com/v1", [model]).is_free(WALL) is is_free
 
 
 def test_a_typed_price_wins_in_every_tier():
-    prices = find_prices(Spending(output_price=1), ANTHROPIC, ["claude-sonnet-4-5"], WALL)
-    short, long = prices.price(1000, WALL), prices.price(300_000, WALL)
+    prices = find_prices(Spending(output_price=1), ANTHROPIC, ["claude-sonnet-4-5"])
+    short, long = prices.rates(1000, WALL).text, prices.rates(300_000, WALL).text
     assert (short.input, short.output, long.input, long.output) == (3, 1, 6, 1)
+    assert prices.cost({"input_tokens": 10**6, "output_tokens": 10**6}, {}, WALL).usd == 7
 
 
 @in_virtual_time
@@ -100,8 +109,7 @@ def test_validation_prints_the_prices_that_it_took(tmp_path, capfd, server, top,
     ("server", "top", "said"),
     [
         (f"url: '{ANTHROPIC}', model: gpt-4o, spending: {{usd_per_day: 5}}", "", "no price for 'gpt-4o' at anthropic"),
-        ("url: 'https://api.example.com', api_key_file: api.key", "usd_per_day: 5", "no price for 'm'"),
-        ("url: 'https://api.openai.com', model: whisper-1, spending: {usd_per_day: 5}", "", "by tokens"),
+        ("url: 'https://api.openai.com', api_key_file: api.key", "usd_per_day: 5", "no price for 'm'"),
     ],
 )  # fmt: skip
 def test_a_cap_without_any_price_is_refused(tmp_path, capfd, server, top, said):
@@ -145,8 +153,9 @@ def forget_charges(folder):
         database.execute("DELETE FROM charges")
 
 
-@pytest.mark.parametrize("is_itemised", [True, False])
-@pytest.mark.parametrize("arguments", [[], ["--usd", "0.5"]], ids=["by tokens", "by total"])
+@pytest.mark.parametrize(
+    ("arguments", "is_itemised"), [([], True), (["--usd", "0.5"], True), (["--usd", "0.5"], False)]
+)
 @in_virtual_time
 async def test_a_mistyped_price_is_corrected_while_the_gateway_runs(tmp_path, capfd, arguments, is_itemised):
     spending = PRICE | {"output_price": 1_000_000, "usd_per_month": 10}
@@ -159,6 +168,7 @@ async def test_a_mistyped_price_is_corrected_while_the_gateway_runs(tmp_path, ca
         await office.reload()
         if not is_itemised:
             forget_charges(tmp_path)
+            assert reprice(tmp_path) == 1
         assert reprice(tmp_path, *arguments) == 0
         statuses.append((await office.ask()).status)
     assert statuses == [200, 200, 429, 200]

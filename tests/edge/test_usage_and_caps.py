@@ -4,7 +4,6 @@ import asyncio
 import json
 import shutil
 import sqlite3
-import time
 from contextlib import closing
 
 import pytest
@@ -13,7 +12,7 @@ from edge.config.problems import ConfigRejected
 from edge.config.spending import Spending
 from edge.key_store import create_key, list_keys, revoke_keys
 from edge.main import main
-from edge.money.caps import Claim, Verdict
+from edge.money.caps import Admission, Claim
 from edge.money.charges import Charge, Entries
 from edge.money.liveness_lock import LivenessLock
 from edge.money.price_list import PriceList
@@ -22,7 +21,7 @@ from edge.money.transaction import Batch, commit
 from edge.money.usage_file import Amounts, UsageKey, add_usage, read_totals
 from tests.edge.kit.in_process_gateway import built, write
 from tests.edge.kit.model_servers import ModelServer
-from tests.edge.kit.short_form_gateway import Office, in_virtual_time, is_midnight, prompts
+from tests.edge.kit.short_form_gateway import Office, in_virtual_time, prompts
 from tests.edge.kit.two_hops import response
 from tests.kit.backends import backend
 
@@ -120,21 +119,18 @@ async def test_running_requests_count_towards_the_cap_and_the_rest_wait_for_our_
     assert (len(prompts(own)), len(prompts(paid))) == (4, 2)
 
 
-@pytest.mark.parametrize("who_gives_up", ["gateway", "client"])
 @in_virtual_time
-async def test_an_answer_that_nobody_waits_for_counts_towards_the_cap(tmp_path, who_gives_up):
+async def test_an_answer_that_its_client_left_is_awaited_without_blocking_the_cap(tmp_path):
     async with Office(tmp_path) as office:
-        own = await office.add()
-        paid = await office.add_fallback(spending=OUTPUT_PRICE | {"usd_per_day": 2})
-        await office.start(timeout_secs=3 if who_gives_up == "gateway" else 600)
-        await own.fall_ill("stopped")
-        for _ in range(4):
-            request = office.later("work 100", max_tokens=100)
-            await asyncio.sleep(20)
-            request.cancel()
-            await asyncio.sleep(1)
-    assert len(prompts(paid)) == 2
-    assert sum(each.usd for each in read_totals(tmp_path / "praxis.usage.db").values()) == 2
+        await office.add(spending=OUTPUT_PRICE | {"usd_per_day": 2})
+        await office.start()
+        request = office.later("work 40")
+        await asyncio.sleep(1)
+        request.cancel()
+        await asyncio.sleep(32)
+        assert (await asyncio.wait_for(office.ask(), 3)).status == 200
+        await asyncio.sleep(10)
+    assert booked(tmp_path) == pytest.approx(2 * 0.07)
 
 
 @pytest.mark.parametrize(
@@ -150,7 +146,19 @@ async def test_an_answer_that_nobody_waits_for_counts_towards_the_cap(tmp_path, 
         ({"set_params": {"max_completion_tokens": 100}}, {"max_completion_tokens": 10}, 4),
         ({}, {"max_tokens": 10, "thread": {"id": "t"}}, 1),
         ({}, {"max_tokens": 10, "input": [{"type": "input_file", "file_id": "f"}]}, 1),
-        ({}, {"max_tokens": 10, "tools": [{"type": "web_search"}]}, 1),
+        ({}, {"max_tokens": 10, "tools": [{"type": "web_search"}]}, 4),
+        ({}, {"max_tokens": 10, "tools": [{"type": "web_search_20250305", "max_uses": 100}]}, 2),
+        ({}, {"max_tokens": 10, "tools": [{"input_schema": {"prompt": {}, "file_id": {"type": "mcp"}}}]}, 4),
+        (
+            {},
+            {
+                "max_tokens": 10,
+                "input": [{"type": "tool_use", "id": "1", "name": "f", "input": {"file": "a"}}],
+            },
+            4,
+        ),
+        ({}, {"max_tokens": 10, "input": [{"type": "reasoning", "encrypted_content": "abc"}]}, 4),
+        ({"set_params": {"n": 3}}, {"max_tokens": 100}, 1),
     ],
 )
 @in_virtual_time
@@ -186,10 +194,10 @@ def verdicts(file, process, *claims):
 @pytest.mark.parametrize(
     ("spent_on", "cap", "verdict"),
     [
-        ("2027-02-10", "usd_per_day", Verdict.CAPPED),
-        ("2027-02-09", "usd_per_day", Verdict.ADMITTED),
-        ("2027-02-01", "usd_per_month", Verdict.CAPPED),
-        ("2027-01-31", "usd_per_month", Verdict.ADMITTED),
+        ("2027-02-10", "usd_per_day", Admission.CAPPED),
+        ("2027-02-09", "usd_per_day", Admission.ADMITTED),
+        ("2027-02-01", "usd_per_month", Admission.CAPPED),
+        ("2027-01-31", "usd_per_month", Admission.ADMITTED),
     ],
 )
 def test_a_cap_counts_its_day_or_month_also_in_a_file_without_payees(tmp_path, spent_on, cap, verdict):
@@ -205,12 +213,12 @@ def test_processes_take_turns_under_a_cap_and_a_dead_one_keeps_only_its_charge(t
     first, second, third = (claim(4, arrived_at, usd_per_day=4) for arrived_at in (1, 2, 3))
     with closing(LivenessLock(file)) as patient, closing(LivenessLock(file)) as busy:
         with closing(LivenessLock(file)) as dying:
-            assert verdicts(file, dying, first) == [Verdict.ADMITTED]
-            assert verdicts(file, patient, second) == [Verdict.WAIT]
-        assert verdicts(file, busy, third) == [Verdict.WAIT]
-        assert verdicts(file, patient, second) == [Verdict.ADMITTED]
+            assert verdicts(file, dying, first) == [Admission.ADMITTED]
+            assert verdicts(file, patient, second) == [Admission.WAIT]
+        assert verdicts(file, busy, third) == [Admission.WAIT]
+        assert verdicts(file, patient, second) == [Admission.ADMITTED]
         patient.close()
-        assert verdicts(file, busy, third) == [Verdict.CAPPED]
+        assert verdicts(file, busy, third) == [Admission.CAPPED]
     assert list(tmp_path.iterdir()) == [file]
 
 
@@ -288,14 +296,14 @@ async def test_at_the_cap_the_client_is_told_so(tmp_path):
             reply = await office.ask()
             code = json.loads(reply.body)["error"]["code"]
             answers.add((reply.status, code, reply.fields[b"x-should-retry"]))
-            assert is_midnight(time.time() + int(reply.fields[b"retry-after"]))
+            assert b"retry-after" not in reply.fields
             await asyncio.sleep(0.4)
     assert answers == {(503, "upstream_spending_cap", b"false")}
 
 
 @in_virtual_time
 async def test_a_gateway_that_is_killed_as_a_paid_request_arrives_has_counted_it(tmp_path):
-    spending = OUTPUT_PRICE | {"usd_per_day": 1}
+    spending = OUTPUT_PRICE | {"usd_per_day": 1, "read_after_hang_up": True}
     (tmp_path / "after").mkdir()
 
     def keep_the_file_as_it_is(*_):
@@ -430,7 +438,7 @@ async def test_a_request_that_waited_under_a_cap_meets_what_holds_then(tmp_path,
         (
             response(200, body=b'{"status": "queued", "output": [], "usage": null}'),
             {"background": True},
-            81.92,
+            0,
         ),
         (
             b'HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\ndata: {"type": "response.created"}\n\n',
@@ -438,10 +446,10 @@ async def test_a_request_that_waited_under_a_cap_meets_what_holds_then(tmp_path,
             2,
         ),
     ],
-    ids=["a background response", "a stream left during hidden reasoning"],
+    ids=["a background response is refused", "a stream left during hidden reasoning"],
 )
 @in_virtual_time
-async def test_output_that_never_passes_is_booked_generously(tmp_path, answer, fields, usd):
+async def test_output_that_never_passes_is_estimated_or_refused(tmp_path, answer, fields, usd):
     async with backend(answer) as api, Office(tmp_path) as office:
         office.model["servers"] = [{"url": f"http://127.0.0.1:{api.port}", "spending": OUTPUT_PRICE}]
         await office.start()

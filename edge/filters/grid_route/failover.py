@@ -275,6 +275,7 @@ class RequestFailover:
         exchange.sent_at = now
         exchange.failover_s = routing.within_s
         exchange.is_unjudged = True
+        exchange.on_left = routing.outliers.on_left
         exchange.probe_path = exchange.request.path
         exchange.is_external = target.candidate.external is True
         if routing.retried_clusters or exchange.take_back is not None:

@@ -113,6 +113,11 @@ class OutlierDetector:
         elif exchange.candidate is not None:
             self._memory.streams[exchange] = exchange.candidate
 
+    def on_left(self, exchange: Exchange) -> None:
+        """Judge a hang-up at once, although the gateway goes on waiting for the answer's usage."""
+        if exchange.status is None:
+            self._record(exchange, Result.ABANDONED, "no answer")
+
     def on_end(self, exchange: Exchange) -> None:
         if self._memory.streams:
             self._memory.streams.pop(exchange, None)

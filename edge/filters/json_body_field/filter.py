@@ -26,6 +26,8 @@ from edge.filters.json_body_field.other_models import (
     lists_tools,
     without_other_models,
 )
+from edge.filters.json_size import check_member_count, without_long_strings
+from edge.filters.model_field import replace_model
 from edge.filters.multipart import find_field, is_multipart
 from edge.routing.response_ids import match_path
 from edge.wire.faults import too_large
@@ -35,11 +37,8 @@ _CACHE_SIZE: Final = 1024
 _MAX_CACHED_KEY: Final = 64  # characters
 _LARGE: Final = 256  # bytes; below this, searching for a duplicate key is cheaper
 _HUGE: Final = 64 * 1024  # bytes; above it, finding the ends of long strings is cheaper than parsing them
-_LONG: Final = 1024  # bytes; longer strings are skipped, and even a fully escaped key is shorter
-_PER_QUOTE: Final = 4096  # body bytes per quote; with denser quotes the parser is faster
-_MAX_BACKSLASHES: Final = 64  # in a row
+_MAX_FIELDS: Final = 4096  # at the top level, where each one is checked
 _BACKSLASH: Final = ord("\\")
-_QUOTE: Final = ord('"')
 _MEMBERS: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 _STRING: Final = msgspec.json.Decoder(str).decode
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
@@ -119,6 +118,8 @@ class JsonFieldReader:
 
     def _refuse_aliases(self, members: dict[str, msgspec.Raw]) -> None:
         """Raise ValueError if a backend could read another top-level key as this field."""
+        if len(members) > _MAX_FIELDS:
+            raise ValueError(f"The body has more than {_MAX_FIELDS:,} top-level members")
         for key, value in members.items():
             if key in self._safe_keys:
                 continue
@@ -175,6 +176,7 @@ class JsonBodyField(_FilterMetadata):
     required: bool
     max_body_bytes: int
     traits: Traits
+    default_models: dict[bytes, str]
 
     @classmethod
     def build(cls, options: Options, _: FilterContext) -> JsonBodyField:
@@ -189,6 +191,7 @@ class JsonBodyField(_FilterMetadata):
             options.required,
             options.max_body_bytes,
             Traits(writes=writes, heeds=frozenset({"MCP message"})),
+            {path.encode(): model for path, model in options.default_models.items()},
         )
 
     def on_body(self, exchange: Exchange) -> Response | None:
@@ -214,7 +217,7 @@ class JsonBodyField(_FilterMetadata):
         is_form = content_type != _JSON and is_multipart(content_type)
         for reader in self.readers:
             try:
-                value = reader.find_in_form(content_type, body) if is_form else _find(reader, request)
+                value = reader.find_in_form(content_type, body) if is_form else self._find(reader, request)
             except (ValueError, RecursionError) as error:
                 return _error_response(exchange, reader.name, error)
             if value is not None:
@@ -227,13 +230,15 @@ class JsonBodyField(_FilterMetadata):
                 )
         return None
 
-
-def _find(reader: JsonFieldReader, request: Request) -> str | None:
-    """Read the field, and drop those that would choose another model. Raises as `JsonFieldReader.find`."""
-    value = reader.find(request.body)
-    if reader.found_other_models:
-        request.body = without_other_models(request.body)
-    return value
+    def _find(self, reader: JsonFieldReader, request: Request) -> str | None:
+        """Read the field or add its default, and drop the fields that would choose another model."""
+        value = reader.find(request.body)
+        if value is None and reader.name == "model" and request.path in self.default_models:
+            replace_model(request, self.default_models[request.path])
+            value = reader.find(request.body)
+        if reader.found_other_models:
+            request.body = without_other_models(request.body)
+        return value
 
 
 def _needs_no_body(request: Request) -> bool:
@@ -276,7 +281,10 @@ def _alias_pattern(name: str) -> re.Pattern[str]:
 
 def _top_level(body: bytes | bytearray) -> tuple[bytes | bytearray, dict[str, msgspec.Raw]]:
     """Parse the outermost object, skipping long strings. Return the text that was parsed and its members."""
-    skeleton = without_long_strings(body) if len(body) > _HUGE else None
+    if len(body) <= _HUGE:
+        return body, _MEMBERS(body)
+    skeleton = without_long_strings(body)
+    check_member_count(skeleton or body)
     if skeleton is not None:
         members = _MEMBERS(skeleton)
         if "" not in members:  # otherwise a long key may have been emptied
@@ -299,41 +307,3 @@ def _count_key(body: bytes | bytearray, name: str) -> int:
 
     outermost = json.loads(body.decode(errors="replace"), object_pairs_hook=keys)
     return outermost.count(name) if isinstance(outermost, list) else 0
-
-
-def without_long_strings(body: bytes | bytearray) -> bytes | None:
-    """Return *body* with long strings emptied, or None if it has too many quotes for that to be faster.
-
-    Only string boundaries are examined: quotes preceded by an even number of backslashes. The backend
-    validates the contents.
-    """
-    kept: list[bytes | bytearray] = []
-    left = len(body) // _PER_QUOTE
-    taken = at = 0
-    while (opening := body.find(_QUOTE, at)) >= 0:
-        at = opening + 1
-        while True:
-            left -= 1
-            closing = body.find(_QUOTE, at)
-            if closing < 0 or left < 0:
-                return None
-            at = closing + 1
-            if body[closing - 1] != _BACKSLASH:
-                break
-            backslashes = _backslashes(body, closing)
-            if backslashes is None:
-                return None
-            if backslashes % 2 == 0:
-                break
-        if closing - opening > _LONG:
-            kept.append(body[taken : opening + 1])
-            taken = closing
-    kept.append(body[taken:])
-    return b"".join(kept)
-
-
-def _backslashes(body: bytes | bytearray, end: int) -> int | None:
-    """Count the backslashes just before *end*; None if there are too many."""
-    before = body[max(0, end - _MAX_BACKSLASHES) : end]
-    count = len(before) - len(before.rstrip(b"\\"))
-    return None if count == _MAX_BACKSLASHES else count

@@ -8,6 +8,7 @@ from pydantic import Field, model_validator
 
 from edge.config.headers import HeaderName
 from edge.config.strict import StrictModel
+from edge.config.values import ModelName
 from grid.contract.inference import MAX_REQUEST_BYTES
 
 
@@ -32,6 +33,7 @@ class Options(StrictModel):
     max_body_bytes: a tighter body limit in bytes, since the whole body is buffered to find the field.
     allow_other_models: with `field: model`, forward fields such as `models` and `fallbacks`, by which a
         client can make some APIs run another model. By default they are dropped.
+    default_models: with `field: model`, the model for a JSON request that names none, by its path.
     """
 
     field: Annotated[str, Field(pattern=r"^[A-Za-z_][A-Za-z0-9_]{0,63}$")] | None = None
@@ -40,6 +42,7 @@ class Options(StrictModel):
     required: bool = True
     max_body_bytes: Annotated[int, Field(ge=1, le=1 << 30)] = MAX_REQUEST_BYTES
     allow_other_models: bool = False
+    default_models: dict[str, ModelName] = Field(default_factory=dict, max_length=64)
 
     @model_validator(mode="after")
     def _one_form(self) -> Options:

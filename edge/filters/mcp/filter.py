@@ -10,6 +10,7 @@ from edge.chain import Exchange, McpMessage, Request, Response, Traits, refuse
 from edge.config.paths import normalise
 from edge.filters.context import FilterContext
 from edge.filters.json_object import read_members, read_value
+from edge.filters.json_size import check_member_count
 from edge.filters.mcp.options import Options
 from grid.contract.overlay import is_identifier
 
@@ -51,6 +52,7 @@ class Mcp:
 
 def _read_message(request: Request, path: bytes) -> McpMessage:
     """Parse the body and encode it again, so that the server cannot read a duplicate key differently."""
+    check_member_count(request.body)
     members = read_members(request.body)
     method, id_ = read_value(members, "method"), read_value(members, "id")
     if read_value(members, "jsonrpc") != "2.0":

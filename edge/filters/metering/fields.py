@@ -8,12 +8,15 @@ import msgspec
 
 from edge.config.params import OUTPUT_LIMITS
 from edge.filters.json_object import Members, encoded, read_members
+from edge.filters.json_size import without_long_strings
 from edge.telemetry.model_text import text_tokens
 from edge.telemetry.usage_fields import INVALID, read_json
 
 _CHOICES: Final = ("n", "n_cmpl")  # the second is llama.cpp's own name
 _TRUE: Final = ("true", "1", "1.0", "yes", "on", "t", "y")  # as pydantic, and so vLLM, reads a boolean
 _MAX_CONTAINERS: Final = 100_000  # decoding more would stall the other requests
+_MAX_COUNT: Final = 10**9
+_MAX_SETTING_BYTES: Final = 32
 _MAX_COMMAS: Final = 500_000
 
 
@@ -29,15 +32,18 @@ def read_request(body: bytes | bytearray, bytes_per_token: int) -> tuple[bool, i
         names = ("stream", *_CHOICES, *OUTPUT_LIMITS)
         request = {name: _decoded(bytes(members.get(name, b"0"))[:32]) for name in names}
         prompts = 2 if bytes(members.get("prompt", b""))[:1] == b"[" else 1  # too many to count
-    stream, limit = request.get("stream"), max([_count(request.get(name)) for name in OUTPUT_LIMITS])
+    stream, limit = request.get("stream"), max([count_of(request.get(name)) for name in OUTPUT_LIMITS])
     streams = stream is True or (isinstance(stream, str | int | float) and str(stream).lower() in _TRUE)
-    return streams, prompt, limit, prompts, max([_count(request.get(name)) for name in _CHOICES]) or 1
+    return streams, prompt, limit, prompts, max([count_of(request.get(name)) for name in _CHOICES]) or 1
 
 
-def read_limit(body: bytes | bytearray, names: tuple[str, ...]) -> int:
-    """Return the highest output limit under one of *names*, or 0."""
-    members = _members(body)
-    return max([_count(_decoded(bytes(members.get(name, b"0"))[:32])) for name in names], default=0)
+def decode_request(body: bytes | bytearray) -> tuple[dict[str, object], bool]:
+    """Return a request's members, and whether that is all of them. A dense body yields only short ones."""
+    request = None if _is_dense(body) else _decoded(body)
+    if isinstance(request, dict):
+        return request, True
+    short = {name: raw for name, raw in _members(body).items() if len(raw) <= _MAX_SETTING_BYTES}
+    return {name: _decoded(bytes(raw)) for name, raw in short.items()}, False
 
 
 def with_usage(body: bytes | bytearray) -> bytes | None:
@@ -56,12 +62,13 @@ def with_usage(body: bytes | bytearray) -> bytes | None:
 def _is_dense(body: bytes | bytearray) -> bool:
     if len(body) <= 2 * _MAX_CONTAINERS:
         return False
-    return body.count(b"[") + body.count(b"{") > _MAX_CONTAINERS or body.count(b",") > _MAX_COMMAS
+    text = without_long_strings(body) or body
+    return text.count(b"[") + text.count(b"{") > _MAX_CONTAINERS or text.count(b",") > _MAX_COMMAS
 
 
-def _count(value: object) -> int:
-    """Validation is the provider's job."""
-    return value if type(value) is int and value > 0 else 0
+def count_of(value: object) -> int:
+    """Return a positive whole number, or else 0. Validation is the provider's job."""
+    return min(value, _MAX_COUNT) if type(value) is int and value > 0 else 0
 
 
 def _decoded(text: bytes | bytearray) -> object:

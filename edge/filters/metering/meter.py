@@ -1,4 +1,8 @@
-"""Measure one request's tokens: as reported where the provider reports them, and otherwise by estimate."""
+"""Measure one request's tokens: as reported where the provider reports them, and otherwise by estimate.
+
+Output is estimated only from the moment that an answer began. Before that, a silent API cannot be told from
+one that works, and an outage must not use up anybody's budget.
+"""
 
 from __future__ import annotations
 
@@ -6,9 +10,10 @@ from typing import Final
 
 from edge.chain import Exchange, Request
 from edge.config.spending import Price
-from edge.filters.metering.fields import read_limit, read_request
-from edge.filters.metering.hidden_cost import most_prompt_tokens, runs_in_background
+from edge.filters.metering.fields import count_of, decode_request, read_request
+from edge.filters.metering.request_cost import RequestCost, read_form_cost, read_json_cost
 from edge.filters.multipart import is_multipart
+from edge.money.tariffs import Tariff
 from edge.telemetry.model_calls import MODEL_APIS, NO_TEXT_OUTPUT, api_path, output_limit_names
 from edge.telemetry.token_usage import Tokens, UsageReader
 from edge.wire.faults import Cause, End
@@ -21,24 +26,33 @@ _LONGEST_ANSWER: Final = 65_536
 _LONG_ANSWER: Final = 8192
 _TOKENS_PER_S: Final = 250  # more than the models that hide their reasoning usually generate
 _UNSAVED_S: Final = 2.0  # how long a stream may run on before its estimate is saved again
+_ONLY_TEXT: Final = RequestCost()
 
 
 class TokenMeter(UsageReader):
     """A UsageReader that also knows the request. All filters of a chain share it.
 
-    reserved: the estimated prompt plus the most output that the request asks for.
-    can_ask: the request is for a stream that reports usage only if asked to.
-    is_counted, is_priced: a quota has added the result to the metrics, or to spend.
-    has_quota_prices: a quota books its cost, for Grid's budgets.
-    sent_at: when a paid attempt left, in monotonic seconds.
-    is_cost_partial: set by `settle`; a cost that the API reported does not cover the estimate.
+    Attributes:
+        path: The path that the client asked for.
+        streams: The request asks for a stream.
+        reserved: The estimated prompt plus the most output that the request asks for.
+        can_ask: The request is for a stream that reports usage only if asked to.
+        is_counted: A quota has added the result to the metrics.
+        is_priced: A quota has added the result to the tenant's spend.
+        has_quota_prices: A quota books its cost, for Grid's budgets.
+        request_cost: Set by `begin_paid`. What the request may be billed for.
+        prompt_blocks: Set by the `usage` filter. The checksums by which `RecentPrompts` knows the prompt.
+        is_cost_partial: Set by `settle`. A cost that the API reported does not cover the estimate.
+        is_unanswered: Set by `settle`. The wait ended before an answer began, so the bill is unknown.
     """
 
     def __init__(self, request: Request, bytes_per_token: int, default_output: int) -> None:
         super().__init__(bytes_per_token)
         self.is_counted = self.is_priced = False
         self.has_quota_prices = False
-        self.sent_at = 0.0
+        self.request_cost = _ONLY_TEXT
+        self.prompt_blocks: tuple[int, ...] = ()
+        self.is_unanswered = False
         self.is_cost_partial = False
         self._is_limit_binding = False
         self._is_background = False
@@ -53,48 +67,61 @@ class TokenMeter(UsageReader):
         self._answers = 0 if path.endswith(NO_TEXT_OUTPUT) else prompts * choices
         self._output = self._output_for(limit or default_output)
         self._paid_limit = limit
-        self._streams = streams
+        self.streams = streams
+        self.path = path
+        self._prompts = prompts
         self._is_known_api = path.endswith(MODEL_APIS + NO_TEXT_OUTPUT)
         self.reserved = prompt + self._output
         self.can_ask = streams and path.endswith(b"/completions")
 
-    def begin_paid(self, request: Request, ceiling: int | None, now: float, *, is_billed_whole: bool) -> None:
-        """Note that the attempt is billed.
-
-        ceiling: on its output limit; 0 if that is dropped.
-        is_billed_whole: the API finishes and bills an answer that nobody reads.
-        """
+    def begin_paid(self, request: Request, tariff: Tariff) -> dict[str, object]:
+        """Note that the attempt is billed, and return its JSON members as the upstream will get them."""
         self.is_priced_upstream = True
-        self.sent_at = now
-        path = api_path(request)
-        names = output_limit_names(path)
-        asked = read_limit(request.body, names)  # an API may ignore another's name
+        members: dict[str, object] = {}
+        content_type = request.fields.get(b"content-type", _JSON)
+        if is_multipart(content_type):
+            self.request_cost = read_form_cost(content_type, request.body)
+        else:
+            members, is_whole = decode_request(request.body)
+            members.update(tariff.fixed_params)
+            self.request_cost = read_json_cost(members, len(request.body))
+            self.request_cost.may_fill_context |= not is_whole
+        if self._answers:
+            self._answers = max(self._answers, self._prompts * self.request_cost.choices)
+        limits = [count_of(members.get(name)) for name in output_limit_names(self.path)] or [0]
+        asked, ceiling = max(limits), tariff.output_limit
         self._paid_limit = asked if ceiling is None else min(asked or ceiling, ceiling)
         # Some APIs, such as DeepSeek's, silently ignore the newer of Chat's two names.
-        has_first_name = ceiling is None and read_limit(request.body, names[:1]) > 0
+        has_first_name = ceiling is None and limits[0] > 0
         self._is_limit_binding = has_first_name or bool(ceiling)
-        self._is_background = path.endswith(b"/responses") and runs_in_background(request.body)
-        self._is_billed_whole = is_billed_whole
+        self._is_background = self.path.endswith(b"/responses") and members.get("background") is True
+        self._is_billed_whole = bool(tariff.spending.read_after_hang_up)
+        return members
 
-    def most_tokens(self, request: Request) -> Tokens:
-        """Return a generous bound on what a paid attempt can use."""
-        return max(self._prompt, most_prompt_tokens(request.body)), self._most_output()
+    def most_tokens(self) -> Tokens:
+        """Return a generous bound on the visible input and the text output of a paid attempt."""
+        return max(self._prompt, self.request_cost.most_prompt_tokens), self._most_output()
 
-    def tokens_if_killed(self, now: float) -> Tokens:
-        """Return what a running paid attempt has used if its connection closes soon after *now*."""
+    def tokens_if_killed(self, exchange: Exchange) -> Tokens:
+        """Return what a running paid attempt has used if its connection closes before the next save."""
         self.catch_up()
         if self._is_billed_whole and not self.has_final_report:
             return self._with_output(self._whole_answer())
-        return self._unreported_answer(now - self.sent_at + _UNSAVED_S)
+        return self._unreported_answer(exchange, exchange.clock() + _UNSAVED_S)
 
-    def _unreported_answer(self, ran_s: float) -> Tokens:
+    def _unreported_answer(self, exchange: Exchange, until: float) -> Tokens:
         """Estimate a paid answer that has no final report, including any reasoning that it hides.
 
-        A stream is charged for the time that it ran: at least its visible text, and at most its limit.
-        Nothing stops any other answer, so that is charged its limit.
+        A stream is charged for the time since its headers: at least its visible text, and at most its limit.
+        Any other answer is finished once its body begins, so that is charged its limit.
         """
-        if not self._streams or self._is_background:
+        if self._is_billed_whole and exchange.fault is None and exchange.end not in (None, End.COMPLETE):
             return self._with_output(self._whole_answer())
+        if exchange.observer is None or exchange.reply_at is None:
+            return self._with_output(0)
+        if self._is_background or (self.has_begun and not self.streams):
+            return self._with_output(self._whole_answer())
+        ran_s = until - exchange.reply_at
         visible = (0 if self.tokens is None else self.tokens[1]) + (self.unreported or 0)
         timed = int(ran_s * _TOKENS_PER_S) * self._answers
         limit = self._output_for(self._paid_limit or _LONGEST_ANSWER)
@@ -127,9 +154,13 @@ class TokenMeter(UsageReader):
         """Return the tokens to charge for an ended request, and set `estimated`."""
         tokens, output = self.tokens, self.unreported
         if self._is_priced(exchange) and self._lacks_final_report(exchange):
+            self.is_unanswered = exchange.observer is None or (
+                exchange.fault is not None and not self.has_begun
+            )
+            if self.is_unanswered and exchange.fault is not None:  # the API failed, and not the client
+                return self.estimated
             reported = tokens or (0, 0)
-            sent_at = self.sent_at if self.is_priced_upstream else exchange.sent_at
-            used = self._unreported_answer((exchange.ended_at or exchange.clock()) - sent_at)
+            used = self._unreported_answer(exchange, exchange.ended_at or exchange.clock())
             self.estimated = used[0] - reported[0], used[1] - reported[1]
             self.is_cost_partial = exchange.end is not End.COMPLETE
             return used
@@ -149,18 +180,19 @@ class TokenMeter(UsageReader):
         """A quota's prices also apply to own servers, which bill nothing that they hide."""
         if self.is_free_upstream:
             return False
-        return self.is_priced_upstream or (self.has_quota_prices and self._streams and exchange.is_external)
+        return self.is_priced_upstream or (self.has_quota_prices and self.streams and exchange.is_external)
 
     def _lacks_final_report(self, exchange: Exchange) -> bool:
         """Whether the API may bill more than it reported. An error before any output costs nothing."""
         if exchange.observer is None:
             return _was_given_up(exchange)
-        is_whole = exchange.end is End.COMPLETE
+        is_parsed_body = self.is_object and self.unreported is not None  # also after the client has left
+        is_whole = exchange.end is End.COMPLETE or is_parsed_body
         if self.has_final_report and (is_whole or not self.is_running_total):
             return False
         if self.has_failed:
             return bool(self.unreported)
-        return self._is_background or not is_whole or (self._streams and not self.is_object)
+        return self._is_background or not is_whole or (self.streams and not self.is_object)
 
     def _rest_of_batch(self, tokens: Tokens) -> Tokens:
         """Estimate the rest if a report covers only one prompt or choice, as llama.cpp's does."""
@@ -172,7 +204,7 @@ class TokenMeter(UsageReader):
     def _unseen_output(self, exchange: Exchange) -> int:
         """Estimate a response without readable text: cut short, queued, or in a server's own format."""
         if not self.is_object:
-            return 0 if self._streams else self._output
+            return 0 if self.streams else self._output
         return (
             self._output
             if self._is_known_api

@@ -11,7 +11,7 @@ from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.model_field import replace_model_or_refuse
 from edge.filters.multipart import is_multipart
 from edge.filters.upstream_rewrite.options import Options
-from edge.filters.upstream_rewrite.params import with_params
+from edge.filters.upstream_rewrite.params import asks_for_background, with_params
 
 
 class UpstreamRewrite:
@@ -19,6 +19,7 @@ class UpstreamRewrite:
 
     def __init__(self, options: Options) -> None:
         self._rules = {rule.name: rule for rule in options.clusters}
+        self._allows_background = options.allow_background
         self._kept_headers: dict[str, frozenset[bytes]] = {}
         for rule in options.clusters:
             if rule.keep_headers is not None:
@@ -60,5 +61,8 @@ class UpstreamRewrite:
                 request.body = with_params(request, params)
             except (ValueError, RecursionError):
                 return refuse(exchange, 400, "invalid_body", "The body is not a valid JSON object.")
+        if not self._allows_background and asks_for_background(request):
+            why = "This gateway cannot retrieve a background response. Remove 'background'."
+            return refuse(exchange, 400, "unsupported_parameter", why, param="background")
         model = rule.models.get(exchange.model or "")
         return None if model is None else replace_model_or_refuse(exchange, model)

@@ -51,6 +51,8 @@ class Options(StrictModel):
     """Responses are unchanged. Error statuses: 400, 404.
 
     clusters: the rewrites for each cluster; requests to others are unchanged.
+    allow_background: false refuses a response with `background: true`, for a gateway that cannot retrieve it.
     """
 
     clusters: Annotated[list[ClusterRewrite], Field(min_length=1)]
+    allow_background: bool = True

@@ -42,6 +42,16 @@ def with_params(request: Request, params: Params) -> bytes:
     return msgspec.json.encode(members)
 
 
+def asks_for_background(request: Request) -> bool:
+    """Return whether the request creates a response that its client has to retrieve later."""
+    if not request.path.endswith(b"/responses"):
+        return False
+    try:
+        return bytes(read_members(request.body).get("background", b"")) == b"true"
+    except (ValueError, RecursionError):
+        return False
+
+
 def _fit_thinking_budget(members: Members, limit: int) -> None:
     """Anthropic refuses a budget that is not below the output limit. Half is left for the answer."""
     if not bytes(members.get("thinking", b"")).startswith(b"{"):

@@ -5,11 +5,12 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Final
 
-from edge.chain import Response
+from edge.chain import Request, Response
 from edge.config.spending import Caps
-from edge.money.caps import Claim, Spend, Verdict, reached_caps
+from edge.money.caps import Admission, Claim, Spend, reached_caps
 from edge.money.periods import end_of_day, end_of_month, format_time
 from edge.money.tariffs import Payer, Scope
 from edge.money.transaction import CommitResult
@@ -22,17 +23,17 @@ _BUDGET: Final = "budget_exhausted"
 _RETRY_S: Final = 5
 
 PASSING_REFUSALS: Final = {
-    Verdict.WAIT: LocalFault(
+    Admission.WAIT: LocalFault(
         503, _CAP, "Running requests have reserved the rest of the paid API's spending cap.", None, _RETRY_S
     ),
-    Verdict.WAIT_FOR_BUDGET: LocalFault(
+    Admission.WAIT_FOR_BUDGET: LocalFault(
         429, _BUDGET, "Your running requests have reserved the rest of your budget.", None, _RETRY_S
     ),
-    Verdict.UNSAVED: LocalFault(503, _UNSAVED, MESSAGES[_UNSAVED], None, _RETRY_S),
+    Admission.UNSAVED: LocalFault(503, _UNSAVED, MESSAGES[_UNSAVED], None, _RETRY_S),
 }
 
 
-def refusal_at_cap(claim: Claim, spend: Mapping[Scope, Spend], wall: float) -> LocalFault:
+def refusal_at_cap(claim: Claim, spend: Mapping[Scope, Spend], wall: float, request: Request) -> LocalFault:
     """Return the refusal of a request whose tenant's budget, or another of its caps, is used up."""
     reached = reached_caps(claim.caps, spend)
     tenant = Payer("tenant", claim.usage_key.tenant)
@@ -43,30 +44,57 @@ def refusal_at_cap(claim: Claim, spend: Mapping[Scope, Spend], wall: float) -> L
     reset = f"It resets at {format_time(resets_at)}."
     wait_s = math.ceil(resets_at - wall)
     if tenant not in reached:
-        return LocalFault(503, _CAP, f"{MESSAGES[_CAP]} {reset}", retry_after_s=wait_s, may_retry=False)
+        return _final(LocalFault(503, _CAP, f"{MESSAGES[_CAP]} {reset}", retry_after_s=wait_s), request)
     budget = claim.caps[tenant]
     period, usd = ("monthly", budget.usd_per_month) if is_monthly else ("daily", budget.usd_per_day)
     why = f"Your {period} budget of {usd:g} USD is used up, and no free server is available. {reset}"
-    return LocalFault(429, _BUDGET, why, retry_after_s=wait_s, may_retry=False)
+    return _final(LocalFault(429, _BUDGET, why, retry_after_s=wait_s), request)
+
+
+def _final(refusal: LocalFault, request: Request) -> LocalFault:
+    """Return *refusal* in the form that makes the request's client stop and show the reason.
+
+    SDKs and Claude Code obey `x-should-retry`. Codex, which uses the Responses API, does not. It tries a 503
+    thirty times, which takes 25 s unless it is told not to pause. Of a 429 it shows only one header.
+    """
+    refusal = replace(refusal, may_retry=False)
+    if refusal.status == 503:
+        return (
+            replace(refusal, fields=((b"retry-after", b"0"),)) if b"/responses" in request.path else refusal
+        )
+    if request.fields.get(b"user-agent", b"").lower().startswith(b"codex"):
+        shown = f"{refusal.why} Ask for a higher budget".encode()  # Codex adds ", or try again later."
+        return replace(refusal, error_type="usage_limit_reached", fields=((b"x-codex-promo-message", shown),))
+    if request.path.endswith(b"/messages"):
+        return refusal
+    return replace(refusal, error_type="insufficient_quota")
 
 
 def spend_response(tenant: str, budget: Caps, statement: CommitResult, wall: float) -> Response:
     scope = Payer("tenant", tenant)
     spend = statement.spend.get(scope, Spend())
     estimated = statement.estimated.get(scope, Spend())
+    unpriced = statement.unpriced.get(tenant, {})
     report = {
         "tenant": tenant or None,
-        "day": _period(spend.day, estimated.day, budget.usd_per_day, end_of_day(wall)),
-        "month": _period(spend.month, estimated.month, budget.usd_per_month, end_of_month(wall)),
+        "day": _period(
+            spend.day, estimated.day, unpriced.get(statement.today, 0), budget.usd_per_day, end_of_day(wall)
+        ),
+        "month": _period(
+            spend.month, estimated.month, sum(unpriced.values()), budget.usd_per_month, end_of_month(wall)
+        ),
     }
     fields = ((b"content-type", b"application/json"), (b"cache-control", b"no-store"))
     return Response(200, json.dumps(report).encode() + b"\n", fields)
 
 
-def _period(usd: float, estimated_usd: float, budget_usd: float | None, resets_at: int) -> dict[str, object]:
+def _period(
+    usd: float, estimated_usd: float, unpriced: int, budget_usd: float | None, resets_at: int
+) -> dict[str, object]:
     return {
         "usd": round(usd, 6),
         "estimated_usd": round(estimated_usd, 6),
+        "unpriced_requests": unpriced,
         "budget_usd": budget_usd,
         "resets_at": format_time(resets_at),
     }

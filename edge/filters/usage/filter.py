@@ -24,9 +24,12 @@ from edge.filters.usage.answers import PASSING_REFUSALS, refusal_at_cap, spend_r
 from edge.filters.usage.journal import Journal
 from edge.filters.usage.options import Options, read_budgets, read_tariffs
 from edge.filters.usage.pricing import final_charges, most_usd, running_charge
-from edge.money.caps import Claim, Verdict
-from edge.money.charges import Charge
+from edge.filters.usage.recent_prompts import prompt_blocks
+from edge.filters.usage.transcript import PlainTranscript, ask_for_json
+from edge.money.caps import Admission, Claim
+from edge.money.charges import Basis, Charge
 from edge.money.periods import day_of, first_of_month
+from edge.money.price_list import PriceList
 from edge.money.tariffs import ANY_EXTERNAL, Tariff
 from edge.money.transaction import CommitResult
 from edge.money.usage_file import Amounts, UsageFileError, UsageKey, is_writable, read_spent
@@ -39,6 +42,8 @@ log = logging.getLogger("edge.usage")
 _BYTES_PER_TOKEN: Final = 4
 _LIKELY_OUTPUT_TOKENS: Final = 256
 _KEY_ID_BYTES: Final = 4
+_NO_PRICES: Final = PriceList({})
+_ALL_THAT_IS_LEFT_USD: Final = 1e9
 
 
 class _OwnRemover(UsageEventRemover):
@@ -60,7 +65,7 @@ class Usage(_FilterMetadata):
     def __init__(self, options: Options, journal: Journal, wall: Callable[[], float]) -> None:
         self.options = options
         self.journal = journal
-        self.tariffs = read_tariffs(options, wall())
+        self.tariffs = read_tariffs(options)
         self._wall = wall
         self._asked = frozenset(options.request_usage)
         self._free = frozenset(options.free_clusters)
@@ -77,7 +82,8 @@ class Usage(_FilterMetadata):
             if not context.may_have_cluster(upstream.cluster):
                 raise FilterConfigError(f"no cluster {upstream.cluster!r}", "upstreams", at, "cluster")
         file = None if options.file is None else Path(options.file)
-        if (options.paid or options.upstreams) and file is not None and not is_writable(file):
+        has_prices = bool(options.paid) or any(each.billing != "unknown" for each in options.upstreams)
+        if has_prices and file is not None and not is_writable(file):
             reason = "it and its directory must be writable; until then, capped upstreams get no requests"
             log.warning("the usage file cannot be written", extra={"file": str(file), "reason": reason})
         open_journal = partial(_open_journal, file, context.wall())
@@ -107,7 +113,7 @@ class Usage(_FilterMetadata):
 
     def on_body(self, exchange: Exchange) -> Response | None:
         self.journal.release(exchange)  # an earlier attempt's
-        if isinstance(exchange.rewriter, _OwnRemover):
+        if isinstance(exchange.rewriter, (_OwnRemover, PlainTranscript)):
             exchange.rewriter = None
         if not runs_model(exchange.request, exchange.model):
             return None
@@ -147,25 +153,20 @@ class Usage(_FilterMetadata):
             if body is not None:
                 request.body = body
                 exchange.rewriter = _OwnRemover()
+        elif meter.path.endswith(b"/audio/transcriptions") and _is_openais(tariff) and ask_for_json(request):
+            exchange.rewriter = PlainTranscript()
 
     def _begin_paid(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> Response | None:
         """Refuse the attempt at a cap. Below one, it waits until its reservation is in the file."""
-        request, wall = exchange.request, self._wall()
-        reads_on = tariff.spending.read_after_hang_up
-        meter.begin_paid(request, tariff.output_limit, exchange.clock(), is_billed_whole=reads_on)
-        meter.is_free_upstream = tariff.prices.is_free
-        claim = Claim(
-            tariff,
-            self._usage_key(exchange, is_paid=not tariff.prices.is_free),
-            tariff.caps_for(exchange.tenant or ""),
-            most_usd(meter.most_tokens(request), tariff, wall),
-            self._running_charge(exchange, meter, tariff),
-            wall,
-        )
+        reports_cost = tariff.payee in self.journal.cost_reporters
+        if not (tariff.is_known_to_bill or reports_cost or tariff.spending.has_cap or tariff.account):
+            self.journal.begin(exchange, tariff)
+            return None
+        claim = self._claim(exchange, meter, tariff, reports_cost=reports_cost)
         if self.journal.is_capped(claim):
             return self._refuse_at_cap(exchange, claim)
         self.journal.begin(exchange, tariff)
-        if not any(caps.has_cap for caps in claim.caps.values()):
+        if not claim.is_limited:
             self._send(exchange, meter, claim)
             return None
         # A request that only spilled here can wait for our own servers instead.
@@ -173,38 +174,58 @@ class Usage(_FilterMetadata):
         self.journal.wait(exchange, claim, wait_s, partial(self._resume, exchange, meter, claim))
         return WAIT
 
+    def _claim(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff, *, reports_cost: bool) -> Claim:
+        """Return the attempt's reservation. An API that has reported a cost is not free at any price."""
+        wall = self._wall()
+        meter.prompt_blocks = prompt_blocks(meter.begin_paid(exchange.request, tariff))
+        is_free = tariff.prices.is_free(wall) and not reports_cost
+        meter.is_free_upstream = is_free
+        reserved_usd = most_usd(meter, tariff.prices, wall)
+        if reports_cost and not reserved_usd:  # no price bounds the cost, so the request runs alone
+            reserved_usd = _ALL_THAT_IS_LEFT_USD
+        return Claim(
+            tariff,
+            self._usage_key(exchange, is_paid=not is_free),
+            tariff.shared_caps() if is_free else tariff.caps_for(exchange.tenant or ""),
+            reserved_usd,
+            self._running_charge(exchange, meter, tariff),
+            wall,
+        )
+
     def _send(self, exchange: Exchange, meter: TokenMeter, claim: Claim) -> None:
-        meter.sent_at = exchange.clock()
-        exchange.outlives_client = claim.tariff.spending.read_after_hang_up
+        reads_on = claim.tariff.spending.read_after_hang_up
+        # Nothing shows what an answer that does not stream has cost, unless the gateway waits for it.
+        awaits_answer = reads_on is None and not meter.streams and claim.is_limited and claim.reserved_usd > 0
+        exchange.outlives_client = bool(reads_on) or awaits_answer
         self.journal.run(exchange, claim, partial(self._running_charge, exchange, meter, claim.tariff))
 
     def _running_charge(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> Charge:
-        return running_charge(meter, tariff, exchange.clock(), self._wall())
+        return running_charge(exchange, meter, tariff.prices, self._wall())
 
-    def _resume(self, exchange: Exchange, meter: TokenMeter, claim: Claim, verdict: Verdict) -> None:
+    def _resume(self, exchange: Exchange, meter: TokenMeter, claim: Claim, verdict: Admission) -> None:
         exchange.resume(partial(self._after_waiting, exchange, meter, claim, verdict))
 
     def _after_waiting(
-        self, exchange: Exchange, meter: TokenMeter, claim: Claim, verdict: Verdict
+        self, exchange: Exchange, meter: TokenMeter, claim: Claim, verdict: Admission
     ) -> Response | None:
         """The wait may have been long, so the client's key and the tariff are checked again."""
         current = self._tariff_in_force(exchange)
         if isinstance(current, Response):
             return current
-        if verdict is Verdict.ADMITTED and current == claim.tariff:
+        if verdict is Admission.ADMITTED and current == claim.tariff:
             self.journal.capped.discard(current.payee)
             self._send(exchange, meter, claim)
             return None
         self.journal.release(exchange)
         if current != claim.tariff:
             return self._begin_paid(exchange, meter, current)
-        if verdict is Verdict.CAPPED:
+        if verdict is Admission.CAPPED:
             return self._refuse_at_cap(exchange, claim)
-        cause = Cause.SPENDING_UNSAVED if verdict is Verdict.UNSAVED else Cause.SPENDING_CAP
+        cause = Cause.SPENDING_UNSAVED if verdict is Admission.UNSAVED else Cause.SPENDING_CAP
         return exchange.skip_paid_api(cause, PASSING_REFUSALS[verdict])
 
     def _refuse_at_cap(self, exchange: Exchange, claim: Claim) -> Response:
-        refusal = refusal_at_cap(claim, self.journal.statement.spend, self._wall())
+        refusal = refusal_at_cap(claim, self.journal.statement.spend, self._wall(), exchange.request)
         is_budget = refusal.status == 429
         if not is_budget and claim.tariff.payee not in self.journal.capped:
             self.journal.capped.add(claim.tariff.payee)
@@ -218,13 +239,29 @@ class Usage(_FilterMetadata):
         if not self.journal.release(exchange) or not isinstance(meter, TokenMeter):
             return
         tokens = meter.settle(exchange)
-        if exchange.observer is None and not (tokens[0] or tokens[1]):
+        if exchange.observer is None and not (tokens[0] or tokens[1] or meter.is_unanswered):
             return
         amounts = Amounts(1, tokens[0], tokens[1], meter.cache_read, meter.cache_write, sum(meter.estimated))
         usage_key = self._usage_key(exchange, is_paid=meter.is_paid(exchange.is_external))
-        has_cost = tariff is not None or meter.reported_usd is not None
-        charges = final_charges(meter, tariff, self._wall()) if has_cost else {}
+        charges: dict[Basis, Charge] = {}
+        if tariff is not None:
+            cached_share = self._note_prompt(exchange, meter, tariff)
+            charges = final_charges(meter, tariff.prices, self._wall(), cached_share)
+        elif self.journal.file is not None and (usage_key.is_paid or meter.reported_usd is not None):
+            charges = final_charges(meter, _NO_PRICES, self._wall())
         self.journal.add(usage_key, amounts, tariff, charges)
+
+    def _note_prompt(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> float:
+        """Remember a prompt that the API now has cached. Without a report, return its share that was."""
+        recent, tenant, blocks = self.journal.recent_prompts, exchange.tenant or "", meter.prompt_blocks
+        if not blocks:
+            return 0.0
+        share = 0.0
+        if meter.tokens is None:
+            share = recent.cached_share(tenant, tariff.payee, blocks, exchange.started_at)
+        if share > 0 or meter.cached_tokens() is not None:
+            recent.remember(tenant, tariff.payee, blocks, exchange.clock())
+        return share
 
     def _usage_key(self, exchange: Exchange, *, is_paid: bool) -> UsageKey:
         key_id = "" if exchange.api_key is None else exchange.api_key[:_KEY_ID_BYTES].hex()
@@ -244,6 +281,13 @@ class Usage(_FilterMetadata):
                     if tariff is not None and (step.applies is None or step.applies(exchange)):
                         return tariff
         return refuse(exchange, 503, "configuration_changed", retry_after_s=1)
+
+
+def _is_openais(tariff: Tariff | None) -> bool:
+    """Return whether the model is listed as OpenAI's, and may be asked for its usage."""
+    if tariff is None or tariff.prices.listing is None:
+        return False
+    return tariff.request_usage and tariff.prices.listing.vendor in ("openai", "azure")
 
 
 def _open_journal(file: Path | None, wall: float) -> Journal:

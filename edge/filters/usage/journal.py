@@ -3,26 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from edge.chain import Exchange
-from edge.money.caps import Claim, Reservation, Verdict, reached_caps
+from edge.filters.usage.recent_prompts import RecentPrompts
+from edge.money.caps import Admission, Claim, Reservation, reached_caps
 from edge.money.charges import Basis, Charge, ChargeKey, Entries
 from edge.money.periods import day_of
-from edge.money.tariffs import UNPRICED, Scope, Tariff
+from edge.money.tariffs import UNPRICED, Payee, Scope, Tariff
 from edge.money.transaction import Batch, CommitResult
 from edge.money.usage_file import Amounts, UsageKey
 
 _MAX_UNSAVED_ROWS: Final = 100_000
+_RESERVED_AFTER_HANG_UP_S: Final = 30.0
 _OTHER: Final = "*"
 
 
 class _Waiter(NamedTuple):
     claim: Claim
     deadline: float
-    go_on: Callable[[Verdict], None]
+    go_on: Callable[[Admission], None]
 
 
 @dataclass(slots=True)
@@ -45,6 +47,8 @@ class Journal:
     tariffs: those of the configuration in force.
     statement: the result of the last transaction.
     capped: the scopes whose cap has been reported as reached.
+    cost_reporters: the upstreams that have reported a cost above 0.
+    recent_prompts: what the upstreams probably have in their caches.
     save_soon: asks for a transaction; None until the gateway runs.
     """
 
@@ -53,6 +57,8 @@ class Journal:
         self.tariffs: list[Tariff] = []
         self.statement = CommitResult()
         self.capped: set[Scope] = set()
+        self.cost_reporters: set[Payee] = set()
+        self.recent_prompts = RecentPrompts()
         self.save_soon: Callable[[], None] | None = None
         self._begun: dict[Exchange, Tariff | None] = {}
         self._waiting: dict[Exchange, _Waiter] = {}
@@ -87,7 +93,9 @@ class Journal:
     def tariff_of(self, exchange: Exchange) -> Tariff | None:
         return self._begun.get(exchange)
 
-    def wait(self, exchange: Exchange, claim: Claim, wait_s: float, go_on: Callable[[Verdict], None]) -> None:
+    def wait(
+        self, exchange: Exchange, claim: Claim, wait_s: float, go_on: Callable[[Admission], None]
+    ) -> None:
         """Have *go_on* told the verdict. It is told to wait after *wait_s*, or if the tariff changes."""
         self._waiting[exchange] = _Waiter(claim, exchange.clock() + wait_s, go_on)
         self._ask_to_save()
@@ -123,6 +131,8 @@ class Journal:
         billed_as, account = (UNPRICED, "") if tariff is None else (tariff.payee.billed_as, tariff.account)
         for basis, charge in charges.items():
             self._entries.charge(ChargeKey(usage_key, billed_as, account, basis), charge)
+            if tariff is not None and basis is Basis.COST and charge.usd > 0:
+                self.cost_reporters.add(tariff.payee)
 
     def read_spend(self, tenant: str, tell: Callable[[CommitResult | None], None]) -> None:
         """Have *tell* given the next statement, with the spend of *tenant*; None if the file is unusable."""
@@ -132,9 +142,12 @@ class Journal:
     def take_batch(self, wall: float) -> Batch:
         """Hand over what is to be written. `on_saved` or `on_unsaved` must follow."""
         reservations: list[Reservation] = []
-        for running in self._running.values():
+        for exchange, running in self._running.items():
             charge = self._update_charge(running)
-            reservations += running.claim.running(running.day, charge.usd)
+            claim = running.claim
+            if _is_long_abandoned(exchange, claim):
+                claim = replace(claim, reserved_usd=0.0)
+            reservations += claim.running(running.day, charge.usd)
         self._readers, self._next_readers = self._next_readers, []
         entries, self._entries = self._entries, Entries()
         return Batch(
@@ -148,13 +161,14 @@ class Journal:
 
     def on_saved(self, statement: CommitResult) -> None:
         self.statement = statement
+        self.cost_reporters |= statement.cost_reporters
         self._announce(statement.verdicts)
         self._tell_readers(statement)
 
     def on_unsaved(self, batch: Batch) -> None:
         """Keep the batch for the next try. Its requests cannot leave: a restart would forget their cost."""
         self._entries.add(batch.entries)
-        self._announce(dict.fromkeys(batch.claims, Verdict.UNSAVED))
+        self._announce(dict.fromkeys(batch.claims, Admission.UNSAVED))
         self._tell_readers(None)
 
     def _update_charge(self, running: _Running) -> Charge:
@@ -172,19 +186,19 @@ class Journal:
         for _, tell in readers:
             tell(statement)
 
-    def _announce(self, verdicts: dict[Claim, Verdict]) -> None:
+    def _announce(self, verdicts: dict[Claim, Admission]) -> None:
         exchanges = {waiter.claim: exchange for exchange, waiter in self._waiting.items()}
         for claim, verdict in verdicts.items():
             exchange = exchanges.get(claim)
             if exchange is None or exchange not in self._waiting:  # its client left during the transaction
-                if verdict is Verdict.ADMITTED:
+                if verdict is Admission.ADMITTED:
                     self._refund(claim, self.statement.today, claim.first_charge)
                 continue
             waiter = self._waiting[exchange]
-            must_wait = verdict in (Verdict.WAIT, Verdict.WAIT_FOR_BUDGET)
+            must_wait = verdict in (Admission.WAIT, Admission.WAIT_FOR_BUDGET)
             if must_wait and exchange.clock() < waiter.deadline and claim.tariff in self.tariffs:
                 continue
-            if verdict is Verdict.ADMITTED:
+            if verdict is Admission.ADMITTED:
                 self._running[exchange] = _Running(claim, self.statement.today, claim.first_charge)
             del self._waiting[exchange]
             waiter.go_on(verdict)
@@ -196,3 +210,10 @@ class Journal:
     def _ask_to_save(self) -> None:
         if self.save_soon is not None:
             self.save_soon()
+
+
+def _is_long_abandoned(exchange: Exchange, claim: Claim) -> bool:
+    """Return whether a request gives up its reservation, so that a silent API cannot block a budget."""
+    if exchange.left_at is None or claim.tariff.spending.read_after_hang_up:
+        return False
+    return exchange.clock() - exchange.left_at > _RESERVED_AFTER_HANG_UP_S

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Any
 
 from pydantic import Field
 
 from edge.config.expand import FilePath
 from edge.config.problems import Path, did_you_mean
-from edge.config.spending import Budgets, Caps, Spending
+from edge.config.spending import Billing, Budgets, Caps, Spending
 from edge.config.strict import StrictModel, rule
 from edge.config.values import Name
 from edge.filters.context import FilterConfigError
@@ -30,6 +30,10 @@ class PaidUpstream(StrictModel):
     request_usage: ask it for the usage of streams.
     url: the API's URL, by which `genai-prices` knows the vendor. If unset, the model's maker is assumed.
     listed_as: the names under which `genai-prices` may list the model; `model` if unset.
+    billing: `priced` needs typed or listed prices. With `if_listed`, requests are unpriced if there are none.
+        With `unknown`, none are looked up, and budgets apply only once the API has reported a cost.
+    fixed_params: the other fields that `upstream_rewrite` sets there and that change the cost, such as
+        `service_tier`. Null stands for one that it drops.
     """
 
     cluster: Text
@@ -40,6 +44,8 @@ class PaidUpstream(StrictModel):
     request_usage: bool = True
     url: Annotated[str, Field(max_length=4096)] | None = None
     listed_as: list[Text] = Field(default_factory=list, max_length=16)
+    billing: Billing = "priced"
+    fixed_params: dict[Text, Any] = Field(default_factory=dict, max_length=128)
 
 
 class Options(StrictModel):
@@ -89,7 +95,7 @@ def read_budgets(options: Options) -> TenantBudgets:
     return TenantBudgets(options.usd_per_day or {}, options.usd_per_month or {})
 
 
-def read_tariffs(options: Options, wall: float) -> dict[tuple[str, str], Tariff]:
+def read_tariffs(options: Options) -> dict[tuple[str, str], Tariff]:
     """Return the tariffs by cluster and model. Raises FilterConfigError."""
     budgets = read_budgets(options)
     tariffs = {}
@@ -98,7 +104,7 @@ def read_tariffs(options: Options, wall: float) -> dict[tuple[str, str], Tariff]
             ANY_EXTERNAL,
             Payee(model, ANY_EXTERNAL),
             spending,
-            _prices(spending, None, [model], wall, ("paid", model)),
+            _prices(spending, None, [model], "priced", ("paid", model)),
             options.output_limits.get(model),
             account_caps=_account_caps(options, spending, ("paid", model)),
             budgets=budgets,
@@ -109,18 +115,20 @@ def read_tariffs(options: Options, wall: float) -> dict[tuple[str, str], Tariff]
             each.cluster,
             Payee(each.model, each.billed_as or f"{each.cluster} {each.model}"),
             each.spending,
-            _prices(each.spending, each.url, each.listed_as or [each.model], wall, path),
+            _prices(each.spending, each.url, each.listed_as or [each.model], each.billing, path),
             each.output_limit,
             each.request_usage,
             _account_caps(options, each.spending, path),
             budgets,
+            each.fixed_params,
+            is_known_to_bill=each.billing != "unknown",
         )
     return tariffs
 
 
-def _prices(spending: Spending, url: str | None, names: list[str], wall: float, path: Path) -> PriceList:
+def _prices(spending: Spending, url: str | None, names: list[str], billing: Billing, path: Path) -> PriceList:
     try:
-        return find_prices(spending, url, names, wall)
+        return find_prices(spending, url, names, billing)
     except UnknownPrice as unknown:
         advice = "set input_price and output_price in spending, in USD per million tokens, or 0 if it is free"
         raise FilterConfigError(f"{unknown}: {advice}", *path) from None

@@ -1,46 +1,134 @@
-"""Turn a request's tokens into charges, with what the API reported apart from what is estimated."""
+"""Price a request three times: the most before it leaves, an estimate while it runs, and its final charges.
+
+At the end, what the API reported is priced first, and then the same with the estimate of the rest. The
+difference is booked as estimated, so both parts have the tier of the whole and no fee counts twice.
+"""
 
 from __future__ import annotations
 
+import math
+from dataclasses import replace
+from typing import Final
+
+from edge.chain import Exchange
 from edge.filters.metering.meter import TokenMeter
+from edge.filters.usage.media import IMAGES, MEDIA_ROUTES, most_units, usual_units, with_media_parts
 from edge.money.charges import Basis, Charge
-from edge.money.tariffs import Tariff
+from edge.money.price_list import SPECIAL_TIERS, TEXT_UNITS, PriceList
+from edge.money.units import TOOL_CALLS, Tier, Units, read_report
 from edge.telemetry.token_usage import Tokens
 
-
-def final_charges(meter: TokenMeter, tariff: Tariff | None, wall: float) -> dict[Basis, Charge]:
-    """Return the charges of a request that `meter` has settled."""
-    reported = _with_cache(meter, meter.tokens or (0, 0))
-    estimated = Charge(*meter.estimated)
-    if meter.reported_usd is not None:
-        reported.usd = meter.reported_usd
-        if tariff is None or not meter.is_cost_partial:
-            reported.add(estimated)
-            return {Basis.COST: reported}
-    if tariff is None:
-        return {}
-    price = tariff.prices.price(reported.input_tokens + estimated.input_tokens, wall)
-    charges = {}
-    if meter.reported_usd is not None:
-        charges[Basis.COST] = reported
-    elif meter.tokens is not None:
-        reported.usd = reported.usd_at(price)
-        charges[Basis.TOKENS] = reported
-    if any(meter.estimated):
-        estimated.usd = estimated.usd_at(price)
-        charges[Basis.ESTIMATE] = estimated
-    return charges
+_LARGEST_CONTEXT: Final = 1_000_000
+_TEXT_INPUTS: Final = ("input_tokens", "cache_write_tokens", "cache_write_1h_tokens")
+_MEDIA_INPUTS: Final = ("input_audio_tokens", "input_image_tokens", "input_video_tokens")
 
 
-def running_charge(meter: TokenMeter, tariff: Tariff, now: float, wall: float) -> Charge:
+def most_usd(meter: TokenMeter, prices: PriceList, wall: float) -> float:
+    """Return the reservation for a request: the most that it can use, at the highest rate of each kind."""
+    request = meter.request_cost
+    prompt, output = meter.most_tokens()
+    if request.may_fill_context:
+        prompt = _context_tokens(prices)
+    units = most_units(meter.path, request)
+    prompt = min(prompt, _LARGEST_CONTEXT) + int(units.pop("input_tokens", 0))
+    output = max(output, int(units.pop("output_tokens", 0)))
+    units |= {"requests": 1, "web_searches": request.hosted_calls}
+    inputs = _TEXT_INPUTS + _MEDIA_INPUTS if request.has_media else _TEXT_INPUTS
+
+    def usd_in(tier: Tier) -> float:
+        rates = prices.rates(prompt, wall, tier).per_unit
+        input_rate = max(rates.get(unit, 0.0) for unit in inputs)
+        output_rate = max((rate for unit, rate in rates.items() if unit.startswith("output_")), default=0.0)
+        fees = sum(count * rates.get(unit, 0.0) for unit, count in units.items())
+        return prompt * input_rate + output * output_rate + fees
+
+    # An API may serve a request in the standard tier, although it asked for a cheaper one.
+    return max(usd_in(request.tier), usd_in({})) if request.tier else usd_in({})
+
+
+def running_charge(exchange: Exchange, meter: TokenMeter, prices: PriceList, wall: float) -> Charge:
     """Return what stays booked for a running request if the gateway is killed before its next save."""
-    charge = _with_cache(meter, meter.tokens_if_killed(now))
-    charge.usd = charge.usd_at(tariff.prices.price(charge.input_tokens, wall))
+    charge = _with_cache(meter, meter.tokens_if_killed(exchange))
+    charge.usd = charge.usd_at(prices.rates(charge.input_tokens, wall, meter.request_cost.tier).text)
     return charge
 
 
-def most_usd(tokens: Tokens, tariff: Tariff, wall: float) -> float:
-    return tariff.prices.price(tokens[0], wall).most_micro_usd(*tokens) / 1e6
+def final_charges(
+    meter: TokenMeter, prices: PriceList, wall: float, cached_share: float = 0.0
+) -> dict[Basis, Charge]:
+    """Return the charges of a request that `meter` has settled.
+
+    Args:
+        cached_share: The part of an estimated prompt that the API probably had in its cache.
+    """
+    reported = _with_cache(meter, meter.tokens or (0, 0))
+    estimated = Charge(*meter.estimated, cache_read_tokens=int(meter.estimated[0] * cached_share))
+    if meter.reported_usd is not None and not (meter.is_cost_partial and prices.is_known):
+        reported.add(estimated)
+        return {Basis.COST: replace(reported, usd=meter.reported_usd)}
+    if meter.tokens is None and not any(meter.estimated) and (meter.has_failed or meter.is_unanswered):
+        return {Basis.DETAILED_ESTIMATE: Charge(unpriced_requests=1)} if meter.is_unanswered else {}
+
+    request = meter.request_cost
+    report = read_report(meter.report_texts, meter.path, prices.listing)
+    tier = request.tier | report.tier
+    # The gateway's totals include what the package leaves out, such as the tokens of a compaction.
+    for unit, count in _units_of(reported).items():
+        report.units[unit] = max(count, report.units.get(unit, 0))
+    cost = prices.cost(with_media_parts(report.units, meter.path, request), tier, wall)
+    reported.usd = cost.usd
+
+    unreported = _unreported_units(meter, estimated, report.units)
+    if any(unreported.values()):
+        whole = report.units | {unit: count + report.units.get(unit, 0) for unit, count in unreported.items()}
+        cost = prices.cost(with_media_parts(whole, meter.path, request), tier, wall)
+        estimated.usd = max(0.0, cost.usd - reported.usd)
+
+    is_unreported_image = meter.tokens is None and meter.path.endswith(IMAGES) and cost.usd > 0
+    if not cost.is_complete or meter.is_unanswered or is_unreported_image:
+        (estimated if meter.tokens is None else reported).unpriced_requests = 1
+
+    text_price = prices.rates(reported.input_tokens + estimated.input_tokens, wall).text
+    text_usd = reported.usd_at(text_price) + estimated.usd_at(text_price)
+    is_detailed = _has_details(meter, report.units, tier) or not math.isclose(cost.usd, text_usd)
+    charges = {Basis.DETAILED_ESTIMATE if is_detailed else Basis.ESTIMATE: estimated}
+    if meter.reported_usd is None:
+        charges[Basis.DETAILED if is_detailed else Basis.TOKENS] = reported
+    else:
+        charges[Basis.COST] = replace(reported, usd=meter.reported_usd)
+    return {basis: charge for basis, charge in charges.items() if charge != Charge()}
+
+
+def _unreported_units(meter: TokenMeter, estimated: Charge, reported: Units) -> Units:
+    """Return what the API used without reporting it. The tokens of media are added to *estimated* too."""
+    request = meter.request_cost
+    units: Units = {}
+    if meter.tokens is None and meter.path.endswith(MEDIA_ROUTES) and not meter.is_unanswered:
+        seconds = reported.get("input_audio_seconds", request.audio_seconds)
+        units = usual_units(meter.path, replace(request, audio_seconds=seconds))
+        estimated.input_tokens += int(units.get("input_tokens", 0))
+        estimated.output_tokens = int(units["output_tokens"])
+    elif request.wants_audio:
+        units["output_audio_tokens"] = estimated.output_tokens
+    return units | _units_of(estimated)
+
+
+def _has_details(meter: TokenMeter, units: Units, tier: Tier) -> bool:
+    """Return whether a price list could need more than the request's token totals to price it."""
+    if meter.is_unanswered or meter.request_cost.wants_audio or meter.path.endswith(MEDIA_ROUTES):
+        return True
+    return not SPECIAL_TIERS.isdisjoint(tier.values()) or any(unit in units for unit in TOOL_CALLS.values())
+
+
+def _context_tokens(prices: PriceList) -> int:
+    """Return the longest prompt. A price for long prompts may apply beyond the listed context."""
+    if prices.listing is None or prices.long_context_starts:
+        return _LARGEST_CONTEXT
+    return prices.listing.info.context_window or _LARGEST_CONTEXT
+
+
+def _units_of(charge: Charge) -> Units:
+    return {unit: getattr(charge, f"{name}_tokens") for name, unit in TEXT_UNITS.items()}
 
 
 def _with_cache(meter: TokenMeter, tokens: Tokens) -> Charge:

@@ -32,11 +32,6 @@ def prompts(server):
     return [json.loads(each.body)["messages"][0]["content"] for each in asked]
 
 
-def is_midnight(wall):
-    """Whether a Unix time is within a minute of 00:00 UTC."""
-    return (wall + 60) % 86_400 < 120
-
-
 class Office(AsyncExitStack):
     """Add servers, then start. The model is `llama`, and `key` is alice's."""
 

@@ -1,0 +1,109 @@
+"""Decide which servers of a short form bill, and warn where the file leaves that open.
+
+A server bills if it has `spending`, or if `genai-prices` knows its URL. Any other server with a key may be
+a paid relay or the operator's own, and nothing about its connection tells which. Its requests are therefore
+recorded as unpriced. Under a budget, a fallback is assumed to bill, since it is declared as a third party.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import PurePath
+
+from edge.config.base_url import parse_base_url
+from edge.config.params import COST_PARAMS, output_limit
+from edge.config.problems import Path
+from edge.config.short_form import Fallback, Server, ShortForm
+from edge.config.short_upstreams import Plain, Sourced, Upstream
+from edge.config.spending import Billing, Spending
+from edge.config.vendors import find_listing, find_vendor
+
+_ADVICE = "Add `spending: {input_price: 0, output_price: 0}` if it is free, or else the same with its prices"
+
+
+def billed_models(upstream: Upstream, *, has_budgets: bool) -> Iterator[Sourced]:
+    """Yield the `usage` filter's entry for each model that *upstream* may bill."""
+    url = parse_base_url(upstream.server.url)
+    # The key's name tells two accounts at one vendor apart.
+    key_name = upstream.server.api_key_env or PurePath(upstream.server.api_key_file or "").name
+    for model, server in upstream.entries.items():
+        billing = _billing(server, has_budgets=has_budgets)
+        if billing is None:
+            continue
+        spending = server.spending or Spending()
+        entry: Plain = {
+            "cluster": upstream.name,
+            "model": model,
+            "spending": spending.model_dump(exclude_defaults=True),
+            "billed_as": f"{url.authority}{url.path} {upstream.models[model]} {key_name}".rstrip(),
+            "output_limit": output_limit(server.set_params, server.drop_params),
+            "billing": billing,
+            "fixed_params": _fixed_params(server),
+        }
+        # Some APIs refuse a request for usage, so that is risked only where the operator counts money.
+        counts_money = server.spending is not None or (has_budgets and billing != "unknown")
+        if server.request_usage is False or not (counts_money or upstream.is_asked_for_usage):
+            entry["request_usage"] = False
+        if spending.input_price is None or spending.output_price is None:
+            entry["url"] = _api_url(server)
+            entry["listed_as"] = _listed_names(server, upstream.models[model])
+        yield Sourced(upstream.sources[model], entry)
+
+
+def billing_warnings(short: ShortForm) -> Iterator[tuple[Path, str]]:
+    """Yield a warning for each server at which the budgets rest on an assumption."""
+    if not short.has_budgets:
+        return
+    for index, model in enumerate(short.models):
+        for path, server in model.upstreams():
+            assumption = _assumption(server, model.name_at(server))
+            if assumption is not None:
+                host = parse_base_url(server.url).authority
+                yield ("models", index, *path), f"{host} has no spending, {assumption}. {_ADVICE}"
+
+
+def _billing(server: Server, *, has_budgets: bool) -> Billing | None:
+    """Return what is known about the server's bills; None if nobody can bill its requests."""
+    is_fallback = isinstance(server, Fallback)
+    if server.spending is not None:
+        return "priced"
+    if find_vendor(_api_url(server)) is not None:
+        # A budget needs a price. Where a release has started without one, its lack is only a warning.
+        has_always_needed_price = server.has_key and (is_fallback or not server.ca_file)
+        return "priced" if has_budgets and has_always_needed_price else "if_listed"
+    if not server.has_key:
+        return None
+    return "if_listed" if has_budgets and is_fallback else "unknown"
+
+
+def _assumption(server: Server, model: str) -> str | None:
+    """Say what budgets assume about *model* at *server*; None if they need not assume anything."""
+    billing = _billing(server, has_budgets=True)
+    if billing == "unknown":
+        return "so it is assumed to be free: its requests are unpriced, and budgets do not limit them"
+    if billing != "if_listed":
+        return None
+    url = _api_url(server)
+    listing = find_listing(url, _listed_names(server, model))
+    if listing is None:
+        return f"and {model!r} has no listed price: it is assumed to bill, but its requests use up no budget"
+    if find_vendor(url) is None:
+        return f"so it is assumed to bill {listing.vendor}'s prices for {listing.model}"
+    return None
+
+
+def _api_url(server: Server) -> str:
+    url = parse_base_url(server.url)
+    return f"{'https' if url.is_tls else 'http'}://{url.authority}{url.path}"
+
+
+def _listed_names(server: Server, model: str) -> list[str]:
+    """Return the names to look up. An Azure deployment serves its own model, whatever a request names."""
+    url = parse_base_url(server.url)
+    return [PurePath(url.path).name, model] if url.query else [model]
+
+
+def _fixed_params(server: Server) -> Plain:
+    """Return the fields that change a request's cost and that the operator sets, or drops as None."""
+    params = dict.fromkeys(server.drop_params) | server.set_params
+    return {name: value for name, value in params.items() if name in COST_PARAMS}

@@ -1,0 +1,59 @@
+"""Look up vendors and models in `genai-prices`, which decides who is known to bill.
+
+Only the data in the installed package is used. It is imported on demand, since that takes half a second.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from genai_prices.types import ModelInfo, Provider
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """A model's entry in `genai-prices`.
+
+    Attributes:
+        vendor: The vendor's ID there.
+        model: The model's ID there.
+        provider: The package's record of the vendor, which can read its usage reports.
+        info: The package's record of the model, which has its prices.
+    """
+
+    vendor: str
+    model: str
+    provider: Provider = field(compare=False, repr=False)
+    info: ModelInfo = field(compare=False, repr=False)
+
+
+def find_vendor(url: str | None) -> Provider | None:
+    """Return the vendor whose API is at *url*; None if the package does not know that address."""
+    if url is None or not url.startswith("https://"):  # no vendor serves plain HTTP, so spare the import
+        return None
+    from genai_prices.data_snapshot import get_snapshot
+
+    try:
+        return get_snapshot().find_provider(None, None, url)
+    except LookupError:
+        return None
+
+
+def find_listing(url: str | None, names: Sequence[str]) -> Listing | None:
+    """Return the entry for the first of *names* that has one.
+
+    Behind an unknown address, such as a relay's, that is the entry of the model's maker.
+    """
+    from genai_prices.data_snapshot import get_snapshot
+
+    vendor = find_vendor(url)
+    for name in names:
+        try:
+            seller, info = get_snapshot().find_provider_model(name, vendor, None, None)
+        except LookupError:
+            continue
+        return Listing(seller.id, info.id, seller, info)
+    return None

@@ -1,0 +1,71 @@
+"""Count what the routes for speech, transcription and images use, where the API does not report it."""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+
+from edge.filters.metering.request_cost import RequestCost
+from edge.money.units import Units
+
+SPEECH: Final = b"/audio/speech"
+RECORDINGS: Final = (b"/audio/transcriptions", b"/audio/translations")
+IMAGES: Final = (b"/images/generations", b"/images/edits", b"/images/variations")
+MEDIA_ROUTES: Final = (SPEECH, *RECORDINGS, *IMAGES)
+
+# Usual amounts, for estimates. Those of audio follow from OpenAI's prices by the token and by the minute.
+_SPOKEN_TOKENS_PER_CHARACTER: Final = 1.4
+_HEARD_TOKENS_PER_S: Final = 17
+_TRANSCRIPT_TOKENS_PER_S: Final = 4
+_IMAGE_TOKENS: Final = 4160  # a square image of high quality
+
+# Generous amounts, for reservations.
+_SLOWEST_SPEECH: Final = 4  # times as long as usual
+_LEAST_SPOKEN_TOKENS: Final = 2000  # instructions can draw out a short text
+_LEAST_AUDIO_BYTES_PER_S: Final = 750  # 6 kbit/s
+_LEAST_RECORDING_S: Final = 3600  # silence compresses to nothing, and some APIs take a URL
+_MOST_IMAGE_TOKENS: Final = 25_000
+
+
+def usual_units(path: bytes, request: RequestCost) -> Units:
+    """Return the estimate for an answer without a usage report, besides the text of its prompt."""
+    if path.endswith(SPEECH):
+        return {"output_tokens": math.ceil(request.characters * _SPOKEN_TOKENS_PER_CHARACTER)}
+    if path.endswith(RECORDINGS):
+        return _recording(request.audio_seconds)
+    return {"output_tokens": request.choices * _IMAGE_TOKENS}
+
+
+def most_units(path: bytes, request: RequestCost) -> Units:
+    """Return a generous bound on what a request uses besides its text; empty on other routes."""
+    if path.endswith(SPEECH):
+        spoken = request.characters * _SPOKEN_TOKENS_PER_CHARACTER * _SLOWEST_SPEECH
+        return {"input_characters": request.characters, "output_tokens": max(spoken, _LEAST_SPOKEN_TOKENS)}
+    if path.endswith(RECORDINGS):
+        return _recording(max(_LEAST_RECORDING_S, request.upload_bytes / _LEAST_AUDIO_BYTES_PER_S))
+    if path.endswith(IMAGES):
+        return {"output_tokens": request.choices * _MOST_IMAGE_TOKENS}
+    return {}
+
+
+def with_media_parts(units: Units, path: bytes, request: RequestCost) -> Units:
+    """Return *units* with the parts that the route implies, such as that a speech's output is audio."""
+    implied: Units = {}
+    if path.endswith(SPEECH):
+        implied["input_characters"] = request.characters
+        implied["output_audio_tokens"] = units["output_tokens"]
+    elif path.endswith(IMAGES):
+        implied["output_image_tokens"] = units["output_tokens"] - units.get("output_text_tokens", 0)
+    elif path.endswith(RECORDINGS):
+        implied["input_audio_tokens"] = units["input_tokens"]
+        seconds = units.get("input_audio_seconds") or units.get("audio_seconds", 0)
+        units = units | {"audio_seconds": seconds, "input_audio_seconds": seconds}
+    return implied | units
+
+
+def _recording(seconds: float) -> Units:
+    return {
+        "audio_seconds": seconds,
+        "input_tokens": math.ceil(seconds * _HEARD_TOKENS_PER_S),
+        "output_tokens": math.ceil(seconds * _TRANSCRIPT_TOKENS_PER_S),
+    }
