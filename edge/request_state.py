@@ -126,6 +126,7 @@ class RequestState(Handler):
         self.rewriter = None  # grid_route: replaces Responses API IDs
         self.usage: UsageReader | None = None  # quota; otherwise set when a model's response begins
         self.outlives_client = False  # usage: the answer is read to its end even if the client leaves
+        self.upstream_key = None  # credential_inject
         self.unsent = False  # the response is local and no byte reached a backend
 
         self.body_limit = 1 << 30  # the engine lowers it to the listener's

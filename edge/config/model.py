@@ -208,6 +208,9 @@ class Runtime(StrictModel):
     upstream_keepalive_pool_size: idle connections kept for each endpoint.
     max_connections: open connections, across all listeners, above which new requests get 503.
     max_memory_bytes: resident bytes of one worker above which new requests get 503.
+    max_buffered_bytes: bytes of all request bodies in memory, above which a request gets 503. If unset,
+        200 MiB, and at most a quarter of `max_memory_bytes`. Workers divide it, but each has room for one
+        request of `max_request_bytes`.
     max_open_files: the file descriptor limit for `shed_on_fd_pressure`, if lower than the system's.
     shed_on_fd_pressure: give new requests 503 above 95 % of the file descriptor limit.
     busy_polling: spend a whole core while there is traffic, to cut latency.
@@ -219,6 +222,7 @@ class Runtime(StrictModel):
     upstream_keepalive_pool_size: Annotated[int, Field(ge=1)] = 64
     max_connections: Annotated[int, Field(ge=1)] | None = None
     max_memory_bytes: Annotated[int, Field(ge=64 << 20)] | None = None
+    max_buffered_bytes: Annotated[int, Field(ge=1 << 20, le=1 << 40)] | None = None
     max_open_files: Annotated[int, Field(ge=64)] | None = None
     shed_on_fd_pressure: bool = True
     busy_polling: bool = False

@@ -1,5 +1,8 @@
 """The usage file: an SQLite table of totals by day, key and model, to which several processes can add.
 
+The file uses SQLite's write-ahead log, so a reader never holds up a paid request. The last connection to
+close merges that log into the file, which can then be copied by itself.
+
 Every function blocks, and raises UsageFileError. A connection lasts for one call, so none crosses a fork.
 """
 
@@ -7,7 +10,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Mapping
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from operator import attrgetter
 from pathlib import Path
@@ -66,6 +69,9 @@ _columns: Final = attrgetter(
     "estimated_tokens", "usd",
 )  # fmt: skip
 _SPENT: Final = "SELECT day, model, sum(usd) FROM usage WHERE day >= ? AND usd > 0 GROUP BY day, model"
+_VERSION_AND_TABLES: Final = (
+    "SELECT user_version, (SELECT count(*) FROM sqlite_master) FROM pragma_user_version"
+)
 _LAST_DAY: Final = "9999-12-31"
 
 
@@ -154,6 +160,7 @@ def writing(file: Path) -> Iterator[sqlite3.Connection]:
     except OSError as error:
         raise UsageFileError(f"{file} cannot be created: {error.strerror}") from None
     with _connect(file) as database:
+        _use_write_ahead_log(database, file)
         database.execute("BEGIN IMMEDIATE")
         if not _has_table(database, file):
             database.execute(_CREATE)
@@ -200,7 +207,7 @@ def spent_by_model(database: sqlite3.Connection, since: str) -> Spent:
 
 def is_writable(file: Path) -> bool:
     """Return whether this process may write the file and its directory, where SQLite keeps its log."""
-    return os.access(file.parent, os.W_OK) and (not file.exists() or os.access(file, os.W_OK))
+    return os.access(file.parent, os.W_OK) and (not os.path.lexists(file) or os.access(file, os.W_OK))
 
 
 @contextmanager
@@ -213,12 +220,30 @@ def _reading(file: Path) -> Iterator[sqlite3.Connection | None]:
         yield database if _has_table(database, file) else None
 
 
+def _is_read_only_and_idle(file: Path) -> bool:
+    """Return whether this process may not write the file, and no other has changes in a log beside it."""
+    if is_writable(file):
+        return False
+    target = Path(os.path.realpath(file))
+    has_log = any(os.path.lexists(f"{target}{suffix}") for suffix in ("-wal", "-journal"))
+    return not has_log and not is_writable(target)
+
+
+def _use_write_ahead_log(database: sqlite3.Connection, file: Path) -> None:
+    """Switch a new file, or one of an earlier release, to the write-ahead log. The setting is stored."""
+    if database.execute("PRAGMA journal_mode").fetchone() == ("wal",):
+        return
+    _has_table(database, file)  # another program's file must stay as it is
+    with suppress(database.OperationalError):  # it is in use, so the next transaction tries again
+        database.execute("PRAGMA journal_mode = WAL")
+
+
 def _has_table(database: sqlite3.Connection, file: Path) -> bool:
     """Return whether the file has been set up. Refuse another program's or a later version's."""
-    (version,) = database.execute("PRAGMA user_version").fetchone()
+    version, tables = database.execute(_VERSION_AND_TABLES).fetchone()
     if version == _VERSION:
         return True
-    if version == 0 and database.execute("SELECT 1 FROM sqlite_master").fetchone() is None:
+    if version == 0 and tables == 0:
         return False
     raise UsageFileError(f"{file} is not a usage file of this version: move it away, or name another file")
 
@@ -230,8 +255,11 @@ def _connect(file: Path) -> Iterator[sqlite3.Connection]:
         import sqlite3  # some builds of Python lack it, and a gateway without a usage file runs there too
     except ImportError:
         raise UsageFileError(f"{file} needs a Python with the sqlite3 module") from None
+    uri = file.absolute().as_uri()
+    if _is_read_only_and_idle(file):
+        uri += "?immutable=1"  # SQLite could not create a log, or would leave one that the gateway cannot use
     try:
-        with closing(sqlite3.connect(file, timeout=_LOCK_WAIT_S, isolation_level=None)) as database:
+        with closing(sqlite3.connect(uri, uri=True, timeout=_LOCK_WAIT_S, isolation_level=None)) as database:
             yield database
     except sqlite3.Error as error:
         raise UsageFileError(f"{file} cannot be used as the usage file: {error}") from None

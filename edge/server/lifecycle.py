@@ -128,6 +128,7 @@ class Server:
         self._usage_saver.follow(config)
         self._swap_clusters(config)
         self.process.store.activate(config.store[1] if config.store else None, self._group)
+        self.engine.bodies.limit = overload.body_memory_limit(config.loaded.gateway)
         self.engine.busy_polling = config.loaded.gateway.runtime.busy_polling
         self.process.state.end()
         if self.config is not None and self.process.state.shared is None:

@@ -13,10 +13,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from edge.config.model import Runtime
+from edge.config.model import Gateway, Runtime
+from edge.wire.body_memory import DEFAULT_BYTES
 
 _FD_DIR = "/proc/self/fd"
 _FD_RESERVE = 32  # kept free for key files, the admin server and the log
+_MEMORY_PER_BODY_BYTE = 4
+_ROOM_FOR_ONE_BODY = 1.5  # times its size, so that it fits beside small ones
 _WANTED_DESCRIPTORS = 65_536
 
 
@@ -45,6 +48,15 @@ def resource_limits(runtime: Runtime) -> ResourceLimits:
         max(1, min(int(allowed * 0.95), allowed - _FD_RESERVE)) if runtime.shed_on_fd_pressure else None
     )
     return ResourceLimits(runtime.max_memory_bytes, descriptors, runtime.max_connections)
+
+
+def body_memory_limit(gateway: Gateway) -> int:
+    """Return the bytes of request bodies that one worker may hold."""
+    runtime = gateway.runtime
+    limit = (runtime.max_buffered_bytes or DEFAULT_BYTES) // runtime.workers
+    if runtime.max_buffered_bytes is None and runtime.max_memory_bytes is not None:
+        limit = min(limit, runtime.max_memory_bytes // _MEMORY_PER_BODY_BYTE)
+    return max(limit, int(gateway.body_limits.max_request_bytes * _ROOM_FOR_ONE_BODY))
 
 
 def exceeded_limit(load: ResourceUsage, limits: ResourceLimits) -> str | None:

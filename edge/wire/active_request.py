@@ -20,6 +20,9 @@ from edge.wire.sse import asks_for_stream
 from edge.wire.timer_wheel import NEVER
 
 STOPPING: Final = LocalFault(503, "draining", "The gateway is stopping. Try again.", retry_after_s=1)
+NO_ROOM: Final = LocalFault(
+    503, "overloaded", "The gateway holds too many large requests. Try again.", retry_after_s=1
+)
 
 
 class ActiveRequest(ResponseWriter):
@@ -40,12 +43,12 @@ class ActiveRequest(ResponseWriter):
             return
         self._limit = handler.body_limit = limit = min(handler.body_limit, limits.body_bytes)
         if request.complete and request.received <= limit:
-            self._proceed(handler.on_body())
+            self._run_body_phase()
             return
         self.wants_body = True
-        if request.expects_continue and not request.received and request.declared_length <= limit:
-            self._downstream.write(CONTINUE)
         self.on_body_data()
+        if self.wants_body and request.expects_continue and not request.received:
+            self._downstream.write(CONTINUE)
 
     def _begin_again(self, _: Response | Cluster) -> None:
         self._downstream.release_request()
@@ -59,7 +62,31 @@ class ActiveRequest(ResponseWriter):
             self.respond(self.handler.refuse(too_large(self._limit)))
         elif request.complete:
             self.wants_body = False
-            self._proceed(self.handler.on_body())
+            self._run_body_phase()
+        elif not self._count_body(request.received):
+            self.refuse(NO_ROOM)
+
+    def _run_body_phase(self) -> None:
+        request, handler = self.request, self.handler
+        if not self._count_body(request.received):
+            self.refuse(NO_ROOM)
+            return
+        is_compressed = b"content-encoding" in request.fields
+        outcome = handler.on_body()
+        if is_compressed and not self._count_body(len(request.body)):  # a filter has unpacked it
+            outcome = handler.refuse(NO_ROOM)
+        self._proceed(outcome)
+
+    def _count_body(self, size: int) -> bool:
+        """Count *size* bytes as held by this request. Return False if its whole body would not fit."""
+        if size == 0 and self.request.declared_length <= 0:
+            return True
+        bodies = self._downstream.listener.dispatcher.bodies
+        if not bodies.has_room(max(size, self.request.declared_length), self._body_bytes):
+            return False
+        bodies.held += size - self._body_bytes
+        self._body_bytes = size
+        return True
 
     def refuse(self, fault: LocalFault) -> None:
         """Reject the request while its body is being read."""

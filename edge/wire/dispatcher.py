@@ -6,6 +6,7 @@ import asyncio
 import time
 from typing import Final
 
+from edge.wire.body_memory import BodyMemory
 from edge.wire.encoder import date
 from edge.wire.timer_wheel import TICK_S, TimerWheel
 
@@ -15,6 +16,7 @@ _PAUSE_S: Final = 0.5
 class Dispatcher:
     """The running event loop with its timer wheel.
 
+    bodies: counts the request bodies of all listeners.
     reads: counts socket reads, to detect traffic.
     busy_polling: poll instead of sleeping while there is traffic; may be changed at any time.
     is_polling: the loop is polling now.
@@ -24,6 +26,7 @@ class Dispatcher:
         self.loop = asyncio.get_running_loop()
         self.now = self.loop.time
         self.wheel = TimerWheel(self.now())
+        self.bodies = BodyMemory()
         self.reads = 0
         self.busy_polling = False
         self.is_polling = False

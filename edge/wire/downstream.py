@@ -367,8 +367,10 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
         self._closing = True
         self._parser.close()
         self._parser.requests.clear()
-        if linger and transport.can_write_eof():
-            transport.write_eof()
+        # TLS lingers by itself as it closes, but not for a large upload.
+        if linger and (transport.can_write_eof() or self._upload_bytes > _MAX_LINGER_BYTES):
+            if transport.can_write_eof():
+                transport.write_eof()
             self._pause_reading(pause=False)
             self._arm(self.listener.limits.linger_s)
         else:
@@ -377,8 +379,11 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
 
     def _let_upload_finish(self, request: IncomingRequest) -> None:
         """Many clients send their whole body before they read, and would see a broken pipe, not the error."""
-        if 0 < request.declared_length <= _MAX_UPLOAD_BYTES:
-            self._upload_bytes = request.declared_length
+        length = request.declared_length
+        if length < 0 and request.fault is None:  # chunked
+            length = min(self.listener.limits.body_bytes, _MAX_UPLOAD_BYTES)
+        if 0 < length <= _MAX_UPLOAD_BYTES:
+            self._upload_bytes = length
             self._body_deadline = self.listener.dispatcher.wheel.now + _UPLOAD_LINGER_S
 
     def _discard(self, nbytes: int) -> None:

@@ -12,12 +12,13 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from edge.wire.chunks import chunk_payloads
+from edge.wire.body_passes import hide_key, observe_body, rewrite_body
 from edge.wire.connector import Connector
 from edge.wire.encoder import request_head
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.framing import BodyFraming
-from edge.wire.handler import WAIT, BodyObserver, BodyRewriter
+from edge.wire.handler import WAIT
+from edge.wire.key_mask import KeyMask
 from edge.wire.messages import Reply, Response
 from edge.wire.pool import Cluster, Endpoint
 from edge.wire.response_parser import ResponseParser
@@ -46,6 +47,7 @@ class Forwarder(UpstreamRequest):
         "_connector",
         "_dial",
         "_endpoint",
+        "_key_mask",
         "_max_attempts",
         "_max_response_bytes",
         "_replying",
@@ -78,6 +80,7 @@ class Forwarder(UpstreamRequest):
         self._max_response_bytes = max_response_bytes
         self._max_attempts = cluster.caps.attempts
         self._replying = False
+        self._key_mask: KeyMask | None = None
 
     def attempt(self, last: Cause | None = None) -> None:
         """Try the cluster's next endpoint. *last* is why the previous attempt failed."""
@@ -149,10 +152,7 @@ class Forwarder(UpstreamRequest):
             return
         if not self._replying and not self._begin_reply(reader):
             return
-        observer, rewriter = writer.handler.observer, writer.handler.rewriter
-        if rewriter is None:
-            _observe(observer, reader)
-        elif not _rewrite(rewriter, observer, reader):
+        if not self._pass_body(reader):
             self._fail(Cause.TOO_LARGE)
             return
         raw, pieces = reader.raw, reader.pieces
@@ -206,6 +206,16 @@ class Forwarder(UpstreamRequest):
         else:
             self._fail(Cause.IDLE_TIMEOUT if self._replying else Cause.FIRST_BYTE_TIMEOUT)
 
+    def _pass_body(self, reader: ResponseParser) -> bool:
+        """Let the handler read and change the new body data. Return False if its buffer is full."""
+        handler = self._writer.handler
+        if handler.upstream_key is not None:
+            self._key_mask = hide_key(handler.upstream_key, self._key_mask, reader)
+        if handler.rewriter is not None:
+            return rewrite_body(handler.rewriter, handler.observer, reader)
+        observe_body(handler.observer, reader)
+        return True
+
     def _holds_reply(self, reader: ResponseParser) -> bool:
         """Keep a response back while the handler needs more of its body, or drop one that it takes back."""
         reply, writer = reader.reply, self._writer
@@ -223,7 +233,7 @@ class Forwarder(UpstreamRequest):
         if not handler.takes_back(reply):
             if is_too_late:
                 self._end_refused(reader)
-                writer.end_with_error_event(reply, body)
+                writer.end_with_error_event(reply, KeyMask(handler.upstream_key or b"").hide(body))
             return is_too_late
         fault = RemoteFault(Cause.DECLINED, unsent=True, endpoint=self._name())
         handler.is_forwarded = False
@@ -243,7 +253,10 @@ class Forwarder(UpstreamRequest):
             self._fail_over_unsent(reader, reply)
             return False
         self._replying = True
-        writer.request.body = b""  # no retry is possible now, and a stream may last for hours
+        writer.release_body()  # no retry is possible now, and a stream may last for hours
+        if reply.status >= 300 and handler.upstream_key is not None:
+            self._key_mask = KeyMask(handler.upstream_key)
+            self._key_mask.begin(reply)
         if (
             handler.rewriter is not None
             and reader.until is not BodyFraming.HEAD
@@ -375,23 +388,3 @@ class Forwarder(UpstreamRequest):
 
 def _is_good_stream(reply: Reply) -> bool:
     return reply.status < 300 and is_event_stream(reply.get(b"content-type"))
-
-
-def _observe(observer: BodyObserver | None, reader: ResponseParser) -> None:
-    if observer is None:
-        return
-    if reader.raw is not None:
-        observer.observe(reader.raw, is_framed=True)
-    else:
-        for piece in reader.pieces:
-            observer.observe(piece, is_framed=False)
-
-
-def _rewrite(rewriter: BodyRewriter, observer: BodyObserver | None, reader: ResponseParser) -> bool:
-    """Replace the newly parsed body data. Return False if the rewriter's buffer is full."""
-    received = b"".join(reader.pieces if reader.raw is None else chunk_payloads(reader.raw))
-    if observer is not None:
-        observer.observe(received, is_framed=False)
-    data = rewriter.rewrite(received, last=reader.complete)
-    reader.raw, reader.pieces = None, [data] if data else []
-    return data is not None

@@ -61,9 +61,10 @@ class Handler:
     connect_s: the engine adds the time of each attempt to open an upstream connection.
     is_forwarded: set by the engine while a backend may have received the request.
     excerpt: set by the engine to the start of a held body, and at last to the end of an error's body.
+    upstream_key: the credential that the upstream was sent, which the engine hides in its errors.
     """
 
-    __slots__ = ("body_limit", "connect_s", "excerpt", "is_forwarded", "observer", "rewriter")
+    __slots__ = ("body_limit", "connect_s", "excerpt", "is_forwarded", "observer", "rewriter", "upstream_key")
 
     body_limit: int
     connect_s: float
@@ -71,6 +72,7 @@ class Handler:
     is_forwarded: bool
     observer: BodyObserver | None
     rewriter: BodyRewriter | None
+    upstream_key: bytes | None
 
     def on_head(self) -> Response | None:
         """Inspect the request before its body is read. Return a Response to end it."""

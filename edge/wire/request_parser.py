@@ -31,7 +31,7 @@ SCRATCH: Final = memoryview(bytearray(SCRATCH_BYTES))
 _DIRECT_BYTES: Final = SCRATCH_BYTES
 """Bodies longer than this are read in place."""
 
-_INITIAL_BUFFER_BYTES: Final = 1024 * 1024
+_INITIAL_BUFFER_BYTES: Final = 256 * 1024
 """A large body's buffer starts at this size and doubles, so a declared length alone reserves little."""
 
 _OVERHEAD_BYTES: Final = 16 * 1024
@@ -55,6 +55,7 @@ class IncomingRequest(Request):
 
     complete: `body` holds the whole body.
     received: body bytes so far.
+    parts: the body so far, once it has arrived in several pieces.
     expects_continue: the client waits for 100 Continue.
     keep_alive: the client did not ask to close.
     fault: why the request is invalid; set before `complete` and never cleared.
@@ -72,7 +73,7 @@ class IncomingRequest(Request):
         self.complete = self.expects_continue = False
         self.keep_alive = True
         self.fault: LocalFault | None = None
-        self.parts: list[bytes] | None = None
+        self.parts: bytearray | None = None
         self._path = None
 
 
@@ -259,9 +260,9 @@ class RequestParser:
         if not request.received:
             request.body = piece
         elif request.parts is None:
-            request.parts = [bytes(request.body), piece]
+            request.parts = bytearray(request.body) + piece
         else:
-            request.parts.append(piece)
+            request.parts.extend(piece)
         request.received += len(piece)
 
     def on_message_complete(self) -> None:
@@ -270,7 +271,7 @@ class RequestParser:
         self._between_messages = self._parser is not None and self._parser.should_keep_alive()
         request = self._request
         if request.parts is not None:
-            request.body = b"".join(request.parts)
+            request.body = request.parts if request.received > _DIRECT_BYTES else bytes(request.parts)
             request.parts = None
         if request.declared_length < 0:
             request.declared_length = request.received
@@ -322,10 +323,9 @@ class RequestParser:
 
     def _read_in_place(self, request: IncomingRequest) -> None:
         large = bytearray(min(request.declared_length, _INITIAL_BUFFER_BYTES))
-        have = 0
-        for part in request.parts or [bytes(request.body)]:
-            large[have : have + len(part)] = part
-            have += len(part)
+        start = request.parts or request.body
+        have = len(start)
+        large[:have] = start
         request.body, request.parts = b"", None
         self.large, self._large_bytes = large, have
 

@@ -32,6 +32,7 @@ class ResponseWriter:
     """The response side of one request. `wants_body` is set while the request body is awaited."""
 
     __slots__ = (
+        "_body_bytes",
         "_chunked",
         "_downstream",
         "_ended",
@@ -68,6 +69,7 @@ class ResponseWriter:
         self._previous = self._last = b""
         self._previous_framed = self._last_framed = False
         self._sent = self._limit = 0
+        self._body_bytes = 0  # the request's part of `BodyMemory.held`
         self._is_error = False
         self._left_as: End | None = None  # set while the request goes on without its client
         self._sent_to_client = 0
@@ -87,6 +89,13 @@ class ResponseWriter:
     def has_early_head(self) -> bool:
         """Whether the client was sent a stream's head before there was a response."""
         return self._has_early_head
+
+    def release_body(self) -> None:
+        """Drop the request's body, which makes room for others."""
+        self.request.body = b""
+        self.request.parts = None
+        self._downstream.listener.dispatcher.bodies.held -= self._body_bytes
+        self._body_bytes = 0
 
     def watch_for_silence(self) -> None:
         """From now on, send comment lines while the stream is silent, if the listener is set to."""
@@ -316,6 +325,7 @@ class ResponseWriter:
             self.handler.on_end(end, self._sent)
         else:
             self.handler.on_end(self._left_as, self._sent_to_client)
+        self.release_body()
         self._downstream.on_request_done(keep=self._keep_alive, reset=reset)
 
 

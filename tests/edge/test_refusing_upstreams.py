@@ -155,3 +155,33 @@ async def test_a_server_that_refuses_what_it_used_to_accept_is_failing(tmp_path,
                 await asyncio.sleep(0.5)
             server.answer = lambda _, wire: wire.send(response(status))
     assert prompts(paid) == ["later"] * 3
+
+
+KEY = b"sk-first/second"
+ECHO = b'{"error": {"message": "Bad key %b."}}' % KEY
+ECHOES = {
+    "401": response(401, b"www-authenticate: " + KEY, body=ECHO),
+    "escaped": response(400, body=ECHO.replace(b"/", b"\\/")),
+    "a long page": response(500, body=b"x" * 9000 + b"Bad key " + KEY),
+    "200": response(200, body=ECHO),
+    "an event": STREAM_HEAD + chunk({"error": f"Bad key {KEY.decode()}"}) + STREAM_END,
+}
+
+
+@pytest.mark.parametrize("echo", ECHOES.values(), ids=ECHOES)
+@in_virtual_time
+async def test_an_error_never_shows_the_providers_key(tmp_path, echo):
+    async def answer(_, wire):
+        middle = echo.rindex(b"second")
+        await wire.send(echo[:middle])
+        await asyncio.sleep(0.1)
+        await wire.send(echo[middle:])
+
+    async with backend(answer) as api, Office(tmp_path) as office:
+        (tmp_path / "api.key").write_bytes(KEY)
+        office.model["servers"] = [{"url": f"http://127.0.0.1:{api.port}", "api_key_file": "api.key"}]
+        await office.start()
+        reply = await office.ask()
+    assert reply.whole
+    assert b"Bad key ***" in reply.body
+    assert "sk-first" not in repr(reply)

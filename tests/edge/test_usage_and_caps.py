@@ -492,3 +492,16 @@ def test_a_past_month_can_be_printed_day_by_day(tmp_path, capfd):
         (days[2], "2.0000"),
         ("TOTAL", "4.0000"),
     ]
+
+
+@in_virtual_time
+async def test_a_reader_of_the_usage_file_stops_no_paid_request(tmp_path):
+    async with Office(tmp_path) as office:
+        await office.add(spending=PRICE | {"usd_per_day": 100})
+        await office.start()
+        await office.ask()
+        with closing(sqlite3.connect(tmp_path / "praxis.usage.db")) as reader:
+            reader.execute("BEGIN")
+            assert reader.execute("SELECT * FROM usage").fetchone()
+            assert (await office.ask()).status == 200
+    assert booked(tmp_path) == pytest.approx(0.5)

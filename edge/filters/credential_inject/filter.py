@@ -91,6 +91,8 @@ class CredentialInject(_FilterMetadata):
         if pair is None:
             return refuse(exchange, 503, "credential_unavailable", retry_after_s=1)
         fields[pair[0]] = pair[1]
+        exchange.upstream_key = pair[1].removeprefix(b"Bearer ")
+        fields.pop(b"accept-encoding", None)  # the key could not be hidden in a compressed error
         return None
 
 

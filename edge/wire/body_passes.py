@@ -1,0 +1,38 @@
+"""Show the newly parsed part of a response body to an observer, or change it, before the client gets it."""
+
+from __future__ import annotations
+
+from edge.wire.chunks import chunk_payloads
+from edge.wire.handler import BodyObserver, BodyRewriter
+from edge.wire.key_mask import KeyMask, shows_error
+from edge.wire.response_parser import ResponseParser
+
+
+def observe_body(observer: BodyObserver | None, reader: ResponseParser) -> None:
+    if observer is None:
+        return
+    if reader.raw is not None:
+        observer.observe(reader.raw, is_framed=True)
+    else:
+        for piece in reader.pieces:
+            observer.observe(piece, is_framed=False)
+
+
+def rewrite_body(rewriter: BodyRewriter, observer: BodyObserver | None, reader: ResponseParser) -> bool:
+    """Replace the newly parsed body data. Return False if the rewriter's buffer is full."""
+    received = b"".join(reader.pieces if reader.raw is None else chunk_payloads(reader.raw))
+    if observer is not None:
+        observer.observe(received, is_framed=False)
+    data = rewriter.rewrite(received, last=reader.complete)
+    reader.raw, reader.pieces = None, [data] if data else []
+    return data is not None
+
+
+def hide_key(key: bytes, mask: KeyMask | None, reader: ResponseParser) -> KeyMask | None:
+    """Hide *key* once the response has shown an error, and return the *mask* for its next part."""
+    if mask is None:
+        if not shows_error(b"".join(reader.pieces) if reader.raw is None else reader.raw):
+            return None
+        mask = KeyMask(key)
+    rewrite_body(mask, None, reader)
+    return mask

@@ -1,0 +1,51 @@
+"""Hide the provider's key in the errors of an upstream that echoes it.
+
+The key is overwritten by as many asterisks, so every length and chunk size stays valid. Good answers are left
+alone, because a placeholder key such as `not-needed` may well occur in generated text.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Final
+from urllib.parse import quote
+
+from edge.wire.messages import Reply
+
+_SHORTEST_KEY: Final = 6  # a shorter one is no secret, and hiding it would garble ordinary words
+_ERROR_MARK: Final = re.compile(rb'(?<!\\)"error"(?!\s*:\s*null)|^event: ?error|^error:', re.MULTILINE)
+
+
+class KeyMask:
+    """A BodyRewriter that hides one key in one response, also if it is escaped or arrives in two pieces."""
+
+    def __init__(self, key: bytes) -> None:
+        self._spellings: list[bytes] = []
+        if len(key) >= _SHORTEST_KEY:
+            in_json = json.dumps(key.decode())[1:-1].encode()
+            self._spellings = [key, in_json, in_json.replace(b"/", b"\\/"), quote(key, safe="").encode()]
+        self._overlap = max([len(spelling) - 1 for spelling in self._spellings], default=0)
+        self._held = b""
+
+    def hide(self, text: bytes) -> bytes:
+        for spelling in self._spellings:
+            text = text.replace(spelling, b"*" * len(spelling))
+        return text
+
+    def begin(self, reply: Reply) -> bool:
+        reply.fields = [(name, self.hide(value)) for name, value in reply.fields]
+        return True
+
+    def rewrite(self, data: bytes, *, last: bool) -> bytes | None:
+        text = self.hide(self._held + data)
+        end = len(text)
+        if not last:  # hold back what may be the start of the key, which has no line break
+            end = max(end - self._overlap, text.rfind(b"\n") + 1)
+        self._held = text[end:]
+        return text[:end]
+
+
+def shows_error(piece: bytes) -> bool:
+    """Return whether a piece of a response with a good status has an error object or an error event."""
+    return piece.find(b"error") >= 0 and _ERROR_MARK.search(piece) is not None
