@@ -34,6 +34,7 @@ _MAX_LINGER_BYTES: Final = 1024 * 1024
 """Input discarded while closing. A peer that sends more is not waiting for the response."""
 _MAX_UPLOAD_BYTES: Final = 256 * 1024 * 1024
 _UPLOAD_LINGER_S: Final = 30.0  # nginx's lingering_time
+_UPLOAD_PAUSE_S: Final = 5.0  # nginx's lingering_timeout
 
 
 class ConnectionTracker(Protocol):
@@ -372,10 +373,16 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
             if transport.can_write_eof():
                 transport.write_eof()
             self._pause_reading(pause=False)
-            self._arm(self.listener.limits.linger_s)
+            self._arm(self._linger_s)
         else:
             transport.close()
             self._arm(self.listener.limits.stall_s)
+
+    @property
+    def _linger_s(self) -> float:
+        """How long to wait for more input to discard. A large upload may pause under load."""
+        is_large = self._upload_bytes - self._lingered > _MAX_LINGER_BYTES
+        return _UPLOAD_PAUSE_S if is_large else self.listener.limits.linger_s
 
     def _let_upload_finish(self, request: IncomingRequest) -> None:
         """Many clients send their whole body before they read, and would see a broken pipe, not the error."""
@@ -391,7 +398,7 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
         if self._lingered > self._upload_bytes + _MAX_LINGER_BYTES:
             self.abort()
         elif self._lingered < self._upload_bytes and self.listener.dispatcher.wheel.now < self._body_deadline:
-            self._arm(self.listener.limits.linger_s)
+            self._arm(self._linger_s)
 
     def _client_gone(self) -> None:
         if self._active is not None:

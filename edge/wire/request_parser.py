@@ -32,7 +32,9 @@ _DIRECT_BYTES: Final = SCRATCH_BYTES
 """Bodies longer than this are read in place."""
 
 _INITIAL_BUFFER_BYTES: Final = 256 * 1024
-"""A large body's buffer starts at this size and doubles, so a declared length alone reserves little."""
+"""A large body's buffer starts at this size, so a declared length alone reserves little."""
+
+_GROWTH: Final = bytes(1024 * 1024)
 
 _OVERHEAD_BYTES: Final = 16 * 1024
 _OVERHEAD_RATIO: Final = 8
@@ -202,7 +204,7 @@ class RequestParser:
         if large is None:
             return SCRATCH
         if self._large_bytes == len(large):
-            large.extend(bytes(min(len(large), self._request.declared_length - len(large))))
+            large.extend(_GROWTH[: self._request.declared_length - len(large)])
         return memoryview(large)[self._large_bytes :]
 
     def filled(self, count: int) -> bool:

@@ -19,26 +19,28 @@ _MAX_COUNT: Final = 10**9
 _MAX_SETTING_BYTES: Final = 32
 _MAX_COMMAS: Final = 500_000
 
+Decoded = tuple[dict[str, object], bool]
+"""A request's members, and whether that is all of them."""
 
-def read_request(body: bytes | bytearray, bytes_per_token: int) -> tuple[bool, int, int, int, int]:
+
+def read_request(
+    decoded: Decoded, body: bytes | bytearray, bytes_per_token: int
+) -> tuple[bool, int, int, int, int]:
     """Return whether a request streams, its estimated input, output limit or 0, prompts and choices."""
-    request = None if _is_dense(body) else _decoded(body)
-    if isinstance(request, dict):
+    request, is_whole = decoded
+    if is_whole:
         prompt, given = text_tokens(request, bytes_per_token), request.get("prompt")
-        is_batch = isinstance(given, list) and len(given) > 1 and not isinstance(given[0], int)
-        prompts = len(request["prompt"]) if is_batch else 1
+        prompts = len(given) if isinstance(given, list) and given and not isinstance(given[0], int) else 1
     else:
-        members, prompt = _members(body), -(-len(body) // bytes_per_token)
-        names = ("stream", *_CHOICES, *OUTPUT_LIMITS)
-        request = {name: _decoded(bytes(members.get(name, b"0"))[:32]) for name in names}
-        prompts = 2 if bytes(members.get("prompt", b""))[:1] == b"[" else 1  # too many to count
+        prompt = -(-len(body) // bytes_per_token)
+        prompts = 2 if bytes(_members(body).get("prompt", b""))[:1] == b"[" else 1  # too many to count
     stream, limit = request.get("stream"), max([count_of(request.get(name)) for name in OUTPUT_LIMITS])
     streams = stream is True or (isinstance(stream, str | int | float) and str(stream).lower() in _TRUE)
     return streams, prompt, limit, prompts, max([count_of(request.get(name)) for name in _CHOICES]) or 1
 
 
-def decode_request(body: bytes | bytearray) -> tuple[dict[str, object], bool]:
-    """Return a request's members, and whether that is all of them. A dense body yields only short ones."""
+def decode_request(body: bytes | bytearray) -> Decoded:
+    """Decode a JSON request. Of one that is too dense for that, only the short members are read."""
     request = None if _is_dense(body) else _decoded(body)
     if isinstance(request, dict):
         return request, True

@@ -10,7 +10,7 @@ from typing import Final
 
 from edge.chain import Exchange, Request
 from edge.config.spending import Price
-from edge.filters.metering.fields import count_of, decode_request, read_request
+from edge.filters.metering.fields import Decoded, count_of, decode_request, read_request
 from edge.filters.metering.request_cost import RequestCost, read_form_cost, read_json_cost
 from edge.filters.multipart import is_multipart
 from edge.money.tariffs import Tariff
@@ -40,13 +40,16 @@ class TokenMeter(UsageReader):
         is_counted: A quota has added the result to the metrics.
         is_priced: A quota has added the result to the tenant's spend.
         has_quota_prices: A quota books its cost, for Grid's budgets.
+        decoded: With *keeps_decoded*, the request for `begin_paid`. Clear it soon, since it may be large.
         request_cost: Set by `begin_paid`. What the request may be billed for.
         prompt_blocks: Set by the `usage` filter. The checksums by which `RecentPrompts` knows the prompt.
         is_cost_partial: Set by `settle`. A cost that the API reported does not cover the estimate.
         is_unanswered: Set by `settle`. The wait ended before an answer began, so the bill is unknown.
     """
 
-    def __init__(self, request: Request, bytes_per_token: int, default_output: int) -> None:
+    def __init__(
+        self, request: Request, bytes_per_token: int, default_output: int, *, keeps_decoded: bool = False
+    ) -> None:
         super().__init__(bytes_per_token)
         self.is_counted = self.is_priced = False
         self.has_quota_prices = False
@@ -59,9 +62,9 @@ class TokenMeter(UsageReader):
         self._is_billed_whole = False
         content_type, path = request.fields.get(b"content-type", _JSON), api_path(request)
         is_upload = content_type != _JSON and is_multipart(content_type)
-        streams, prompt, limit, prompts, choices = (
-            (False, 0, 0, 1, 1) if is_upload else read_request(request.body, bytes_per_token)
-        )
+        decoded: Decoded = ({}, True) if is_upload else decode_request(request.body)
+        self.decoded: Decoded | None = decoded if keeps_decoded else None
+        streams, prompt, limit, prompts, choices = read_request(decoded, request.body, bytes_per_token)
         self._prompt, self._has_prompts = prompt, prompts > 1
         self.is_batch = prompts * choices > 1
         self._answers = 0 if path.endswith(NO_TEXT_OUTPUT) else prompts * choices
@@ -82,7 +85,7 @@ class TokenMeter(UsageReader):
         if is_multipart(content_type):
             self.request_cost = read_form_cost(content_type, request.body)
         else:
-            members, is_whole = decode_request(request.body)
+            members, is_whole = self.decoded or decode_request(request.body)
             members.update(tariff.fixed_params)
             self.request_cost = read_json_cost(members, len(request.body))
             self.request_cost.may_fill_context |= not is_whole

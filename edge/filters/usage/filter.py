@@ -119,17 +119,20 @@ class Usage(_FilterMetadata):
             return None
         meter = exchange.usage
         if not isinstance(meter, TokenMeter):
-            meter = TokenMeter(exchange.request, _BYTES_PER_TOKEN, _LIKELY_OUTPUT_TOKENS)
+            meter = TokenMeter(exchange.request, _BYTES_PER_TOKEN, _LIKELY_OUTPUT_TOKENS, keeps_decoded=True)
             exchange.usage = meter
         meter.is_priced_upstream = False
         meter.is_free_upstream = exchange.cluster in self._free
         exchange.outlives_client = False
         tariff = self.tariff_for(exchange)
         self._ask_for_usage(exchange, meter, tariff)
-        if tariff is not None:
-            return self._begin_paid(exchange, meter, tariff)
-        self.journal.begin(exchange, None)
-        return None
+        outcome = None
+        if tariff is None:
+            self.journal.begin(exchange, None)
+        else:
+            outcome = self._begin_paid(exchange, meter, tariff)
+        meter.decoded = None
+        return outcome
 
     def tariff_for(self, exchange: Exchange) -> Tariff | None:
         """Return the price and the caps of the attempt's upstream; None if it has no price."""
@@ -177,7 +180,8 @@ class Usage(_FilterMetadata):
     def _claim(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff, *, reports_cost: bool) -> Claim:
         """Return the attempt's reservation. An API that has reported a cost is not free at any price."""
         wall = self._wall()
-        meter.prompt_blocks = prompt_blocks(meter.begin_paid(exchange.request, tariff))
+        members = meter.begin_paid(exchange.request, tariff)
+        meter.prompt_blocks = prompt_blocks(members, len(exchange.request.body))
         is_free = tariff.prices.is_free(wall) and not reports_cost
         meter.is_free_upstream = is_free
         reserved_usd = most_usd(meter, tariff.prices, wall)

@@ -21,10 +21,10 @@ Blocks = tuple[int, ...]
 
 _PROMPT_MEMBERS: Final = ("tools", "instructions", "messages", "input")  # in the order that a model reads
 _BLOCK_BYTES: Final = 4096  # about the shortest prompt that is cached
-_MAX_BLOCKS: Final = 1024
+_MAX_BODY_BYTES: Final = 8 * 1024 * 1024
 _CACHE_LIFETIME_S: Final = 300.0  # the least that OpenAI keeps a prompt
 _PROMPTS_PER_TENANT: Final = 8
-_MAX_TENANTS: Final = 256
+_MAX_TENANTS: Final = 128
 
 
 class _Prompt(NamedTuple):
@@ -32,15 +32,15 @@ class _Prompt(NamedTuple):
     ended_at: float
 
 
-def prompt_blocks(request: Mapping[str, object]) -> Blocks:
-    """Return the checksums of a decoded request's prompt; none for one that is too short to be cached."""
+def prompt_blocks(request: Mapping[str, object], body_bytes: int) -> Blocks:
+    """Return the checksums of a decoded request's prompt; none for a very short or very long one."""
+    if not _BLOCK_BYTES <= body_bytes <= _MAX_BODY_BYTES:
+        return ()
     try:
         text = memoryview(msgspec.json.encode([request.get(name) for name in _PROMPT_MEMBERS]))
     except (UnicodeError, RecursionError):
         return ()
-    if len(text) < _BLOCK_BYTES:
-        return ()
-    starts = range(0, len(text), _BLOCK_BYTES)[:_MAX_BLOCKS]
+    starts = range(0, len(text), _BLOCK_BYTES)
     return tuple(zlib.crc32(text[start : start + _BLOCK_BYTES]) for start in starts)
 
 
