@@ -28,8 +28,9 @@ from forge.app.faults.inject import active_faults
 from forge.app.services import service_runs
 from forge.app.up import RunOptions
 from forge.errors import ForgeError
-from forge.plan.crashes import ServiceRun, crashes
+from forge.plan.crashes import ServiceRun, crashes, unexplained_exits
 from forge.plan.faults import Fault
+from forge.plan.lifetimes import EXITED
 from forge.state.activity import INJECTED, Activity, ActivityLog, describe
 from forge.state.lock import current_holder
 from forge.threads import in_background
@@ -173,6 +174,8 @@ class Timeline:
                     lane = NOTE if name in self.may_crash else CRASH
                     text = f"service {name} {how} without a fault"
                     self.events.append(TimelineEvent(now, lane, text, now - self._inspected_at))
+                for name in unexplained_exits(self._runs, runs):
+                    self.events.append(TimelineEvent(now, NOTE, f"service {name} {EXITED}"))
             self._runs = runs
             self._inspected_at = now
 

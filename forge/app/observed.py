@@ -13,12 +13,12 @@ from dataclasses import dataclass, field, replace
 from forge import catalog
 from forge.errors import ForgeError
 from forge.plan import links
-from forge.plan.crashes import with_exit_judged
 from forge.plan.data import is_named_volume, with_retention
 from forge.plan.faults import Fault
 from forge.plan.fingerprint import has_other_key, keyed
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
+from forge.plan.lifetimes import with_exit_judged
 from forge.plan.pushes import pushed_images
 from forge.plan.resources import ClusterResource, ImageResource
 from forge.plan.values import PENDING, Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase
@@ -66,8 +66,9 @@ def observe_lab(
     found: dict[Key, Observed] = {}
     for part in _run_concurrently(_readers(live_state, desired, recorded, clusters, partial=partial)):
         for key, live in part.items():
-            is_server = key in desired and desired[key].is_server
-            found[key] = with_exit_judged(keyed(live, live_state.key), is_server=is_server)
+            found[key] = keyed(live, live_state.key)
+            if key in desired:
+                found[key] = with_exit_judged(found[key], desired[key].lifetime, recorded.get(key))
     for key in clusters.keys() & desired.keys() & found.keys():
         found[key] = _with_comparable_fingerprint(found[key], desired[key], recorded.get(key), live_state.key)
     for key in desired.keys() & recorded.keys() & found.keys():

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import re
-import shutil
 
 from forge.app.lab import Lab
 from forge.errors import UsageError
 from forge.host.files import LabFiles
 from forge.spec.init import procfile_starter
-from forge.spec.procfile import DEFAULT_PORT, ENV_FILE, PROCFILE, procfile_services
+from forge.spec.procfile import DEFAULT_PORT, ENV_FILE, PROCFILE, PROCFILES, procfile_services
 from forge.stack.service_env import read_env_file, read_text
 
 
-def lab_from_procfile(lab: Lab, name: str) -> str:
+def find_procfile(lab: Lab) -> str | None:
+    return next((file for file in PROCFILES if (lab.root / file).is_file()), None)
+
+
+def lab_from_procfile(lab: Lab, name: str, file: str = PROCFILE) -> str:
     """Return the text of forge.yaml. Of the values in `.env`, it holds only PORT. Raises ForgeError."""
     files = LabFiles(lab.root, lab.state_dir)
     has_env_file = (lab.root / ENV_FILE).is_file()  # a virtual environment may have that name
@@ -22,7 +25,5 @@ def lab_from_procfile(lab: Lab, name: str) -> str:
     if not re.fullmatch("[0-9]{1,5}", port):
         hint = f"write a number, such as PORT={DEFAULT_PORT}"
         raise UsageError("FG0104", f"PORT in {ENV_FILE} is not a port", hint=hint, changed=False)
-    # bash replaces itself by the line's last program, which so gets SIGTERM. Debian's sh does not.
-    shell = "bash" if shutil.which("bash") else "sh"
-    services = procfile_services(read_text(PROCFILE, files), int(port), shell, has_env_file=has_env_file)
+    services = procfile_services(read_text(file, files), file, int(port), has_env_file=has_env_file)
     return procfile_starter(name, services)

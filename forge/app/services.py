@@ -12,16 +12,19 @@ from forge.app.lab import Lab, now
 from forge.app.shutdown import Shutdown, service_dependencies
 from forge.app.up import RunListener, RunOptions, plan, up
 from forge.errors import ForgeError, LockHeld, UsageError
-from forge.plan.crashes import ServiceRun, with_exit_judged
+from forge.plan.crashes import ServiceRun
 from forge.plan.deletion_policy import DeletionPolicy
 from forge.plan.faults import services_with_full_disks
 from forge.plan.host_ports import port_bindings
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
+from forge.plan.lifetimes import with_exit_judged
+from forge.plan.listeners import unpublished
 from forge.plan.registries import with_registry_services
 from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import PortBinding
 from forge.plan.values import Key, Observed, Phase, Plan, Recorded, RecordPhase
+from forge.spec.services import Lifetime
 from forge.state.model import State
 
 
@@ -69,7 +72,10 @@ def services(lab: Lab, open_host: labs.HostFactory = labs.open_host) -> tuple[Se
 def published_ports(
     lab: Lab, name: str, target: str | None = None, if_unknown: str = ""
 ) -> tuple[PortBinding, ...]:
-    """Return a service's published ports, or those of one container port. Raises UsageError if none."""
+    """Return a service's published ports, or those of one container port. Raises UsageError if none.
+
+    A service without an image is also reached where it listens, as any process of this machine is.
+    """
     state = lab.state()
     declared = with_registry_services(lab.load().environment, state.runtime).spec.services
     published = [
@@ -78,6 +84,8 @@ def published_ports(
         for port in port_bindings(service, state.allocation.ports)
         if port.host and service.network != "host"
     ]
+    if any(service.name == name and not service.image for service in declared):
+        published += [(name, port) for port in _unpublished_ports(lab, name, published)]
     found = tuple(
         p for owner, p in published if owner == name and target in (None, p.target, f"{p.target}/tcp")
     )
@@ -92,6 +100,14 @@ def published_ports(
             )
         raise UsageError("FG0408", what, hint=hint, changed=False)
     return found
+
+
+def _unpublished_ports(
+    lab: Lab, name: str, published: Sequence[tuple[str, PortBinding]]
+) -> list[PortBinding]:
+    host = labs.open_host(lab.state().runtime, lab.state_dir)
+    own = [port for owner, port in published if owner == name]
+    return unpublished(own, host.listeners(Key("service", name)) or ())
 
 
 def select_services(found: LiveServices, names: Sequence[str]) -> tuple[Observed, ...]:
@@ -229,13 +245,13 @@ def service_runs(lab: Lab) -> dict[str, ServiceRun]:
                 held.add(key)
         held.update(fault.key for fault in seen.faults)
         full.update(services_with_full_disks(seen.faults))
-    servers: set[str] = set()
+    lifetimes: dict[str, Lifetime] = {}
     if any(live.phase is Phase.COMPLETED for live in found.live.values()):
         with suppress(ForgeError):
-            servers = lab.load().environment.spec.servers
+            lifetimes = lab.load().environment.spec.lifetimes
     runs = {}
     for name, live in found.live.items():
-        runs[name] = ServiceRun(
-            with_exit_judged(live, is_server=name in servers), live.key in held, live.key in full
-        )
+        recorded = found.state.resources.get(live.key)
+        judged = with_exit_judged(live, lifetimes.get(name, Lifetime.UNKNOWN), recorded)
+        runs[name] = ServiceRun(judged, live.key in held, live.key in full)
     return runs

@@ -10,6 +10,7 @@ from forge.app.faults.checks import lapses
 from forge.app.lab import Lab, now
 from forge.app.observed import ObservedState, observe_lab
 from forge.app.readiness.builds import NodeBuilds
+from forge.app.readiness.services import service_health
 from forge.app.readiness.waits import configured_uptime_s
 from forge.app.readiness.workloads import WorkloadTarget
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
@@ -22,10 +23,10 @@ from forge.host.clusters.input_digests import InputDigests
 from forge.plan.faults import faulted_uids
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.resource_kind import LabAdapters
-from forge.plan.readiness import Probe, Program, judge, service_state
+from forge.plan.readiness import Program, judge
 from forge.plan.readiness import State as Readiness
 from forge.plan.reports.status import LabStatus, ResourceStatus, resource_status
-from forge.plan.resources import ClusterResource, ForwardResource, ServiceResource
+from forge.plan.resources import ClusterResource, ForwardResource
 from forge.plan.restarts import RestartTrigger
 from forge.plan.values import Desired, Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
@@ -192,13 +193,7 @@ def _judge_services(
     """The health of each running service that has a health check or is not ready."""
 
     def health(key: Key) -> ProbeResult | None:
-        resource, state = desired[key].resource, service_state(live[key])
-        result = None
-        if isinstance(resource, ServiceResource) and resource.health is not None:
-            result = host.probe(live[key], resource, resource.health)
-            state = replace(state, probe=Probe.PASSED if result.ok else Probe.PENDING, detail=result.detail)
-        judged = _health({"": Program([state])})
-        return result if judged.ok else judged
+        return service_health(host, desired[key], live[key])
 
     running = [k for k in desired if k.kind == "service" and k in live and live[k].phase is Phase.RUNNING]
     results = zip(running, parallel_map(health, running, _WORKERS), strict=True)

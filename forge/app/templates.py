@@ -58,6 +58,17 @@ def is_compose(file: Path) -> bool:
         return False
 
 
+def is_other_input(file: Path) -> bool:
+    """Whether a file has content, and is neither a lab nor called like one. It is never overwritten."""
+    try:
+        if file.suffix in (".yaml", ".yml", ".json") or not file.is_file():
+            return False
+        content = file.read_bytes()
+    except OSError:
+        return True
+    return bool(content.strip()) and b"forge.praxis.dev/" not in content
+
+
 def write_new_files(files: dict[Path, bytes], *, force: bool) -> None:
     """Write the files, forge.yaml first. Without *force*, raises UsageError FG0415 if one exists."""
     try:

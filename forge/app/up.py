@@ -59,6 +59,7 @@ class RunOptions:
 
     trust_builds: start the image that ran before, even if its parent or its tag has changed.
     reload: copy live updates into the programs that reload them, instead of restarting those.
+    is_save: the run follows a save under `up --watch`, and so repeats no finished Compose service.
     known_state: if the state is still this, a live update is planned from its records.
     wait: a program that does not become ready is a failure, as with `spec.wait`.
     stay_up_s: shortens the last wait for programs without a probe, for a caller that then tests them itself.
@@ -75,6 +76,7 @@ class RunOptions:
     reload: bool = False
     known_state: State | None = None
     wait: bool = False
+    is_save: bool = False
     stay_up_s: float = math.inf
 
     def factories(self, lab: Lab, owner: Owner) -> RuntimeFactories:
@@ -245,4 +247,5 @@ def _prepare(
         trust_builds=request.trust_builds,
         trust_records=state is not None and state == request.known_state,
         reload=request.reload,
+        is_save=request.is_save,
     )

@@ -84,7 +84,7 @@ class LabWatcher:
         finally:
             run.ended.set()
             self._command = SAVE
-            self._options = replace(self._options, replace=())
+            self._options = replace(self._options, replace=(), is_save=True)
         if _is_lab_as_recorded(outcome):
             self._known_state = self._lab.store.read()
         return plan, outcome

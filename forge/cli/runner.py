@@ -87,7 +87,10 @@ def _print_outcome(
     """Print the summary and any errors. Raises Exit if the run is incomplete."""
     data = {"plan": plan_json(plan), "outcome": outcome_json(outcome, took)}
     if outcome.is_complete:
-        lines = [*summary_lines(verb, outcome, took, console.out), *map(console.hint, _endpoints(verb, plan))]
+        lines = [
+            *summary_lines(verb, outcome, took, console.out),
+            *map(console.hint, _endpoints(verb, plan, outcome)),
+        ]
         if outcome.not_ready:
             lines.append(not_ready_line(outcome, console.out))
         console.result(lines, data)
@@ -121,18 +124,21 @@ def _resume_hint(verb: str, outcome: RunOutcome) -> str:
     return f"{kept} applied; run `praxis-forge up` to resume, or `praxis-forge down` to clean up"
 
 
-def _endpoints(verb: str, plan: Plan) -> list[str]:
-    """List the published ports of the started services and the forwards, and the commands to run next."""
+def _endpoints(verb: str, plan: Plan, outcome: RunOutcome) -> list[str]:
+    """List the addresses of the started services and the forwards, and the commands to run next."""
     if verb in ("down", "delete") or plan.is_empty:
         return []
-    lines = [line for desired in plan.desired.values() for line in _port_lines(desired)]
+    lines = [line for desired in plan.desired.values() for line in _port_lines(desired, outcome)]
     return [*lines, "inspect: praxis-forge status", "stop: praxis-forge stop", "remove: praxis-forge down"]
 
 
-def _port_lines(desired: Desired) -> list[str]:
+def _port_lines(desired: Desired, outcome: RunOutcome) -> list[str]:
     resource = desired.resource
     if isinstance(resource, ForwardResource):
         return [f"  {resource.name}  {resource.endpoint} -> {resource.target}"]
     if not desired.start or not isinstance(resource, ServiceResource):
         return []
-    return [f"  {resource.name}  {p.endpoint} -> {p.target}" for p in resource.ports]
+    return [
+        f"  {resource.name}  {p.endpoint} -> {p.target}"
+        for p in outcome.ports.get(desired.key, resource.ports)
+    ]

@@ -34,7 +34,7 @@ from forge.spec.container_settings import InlineFile
 from forge.spec.images import declared_name
 from forge.spec.model import Environment
 from forge.spec.services import HealthCheck as HealthCheckSpec
-from forge.spec.services import Service, Volume
+from forge.spec.services import Lifetime, Service, Volume
 from forge.stack.dependencies import reads_runtime_values
 from forge.stack.service_env import env_sources, service_env
 from forge.stack.template import TemplateFailed, render_service
@@ -91,7 +91,8 @@ def services_with_address(spec: Environment, runtime: str) -> tuple[str, ...]:
 
 
 def _desired(service: Service, spec: Environment, context: PlanContext) -> Desired:
-    resource = _resource(service, spec, context)
+    lifetime = spec.spec.lifetimes[service.name]
+    resource = replace(_resource(service, spec, context), is_job=lifetime is Lifetime.JOB)
     attached = context.traits.uses_loopback or resource.network is NetworkMode.ENVIRONMENT
     volumes = [Key("volume", volume.name) for volume in service.volumes if volume.name]
     bases = tuple(dict.fromkeys([_LAB, *volumes] if attached else volumes))
@@ -103,7 +104,8 @@ def _desired(service: Service, spec: Environment, context: PlanContext) -> Desir
         needs=_needs(service, spec, context, bases),
         start=service.auto_start,
         gated=service.health_check is not None and service.health_gate,
-        is_server=service.is_server and service.name in spec.spec.servers,
+        is_server=service.is_server and not resource.is_job,
+        lifetime=lifetime,
         depends_on=tuple(Key(KIND, dependency.name) for dependency in service.depends_on),
         replaces_with=bases,
         watched=tuple(_mount(v, spec, context).source for v in service.volumes if v.restart_on_change),

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
+from forge.plan.lifetimes import EXITED
 from forge.plan.readiness import Program, judge, service_state
 from forge.plan.values import Observed, Phase
 
@@ -29,11 +30,13 @@ class ServiceRun:
         return judge(Program([service_state(self.live)])).is_down
 
 
-def with_exit_judged(live: Observed, *, is_server: bool) -> Observed:
-    """Mark a server that exited with 0 as failed. RabbitMQ does that when it cannot boot."""
-    if live.phase is Phase.COMPLETED and is_server:
-        return replace(live, phase=Phase.FAILED)
-    return live
+def unexplained_exits(before: Mapping[str, ServiceRun], after: Mapping[str, ServiceRun]) -> list[str]:
+    """Return the services that exited with 0 between two moments, and may or may not be jobs."""
+    names = []
+    for name, run in after.items():
+        if run.live.detail == EXITED and name in before and before[name].live.detail != EXITED:
+            names.append(name)
+    return names
 
 
 def crashes(before: Mapping[str, ServiceRun], after: Mapping[str, ServiceRun]) -> dict[str, str]:

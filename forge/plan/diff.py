@@ -13,6 +13,7 @@ from dataclasses import replace
 from forge.errors import NotOurs, UsageError
 from forge.plan.data import CACHE_VOLUMES, declared_size, is_named_volume, is_resized
 from forge.plan.kinds import TRAITS
+from forge.plan.lifetimes import EXITED
 from forge.plan.resources import ServiceResource
 from forge.plan.restarts import RestartTrigger, with_causes, with_restarts
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase, Verb
@@ -217,7 +218,7 @@ def _running(desired: Desired, found: Observed, recorded: Recorded | None) -> Ch
         case Phase.PRESENT:
             return Change(Verb.KEEP, key, "present")
         case Phase.COMPLETED:
-            return Change(Verb.KEEP, key, "completed")
+            return Change(Verb.KEEP, key, EXITED if found.detail == EXITED else "completed")
         case Phase.STOPPED | Phase.FAILED if not desired.start:
             return Change(Verb.KEEP, key, "does not start by itself (autoStart: false)")
         case Phase.STOPPED:

@@ -13,6 +13,7 @@ from enum import StrEnum
 from forge.plan.kinds import NO_TRAITS, TRAITS, KindTraits
 from forge.plan.objects import UNDO, HelmRelease, ObjectRef, StepOutput
 from forge.plan.resources import LabResource, Resource
+from forge.spec.services import Lifetime
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -109,6 +110,7 @@ class Desired:
     settings: text to record, for commands that must know the resource without reading forge.yaml.
     is_server: it must keep running, so it has not completed if it exits with 0.
     depends_on: of a service, those that it ends before.
+    lifetime: whether a service is meant to end. It says more than `is_server`, which is a released name.
     """
 
     key: Key
@@ -128,6 +130,7 @@ class Desired:
     captures_secrets: bool = False
     settings: str = ""
     is_server: bool = False
+    lifetime: Lifetime = Lifetime.UNKNOWN
     depends_on: tuple[Key, ...] | None = None
 
 
@@ -208,7 +211,7 @@ class Recorded:
     A service is `pending` if its health gate waits for the lab's faults to end.
     refused: what its last run did not delete, because the plan had not named it.
     depends_on: as in `Desired`; None from an earlier release.
-    left_as: RUNNING or COMPLETED, as the run that started a service left it; see lifetimes.py.
+    left_as: RUNNING if a run left the service so, and COMPLETED for a set-up container; see lifetimes.py.
     """
 
     key: Key

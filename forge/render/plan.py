@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from forge.plan.lifetimes import EXITED
 from forge.plan.reports.text import need_text
 from forge.plan.values import Change, Plan, Verb
 from forge.render.style import Style
@@ -51,6 +52,9 @@ def counts(plan: Plan) -> str:
     verbs = [action.change.verb for action in plan.actions]
     if not verbs and not plan.kept:
         return "Nothing to do."
+    exited = [str(change.key) for change in plan.kept if change.cause == EXITED]
+    if not verbs and exited:
+        return f"Nothing to apply. No longer running: {', '.join(exited)}."
     if not verbs:
         return f"No changes: {_plural(len(plan.kept), 'resource')} up to date."
     number = {verb: verbs.count(verb) for verb in Verb}

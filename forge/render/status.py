@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from forge.plan.lifetimes import EXITED
 from forge.plan.reports.status import Health, LabStatus, ResourceStatus
 from forge.plan.values import Observed, Phase
 from forge.render.faults import ending, fault_json
@@ -80,6 +81,9 @@ def status_lines(status: LabStatus, now: float, style: Style, width: int) -> tup
         + "; `up` restores it"
         for fault in status.faults
     ]
+    for row in status.rows:
+        if row.ok and row.live is not None and row.live.detail == EXITED:
+            drift.append(f"{style.paint('?', 'yellow')} {row.key}: {EXITED}")
     for name, why in status.lapsed:
         drift.append(f"{style.paint('!', 'red')} {name}: the fault has lost its effect, because {why}")
     if status.is_stopped:

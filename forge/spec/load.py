@@ -24,7 +24,7 @@ from forge.spec.parser.pasted import paste_problem
 from forge.spec.parser.text import MAX_BYTES, decode, lines_of
 from forge.spec.port_ranges import expand_port_ranges
 from forge.spec.problems import ConfigErrors, Excerpt, Problem, Severity, by_place
-from forge.spec.procfile import PROCFILE
+from forge.spec.procfile import PROCFILES
 from forge.spec.redaction.excerpts import unparsed_excerpt
 from forge.spec.reuse.errors import ReuseError
 from forge.spec.reuse.expand import expand, uses_reuse
@@ -207,8 +207,9 @@ def _how_to_find(path: Path) -> str:
     for name in DEFAULT_FILES:
         if path.with_name(name).exists():
             return f"found {name}: `praxis-forge config init` writes a forge.yaml that includes it"
-    if path.with_name(PROCFILE).exists():
-        return f"found {PROCFILE}: `praxis-forge config init` writes a forge.yaml with its processes"
+    for name in PROCFILES:
+        if path.with_name(name).exists():
+            return f"found {name}: `praxis-forge config init` writes a forge.yaml with its processes"
     return "pass the file with --config, or create one with `praxis-forge config init`"
 
 

@@ -34,7 +34,7 @@ from forge.spec.forwards import Forward
 from forge.spec.images import Image
 from forge.spec.links import Links
 from forge.spec.registry import Registry
-from forge.spec.services import NamedVolume, PortMapping, Service
+from forge.spec.services import Lifetime, NamedVolume, PortMapping, Service
 from forge.spec.steps import Stack
 
 API_VERSION = "forge.praxis.dev/v1alpha1"
@@ -196,10 +196,16 @@ class EnvironmentSpec(SpecModel):
     @property
     def servers(self) -> set[str]:
         """The names of the services that must keep running, unlike those that others await as jobs."""
-        jobs: set[str] = set()
+        lasting = (Lifetime.SERVER, Lifetime.SERVER_OR_SETUP)
+        return {name for name, lifetime in self.lifetimes.items() if lifetime in lasting}
+
+    @property
+    def lifetimes(self) -> dict[str, Lifetime]:
+        """Whether each service is meant to end, by name."""
+        awaited: set[str] = set()
         for service in self.services:
-            jobs.update(one.name for one in service.depends_on if one.condition == "completed")
-        return {service.name for service in self.services if service.is_server} - jobs
+            awaited.update(one.name for one in service.depends_on if one.condition == "completed")
+        return {one.name: one.lifetime(is_awaited=one.name in awaited) for one in self.services}
 
 
 class Environment(SpecModel):

@@ -1,4 +1,9 @@
-"""Translate a Procfile into services that run as they do under foreman. No I/O."""
+"""Translate a Procfile into services that run as they do under honcho. No I/O.
+
+A Procfile states no order, so Heroku's names supply it. `web`, `worker` and `clock` are the application, and
+start when `release` has completed. Any other line may be their database, so it starts first and ends last.
+Nothing tells when such a line is ready, so `release` is then tried again for some time.
+"""
 
 from __future__ import annotations
 
@@ -9,35 +14,54 @@ from forge.errors import UsageError
 from forge.spec.parser.text import lines_of
 
 PROCFILE = "Procfile"
+PROCFILES = (PROCFILE, "Procfile.dev")
+"""What `config init` looks for, in this order."""
 ENV_FILE = ".env"
 DEFAULT_PORT = 5000
 _PORT_STEP = 100
 _RELEASE = "release"
-"""On Heroku, this entry runs to its end before the others start."""
+_APPLICATION = frozenset({"web", "worker", "clock"})
+_RELEASE_RETRIES = 8
+"""With the supervisor's back-off, they take 23 s."""
 _ENTRY = re.compile(r"([A-Za-z0-9_-]+)\s*:\s*(.+)")
 _READS_PORT = re.compile(r"\$\{?PORT\b")
 
 
-def procfile_services(text: str, first_port: int, shell: str, *, has_env_file: bool) -> list[dict[str, Any]]:
-    """Return the entries for spec.services. Raises UsageError FG0104."""
-    commands = _commands(text)
+def is_procfile_name(name: str) -> bool:
+    """Whether a file is called like `Procfile`, `Procfile.dev` or `dev.procfile`."""
+    return PROCFILE.lower() in name.lower() and not name.endswith((".yaml", ".yml", ".json"))
+
+
+def procfile_services(text: str, file: str, first_port: int, *, has_env_file: bool) -> list[dict[str, Any]]:
+    """Return the entries for spec.services. *file* is for messages. Raises UsageError FG0104."""
+    commands = _commands(text, file)
+    backing = [name for name in commands if name != _RELEASE and not _is_application(name)]
     services = []
     for index, (name, line) in enumerate(commands.items()):
         port = first_port + index * _PORT_STEP
-        service: dict[str, Any] = {"name": name, "command": [shell, "-c", line.replace("{{", '{{ "{{" }}')]}
+        service: dict[str, Any] = {"name": name, "command": ["sh", "-c", line.replace("{{", '{{ "{{" }}')]}
+        service["job"] = name == _RELEASE
         if has_env_file:
             service["envFile"] = ENV_FILE
         service["env"] = {"PORT": port}
-        if name != _RELEASE:
-            if name == "web" or _READS_PORT.search(line):
-                service["ports"] = [f"127.0.0.1:{port}:{port}"]
-            if _RELEASE in commands:
-                service["dependsOn"] = [{"name": _RELEASE, "condition": "completed"}]
+        if name != _RELEASE and _READS_PORT.search(line):
+            service["ports"] = [f"127.0.0.1:{port}:{port}"]
+        if _is_application(name) and _RELEASE in commands:
+            service["dependsOn"] = [{"name": _RELEASE, "condition": "completed"}]
+        elif backing and name not in backing:
+            service["dependsOn"] = list(backing)
+        if backing and name == _RELEASE:
+            service |= {"restart": "on-failure", "maxRestarts": _RELEASE_RETRIES}
         services.append(service)
     return services
 
 
-def _commands(text: str) -> dict[str, str]:
+def _is_application(name: str) -> bool:
+    """Whether it is called like `web`, `web2` or `mail-worker`."""
+    return name.rstrip("0123456789-").rpartition("-")[2] in _APPLICATION
+
+
+def _commands(text: str, file: str) -> dict[str, str]:
     """Map service names to shell lines. foreman skips a malformed line, which would lose a process."""
     commands: dict[str, str] = {}
     for number, line in enumerate(map(str.strip, lines_of(text)), start=1):
@@ -46,14 +70,12 @@ def _commands(text: str) -> dict[str, str]:
         entry = _ENTRY.fullmatch(line)
         name = entry[1].lower().replace("_", "-").strip("-") if entry else ""
         if entry is None or not name:
-            raise _error(
-                f"{PROCFILE}:{number}: expected NAME: COMMAND", "correct the line, or start it with #"
-            )
+            raise _error(f"{file}:{number}: expected NAME: COMMAND", "correct the line, or start it with #")
         if name in commands:
-            raise _error(f'{PROCFILE}:{number}: two services would be called "{name}"', "rename one of them")
+            raise _error(f'{file}:{number}: two services would be called "{name}"', "rename one of them")
         commands[name] = entry[2]
     if not commands:
-        raise _error(f"{PROCFILE} has no processes", "add a line such as `web: python3 app.py`")
+        raise _error(f"{file} has no processes", "add a line such as `web: python3 app.py`")
     return commands
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
+from enum import StrEnum
 from operator import not_
 from typing import Annotated, Any, Literal, Self
 
@@ -69,6 +70,22 @@ def _disk_size(size: int) -> int:
             "FG0104", "a volume's size must be at least 16m", "write it with a unit, such as 256m"
         )
     return size
+
+
+class Lifetime(StrEnum):
+    """What forge.yaml tells of whether a service is meant to end.
+
+    Attributes:
+        JOB: It has `job: true`, or another service waits for its completion.
+        SERVER: It has `job: false`, a port, a health check, or a policy that always restarts it.
+        SERVER_OR_SETUP: A Compose service with only a health check, which set-up containers have too.
+        UNKNOWN: Nothing tells.
+    """
+
+    JOB = "job"
+    SERVER = "server"
+    SERVER_OR_SETUP = "server or set-up"
+    UNKNOWN = "unknown"
 
 
 class PortMapping(SpecModel):
@@ -238,6 +255,11 @@ class _CommonSettings(SpecModel):
         "With an image, it replaces the image's command, as in Compose.",
     )
     auto_start: Flag = Field(default=True, description="Whether `up` starts it.")
+    job: Flag | None = Field(
+        default=None,
+        description="true: it runs once, and `up` waits for its end. false: it must keep running, "
+        "so even an exit with 0 is a failure.",
+    )
     network: Literal["environment", "host", "none"] = Field(
         default="none",
         description="environment: the lab's own network. host: this machine's. none: the engine's default. "
@@ -326,6 +348,9 @@ class Service(ContainerSettings, _CommonSettings):
         if self.command and self.args:
             help_ = "move the args to the end of command; `args: null` removes inherited ones"
             raise field_error("FG0104", "a service takes either command or args", help_)
+        if self.job and self._always_restarts:
+            help_ = 'set restart: "no" or on-failure, or remove job'
+            raise field_error("FG0104", f"a job with restart: {self.restart} would never end", help_)
         if self.max_restarts and self.restart != "on-failure":
             raise field_error("FG0104", "maxRestarts needs restart: on-failure")
         if (self.aliases or self.address) and self.network != "environment":
@@ -345,7 +370,23 @@ class Service(ContainerSettings, _CommonSettings):
     @property
     def is_server(self) -> bool:
         """Whether it is meant to keep running, so that an exit with 0 does not mean that its work is done."""
-        return self.restart in ("always", "unless-stopped") or bool(self.health_check or self.ports)
+        return self.lifetime(is_awaited=False) in (Lifetime.SERVER, Lifetime.SERVER_OR_SETUP)
+
+    @property
+    def _always_restarts(self) -> bool:
+        return self.restart in ("always", "unless-stopped")
+
+    def lifetime(self, *, is_awaited: bool) -> Lifetime:
+        """Return whether it is meant to end. *is_awaited*: another service waits for its completion."""
+        if self.job is not None:
+            return Lifetime.JOB if self.job else Lifetime.SERVER
+        if is_awaited:
+            return Lifetime.JOB
+        if self._always_restarts or self.ports:
+            return Lifetime.SERVER
+        if self.health_check is None:
+            return Lifetime.UNKNOWN
+        return Lifetime.SERVER_OR_SETUP if self.compose_defaults else Lifetime.SERVER
 
     def condition_for(self, dependency: Dependency, target: Service) -> Condition:
         """Return the dependency's condition, or the default one for *target*."""

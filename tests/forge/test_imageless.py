@@ -1,8 +1,13 @@
 """Services without an image run in the lab's folder, which stays the user's."""
 
+import socket
+import sys
+
+import httpx
 import pytest
 
 from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.processes import is_gone
 from tests.forge.kit.runtime_labs import write_lab
 from tests.kit.eventually import eventually
 from tests.kit.ports import free_port
@@ -53,14 +58,68 @@ def test_a_procfile_is_swept_and_its_folder_is_kept(forge, tmp_path):
     assert (forge.folder / "page").read_text() == "hello {{x}}\n"
 
 
-def test_a_procfiles_program_can_save_its_data_at_down(forge):
-    (forge.folder / "db").write_text("trap 'touch saved; exit' TERM; touch ready; sleep 600 & wait")
-    (forge.folder / "Procfile").write_text("db: cd . && A=b sh db\n")
-    forge("config", "init")
+def test_each_process_gets_the_services_signal_and_no_more_than_its_grace_period(forge):
+    (forge.folder / "db").write_text(
+        "trap 'sleep 0.2; touch saved; exit' USR1; touch ready; sleep 600 & wait"
+    )
+    (forge.folder / "deaf").write_text("trap '' TERM; echo $$ >pid; touch waits; exec sleep 600")
+    db = {"name": "db", "command": "sh -c 'setsid sh db & wait'", "stopSignal": "SIGUSR1"}
+    deaf = {"name": "deaf", "command": "sh -c 'sh deaf & wait'", "stopGracePeriod": "1s"}
+    write_lab(forge.folder, services=[db, deaf])
     forge("up")
-    eventually((forge.folder / "ready").exists)
-    forge("down")
+    eventually(lambda: (forge.folder / "ready").exists() and (forge.folder / "waits").exists())
+    forge("stop")
     assert (forge.folder / "saved").exists()
+    assert is_gone(int((forge.folder / "pid").read_text()))
+
+
+def test_logs_takes_the_name_of_replicas_and_restarts_have_a_limit(forge):
+    services = [{"name": name, "command": f"echo I am {name}", "job": True} for name in ("a-1", "a-2", "a-b")]
+    failing = {
+        "name": "b",
+        "command": "sh -c 'echo >>runs; exit 1'",
+        "restart": "on-failure",
+        "maxRestarts": 2,
+    }
+    write_lab(forge.folder, services=[*services, failing | {"job": True}])
+    forge("up", check=6)
+    assert (forge.folder / "runs").read_text() == "\n" * 3
+    for command in (["logs"], ["service", "logs"]):
+        assert sorted(line.split()[-1] for line in forge(*command, "a").stdout.splitlines()) == ["a-1", "a-2"]
+
+
+def test_up_waits_for_a_published_port_and_prints_where_each_line_listens(forge):
+    published, other = free_port(), free_port()
+    serve = f"{sys.executable} -m http.server -b 127.0.0.1"
+    (forge.folder / ".env").write_text(f"PORT={published}\n")
+    (forge.folder / "Procfile").write_text(
+        f"web: sleep 1; {serve} $PORT\ndb: sleep 1; {serve} {other}\nrelease: {connect(other)}\n"
+    )
+    forge("config", "init")
+    said = forge("up").stdout
+    assert httpx.get(f"http://127.0.0.1:{published}").is_success
+    assert f"db  127.0.0.1:{other} -> {other}" in said
+    assert forge("service", "port", "db").stdout == f"127.0.0.1:{other}\n"
+
+
+def connect(port):
+    return f"""{sys.executable} -ISc 'import socket; socket.create_connection(("127.0.0.1", {port}))'"""
+
+
+def test_another_program_on_a_services_port_is_named_and_fails_a_lab_that_has_reached_it(forge):
+    with socket.create_server(("127.0.0.1", 0)) as outsider:
+        port = outsider.getsockname()[1]
+        check = {"type": "tcp", "port": port, "retries": 100}
+        db = {"name": "db", "command": f"{sys.executable} -m http.server {port}", "healthCheck": check}
+        client = {"name": "client", "command": connect(port), "job": True}
+        write_lab(forge.folder, services=[db, client | {"dependsOn": "db"}])
+        assert f"holds localhost:{port} outside the lab" in forge("up").stderr
+        forge("down")
+        write_lab(forge.folder, services=[client])
+        assert "warning" not in forge("up").stderr  # a lab may use the machine's server on purpose
+        write_lab(forge.folder, services=[client, db])
+        assert "service/client has connected to that program" in forge("up", check=6).stderr
+        assert "service/client has connected to that program" in forge("status", check=6).stdout
 
 
 def test_a_misspelt_program_is_named_after_it_has_replaced_the_right_one(forge):

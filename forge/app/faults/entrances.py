@@ -11,6 +11,7 @@ from ipaddress import ip_address
 
 from forge.plan.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
 from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.listeners import Listener
 from forge.plan.values import Key
 from forge.spec.model import EnvironmentSpec
 from forge.state.model import State
@@ -81,11 +82,21 @@ def endpoints_since(before: SocketTable | None, now: SocketTable | None) -> set[
 
 
 def reaches(
-    connections: OwnConnections, target: Key, spec: EnvironmentSpec, state: State, adapters: LabAdapters
+    connections: OwnConnections,
+    target: Key,
+    spec: EnvironmentSpec,
+    state: State,
+    adapters: LabAdapters,
+    listeners: Collection[Listener] = (),
 ) -> bool:
-    """Whether one of the connections leads into the target. If they are unknown, whether one could."""
+    """Whether one of the connections leads into the target. If they are unknown, whether one could.
+
+    *listeners* are those of a service, where the runtime knows them.
+    """
     if target.kind == "service":
         entrances = list(_service_entrances(target.name, spec, state))
+        for listener in listeners:
+            entrances += [_listening_at(*listener.address), _listening_at(*listener.entrance)]
     else:
         entrances = list(_cluster_entrances(target.name, spec, state, adapters))
         for local, cluster in connections.forwards.items():

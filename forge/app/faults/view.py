@@ -47,4 +47,7 @@ class LabView:
         """Whether programs on this machine talk to a service or a cluster directly."""
         if self.connections is None:
             return False
-        return reaches(self.connections, target, self.lab.load().environment.spec, self.state, self.adapters)
+        host = self.factories.host(self.state.runtime)
+        listeners = host.listeners(target) if target.kind == "service" else None
+        spec = self.lab.load().environment.spec
+        return reaches(self.connections, target, spec, self.state, self.adapters, listeners or ())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import queue
+import re
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator
 from concurrent.futures import Future
@@ -78,7 +79,7 @@ class LabLogs:
         adapters = Adapters(self._lab, found.state.runtime, found.state.owner)
         clusters = [key.name for key in found.state.resources if key.traits.is_cluster]
         if request.only_services:
-            select_services(found, request.names)
+            select_services(found, [n for n in request.names if not _replicas(n, found.live)])
             clusters = []
         listed = parallel_map(partial(self._pods, adapters, found.state), clusters, _WORKERS)
         pods = list(chain.from_iterable(listed))
@@ -86,7 +87,7 @@ class LabLogs:
 
         readers: dict[object, Callable[[], Iterable[LogLine]]] = {}
         for name, service in found.live.items():
-            if _is_selected_service(name, request.names):
+            if _is_selected_service(name, request.names, found.live):
                 self.services.append(name)
                 readers[service.key] = partial(
                     found.host.logs, service, tail=request.tail, since=request.since
@@ -123,8 +124,9 @@ class LabLogs:
                 if error and self._request.only_services and failures[key] >= _MAX_FAILURES:
                     raise error
             selected = []
+            services = [key.name for key in state.resources if key.kind == "service"]
             for key, record in state.resources.items():
-                if key.kind == "service" and _is_selected_service(key.name, self._request.names):
+                if key.kind == "service" and _is_selected_service(key.name, self._request.names, services):
                     selected.append(record)
             if self._request.only_services and not selected and not streams:
                 return
@@ -159,7 +161,7 @@ class LabLogs:
         self, services: Collection[str], clusters: Collection[str], pods: list[tuple[str, Object]]
     ) -> None:
         for name in self._request.names:
-            if name in clusters or any(_is_selected_service(service, [name]) for service in services):
+            if name in clusters or any(_is_selected_service(one, [name], services) for one in services):
                 continue
             if any(is_selected(cluster, pod, [name]) for cluster, pod in pods):
                 continue
@@ -205,5 +207,15 @@ class LabLogs:
                 emit(line)
 
 
-def _is_selected_service(name: str, patterns: Collection[str]) -> bool:
+def _replicas(name: str, services: Collection[str]) -> list[str]:
+    """Return `web-1` and `web-2` for `web`, unless a service has that very name."""
+    name = name.removeprefix("service/")
+    if name in services:
+        return []
+    return [service for service in services if re.fullmatch(rf"{re.escape(name)}-\d+", service)]
+
+
+def _is_selected_service(name: str, patterns: Collection[str], services: Collection[str]) -> bool:
+    if any(name in _replicas(pattern, services) for pattern in patterns):
+        return True
     return not patterns or matches_any((name, f"service/{name}"), patterns)

@@ -12,6 +12,7 @@ from forge.app.monitor.services import LiveService
 from forge.app.monitor.views import Item, ItemHealth, Run
 from forge.plan.faults import FaultMode, FaultTarget, TargetType
 from forge.plan.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
+from forge.plan.lifetimes import EXITED
 from forge.plan.objects import ObjectRef
 from forge.plan.values import Key, Phase, Recorded, RecordPhase
 from forge.spec.model import EnvironmentSpec
@@ -203,15 +204,13 @@ def _service(found: LabObservations, key: Key) -> Verdict:
         return ItemHealth.UNKNOWN, "reading", ""
     if service is None:
         return ItemHealth.FAILING, "missing", "it was removed outside Forge"
-    live, probe = service.live, service.probe
-    match live.phase:
-        case Phase.RUNNING if probe and not probe.ok:
-            return ItemHealth.FAILING, "unhealthy", probe.detail
-        case Phase.RUNNING | Phase.COMPLETED:
-            return ItemHealth.HEALTHY, live.phase.value, ""
-        case Phase.STARTING:
-            return ItemHealth.FAILING, "restarting", f"it keeps exiting, last with {live.exit_code}"
-        case Phase.FAILED:
-            return ItemHealth.FAILING, f"exited with {live.exit_code}", live.detail
-        case _:
-            return ItemHealth.FAILING, live.phase.value, live.detail
+    live = service.live
+    if service.probe is not None and not service.probe.ok:
+        return ItemHealth.FAILING, "unhealthy", service.probe.detail
+    if live.detail == EXITED:
+        return ItemHealth.FAILING if service.why_down else ItemHealth.UNKNOWN, "exited with 0", EXITED
+    if not service.why_down:
+        return ItemHealth.HEALTHY, live.phase.value, ""
+    summaries = {Phase.STARTING: "restarting", Phase.FAILED: f"exited with {live.exit_code}"}
+    summary = summaries.get(live.phase, live.phase.value)
+    return ItemHealth.FAILING, summary, live.detail if service.why_down == summary else service.why_down

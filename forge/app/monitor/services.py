@@ -10,11 +10,12 @@ from dataclasses import dataclass
 from forge.app.masker import Masker
 from forge.app.monitor.clusters import LOG_LINES
 from forge.app.monitor.views import LogTail
+from forge.app.readiness.services import service_health
 from forge.app.secrets import add_service_values
-from forge.plan.crashes import with_exit_judged
 from forge.plan.fingerprint import keyed
 from forge.plan.interfaces.host import Host, LogLine
-from forge.plan.resources import ServiceResource
+from forge.plan.lifetimes import with_exit_judged
+from forge.plan.reports.status import why_down
 from forge.plan.values import Desired, Key, Observed, Phase
 from forge.probes.result import ProbeResult
 from forge.state.model import State
@@ -24,10 +25,17 @@ _UNKNOWN_SECRETS = "it was started with other settings or inputs, so its secrets
 
 @dataclass(frozen=True, slots=True)
 class LiveService:
-    """probe: None if it has no health check, or does not run."""
+    """A service as `status` judges it.
+
+    Attributes:
+        live: What the runtime reports.
+        probe: Its health. None if it does not run, or is ready and has no health check.
+        why_down: Why it does not run although it should.
+    """
 
     live: Observed
     probe: ProbeResult | None = None
+    why_down: str = ""
 
     @property
     def facts(self) -> tuple[tuple[str, str], ...]:
@@ -59,12 +67,13 @@ class ServiceReader:
         own = [keyed(o, state.key) for key, o in observed.items() if key in names and o.owner == state.owner]
 
         def probe(live: Observed) -> LiveService:
-            wanted = desired[live.key].resource if live.key in desired else None
-            if live.phase is Phase.RUNNING and isinstance(wanted, ServiceResource) and wanted.health:
-                return LiveService(live, self._host.probe(live, wanted, wanted.health))
-            return LiveService(
-                with_exit_judged(live, is_server=live.key in desired and desired[live.key].is_server)
-            )
+            wanted = desired.get(live.key)
+            record = state.resources[live.key]
+            if wanted is not None and live.phase is Phase.RUNNING:
+                return LiveService(live, service_health(self._host, wanted, live))
+            if wanted is not None:
+                live = with_exit_judged(live, wanted.lifetime, record)
+            return LiveService(live, why_down=why_down(live, wanted, record))
 
         with ThreadPoolExecutor(8) as pool:
             return {one.live.key: one for one in pool.map(probe, own)}

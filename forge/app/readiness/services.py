@@ -4,20 +4,22 @@ from __future__ import annotations
 
 import time
 from collections.abc import Collection
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from dataclasses import replace
 from functools import partial
 
-from forge.app.readiness.waits import Awaited, Waits
+from forge.app.readiness.waits import Awaited, Waits, configured_uptime_s
 from forge.errors import ForgeError, Unhealthy
-from forge.plan.crashes import with_exit_judged
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Progress
+from forge.plan.lifetimes import IF_A_JOB, with_exit_judged
+from forge.plan.listeners import mix_up
 from forge.plan.patience import Decision, Expectation
-from forge.plan.readiness import MAX_RESTARTS, SETTLE_S, Cause, Probe, Program, Verdict, service_state
+from forge.plan.readiness import MAX_RESTARTS, SETTLE_S, Cause, Probe, Program, Verdict, judge, service_state
 from forge.plan.resources import HealthCheck, ProbeType, ServiceResource
-from forge.plan.values import Condition, Desired, Observed, Phase
+from forge.plan.values import Condition, Desired, Key, Observed, Phase
 from forge.probes.result import ProbeResult
+from forge.spec.services import Lifetime
 from forge.threads import in_background
 
 LOG_LINES = 20
@@ -28,14 +30,26 @@ _REINSPECT_S = 0.8
 
 
 class ServiceTarget:
-    """A service that must meet a condition. builds: the image ids that it may run.
+    """A service that must meet a condition.
 
     Probes run in the background, one at a time, so a slow probe does not delay noticing an exit. A passed
     probe counts only if the service is still running afterwards.
+
+    Args:
+        host: The lab's runtime.
+        desired: The service.
+        condition: What it must reach.
+        builds: The image ids that it may run.
+        passed: The services that have passed their health check. The waits of one run share and extend it.
     """
 
     def __init__(
-        self, host: Host, desired: Desired, condition: Condition, builds: Collection[str] = ()
+        self,
+        host: Host,
+        desired: Desired,
+        condition: Condition,
+        builds: Collection[str] = (),
+        passed: set[Key] | None = None,
     ) -> None:
         if not isinstance(desired.resource, ServiceResource):
             raise TypeError(f"{desired.key} is not a service")
@@ -48,6 +62,7 @@ class ServiceTarget:
         self._resource = desired.resource
         self._condition = condition
         self._builds = builds
+        self._passed = set() if passed is None else passed
         self._check = desired.resource.health if condition is Condition.HEALTHY else None
         self._begun = time.monotonic()
         self._next_counted: float | None = None
@@ -81,6 +96,9 @@ class ServiceTarget:
         hint = f"read its full log with: praxis-forge service logs {self.owner.name}"
         if self._check is not None and self.failures >= self._check.retries:
             hint = f"if it is still starting, give its health check a `startPeriod`, such as 1m; {hint}"
+        if self._live is not None and (self._live.phase, self._live.exit_code) == (Phase.FAILED, 0):
+            rule = "with a port, a health check or `job: false`, it must keep running in the foreground"
+            hint = f"{rule}; {IF_A_JOB}; {hint}"
         what = f"{self.owner} did not come up"
         return Unhealthy("FG0402", what, why=verdict.reason, hint=hint, changed=True, detail=lines)
 
@@ -90,6 +108,8 @@ class ServiceTarget:
             return
         self._result = self._probing.result()
         self._probing = None
+        if self._result.ok:
+            self._passed.add(self.owner)
         is_starting = time.monotonic() - self._begun < self._check.start_period_s
         if self._result.ok or is_starting:
             self.failures = 0
@@ -106,13 +126,23 @@ class ServiceTarget:
             if not may_decide and time.monotonic() - self._inspected_at < _REINSPECT_S:
                 return before
         live = self._host.inspect_service(self.owner, self._resource.container)
-        self._live = live and with_exit_judged(live, is_server=self._desired.is_server)
+        self._live = live and self._with_exit_judged(live)
         self._inspected_at = time.monotonic()
         if live is not None and before is not None and live.started_at != before.started_at:
             self._result = None  # it was about an earlier run
         if live is not None and self._check is not None and self._check.type is ProbeType.IMAGE:
             self._check = self._host.effective_check(live, self._check)
         return self._live
+
+    def _with_exit_judged(self, live: Observed) -> Observed:
+        """A set-up container may end once it has passed its check."""
+        if live.phase is Phase.COMPLETED and self._desired.lifetime is Lifetime.SERVER_OR_SETUP:
+            if self._probing is not None:
+                wait([self._probing])
+                self._take_result()
+            if self.owner in self._passed:
+                return live
+        return with_exit_judged(live, self._desired.lifetime, None)
 
     def _probe(self, live: Observed, check: HealthCheck) -> tuple[Probe, str]:
         """Return what the health check has shown so far, and run it again unless it has passed."""
@@ -140,6 +170,22 @@ class ServiceTarget:
             return tuple(line.text for line in self._host.logs(self._live, tail=LOG_LINES))
         except ForgeError:
             return ()
+
+
+def service_health(host: Host, desired: Desired, live: Observed) -> ProbeResult | None:
+    """Judge a running service at a single look, for `status` and the page.
+
+    Returns None if it is ready and has no health check. Only one that has exited before must have stayed up.
+    """
+    if why := mix_up(host.listeners(live.key) or ()):
+        return ProbeResult(ok=False, detail=why)
+    state = service_state(live)
+    result = None
+    if isinstance(desired.resource, ServiceResource) and desired.resource.health is not None:
+        result = host.probe(live, desired.resource, desired.resource.health)
+        state = replace(state, probe=Probe.PASSED if result.ok else Probe.PENDING, detail=result.detail)
+    verdict = judge(Program([state]), time.time(), configured_uptime_s() if live.restarts else 0.0)
+    return result if verdict.cause is Cause.NONE else ProbeResult(ok=False, detail=verdict.reason)
 
 
 def await_service(target: ServiceTarget, waits: Waits, timeout_s: float, progress: Progress) -> None:

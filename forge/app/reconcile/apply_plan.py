@@ -114,7 +114,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
     run = Dispatcher(journal, executor, links, prepared.restarts, awaiting, on_applied)
     work = masking.around(SchedulerCallbacks(run.act, run.await_gate, events.forward, time.monotonic))
     outcome = apply(plan.schedule, desired_state.resources, work, parallel=parallel, cancel=cancel)
-    outcome = events.without_tasks(outcome)
+    outcome = awaiting.services.conclude(events.without_tasks(outcome), note)
     _clear_restored_faults(journal, prepared, outcome)
     warnings = [*prepared.restarts.outdated(journal.state.resources)]
     if outcome.is_complete:

@@ -6,12 +6,13 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from forge.app.journal import Journal
-from forge.app.readiness.builds import NodeBuilds, build_ids
-from forge.app.readiness.services import ServiceTarget, await_service
+from forge.app.readiness.builds import NodeBuilds
+from forge.app.readiness.services import await_service
 from forge.app.readiness.waits import Awaited, Waits
 from forge.app.readiness.workloads import ForwardTarget, WorkloadTarget
 from forge.app.reconcile.events import TaskEvents
 from forge.app.reconcile.prepare import PreparedPlan
+from forge.app.reconcile.service_waits import ServiceWaits
 from forge.app.restarts.workloads import WorkloadRestarts
 from forge.app.workloads import programs_of
 from forge.errors import ForgeError, Unhealthy
@@ -53,14 +54,14 @@ class RunWaits:
         self._stay_up_s = min(stay_up_s, waits.min_uptime_s)
         self._require_all = require_all and not prepared.partial
         self._planned = {action.change.key for action in prepared.plan.actions}
-        self._faults = journal.state.faults
+        self.services = ServiceWaits(prepared, journal, desired)
         self._earlier_uids: set[str] = set()
         for record in journal.state.resources.values():
             self._earlier_uids.update(ref.uid for ref in record.objects)
 
     def await_gate(self, key: Key, condition: Condition, progress: Progress) -> None:
         """Wait until the dependents of a service may start."""
-        target = ServiceTarget(self._prepared.host, self._desired[key], condition)
+        target = self.services.target(key, condition)
         try:
             await_service(target, self.waits, self._timeout_s, progress)
         except Unhealthy:
@@ -96,7 +97,8 @@ class RunWaits:
         on_started: called once all that is left to see of the changed programs is that they stay up.
         """
         keys = [key for key in self._desired if key in self._planned or not self._prepared.partial]
-        awaited = [*self._services(keys), *self._workloads(keys), *self._forwards(keys)]
+        services = self.services.awaited(keys, self.waits.min_uptime_s, require_all=self._require_all)
+        awaited = [*services, *self._workloads(keys), *self._forwards(keys)]
         has_started = False
 
         def start_once() -> None:
@@ -174,31 +176,6 @@ class RunWaits:
     def _expectation(self, *, is_changed: bool, is_required: bool = False) -> Expectation:
         expected = Expectation(is_required=is_required or self._require_all)
         return expected if is_changed else replace(expected, patience_s=SHORT_PATIENCE_S)
-
-    def _services(self, keys: Collection[Key]) -> Iterator[Awaited]:
-        """A restore has waited for its service already, and other faults may keep that from being healthy."""
-        records = self._journal.state.resources
-        faulted = {fault.key for fault in self._faults} if self._prepared.partial else set()
-        for key in keys:
-            desired = self._desired[key]
-            if key.kind != "service" or not desired.start or key in faulted or key not in records:
-                continue
-            if self._prepared.partial and records[key].pending:
-                continue
-            target = ServiceTarget(self._prepared.host, desired, Condition.HEALTHY, self._builds(desired))
-            target.reloaded_at = self._restarts.services.reloaded_at.get(key, 0.0)
-            is_changed = key in self._planned
-            expected = self._expectation(is_changed=is_changed, is_required=desired.gated)
-            if not expected.is_required:  # `healthGate: false` asks not to wait for its check
-                expected = replace(expected, patience_s=self.waits.min_uptime_s)
-            yield Awaited(target, expected, is_changed)
-
-    def _builds(self, service: Desired) -> Collection[str]:
-        """A partial run may start the image that ran before."""
-        for image in (need.key for need in service.needs if need.key.kind == "image"):
-            if not self._prepared.partial:
-                return build_ids(self._lab, self._desired[image], self._journal.state.resources.get(image))
-        return ()
 
     def _workloads(self, keys: Collection[Key]) -> Iterator[Awaited]:
         """A workload that several steps write belongs to the last."""

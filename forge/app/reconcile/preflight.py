@@ -106,7 +106,7 @@ def _ignored_settings(spec: Environment, runtime: str) -> Iterator[str]:
     for image in spec.spec.images:
         if image.push is not None:
             yield f"the embedded runtime ignores push of image {image.name}"
-    supported = ("hostname", "aliases", "stop_signal", "stop_grace_period")
+    supported = ("hostname", "aliases", "stop_signal", "stop_grace_period", "stdin_open", "max_restarts")
     unsupported = [name for name in ContainerSettings.model_fields if name not in supported]
     for service in spec.spec.services:
         fields = [name for name in ("user", *unsupported) if getattr(service, name)]

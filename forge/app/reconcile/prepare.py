@@ -18,7 +18,6 @@ from forge.app.reconcile.resume import with_resumed, without_reruns
 from forge.app.restarts.live_updates import LiveUpdates, with_rebuilds
 from forge.app.restarts.tracker import RestartTracker
 from forge.errors import UsageError
-from forge.plan.crashes import with_exit_judged
 from forge.plan.faults import KIND as FAULT
 from forge.plan.faults import (
     Fault,
@@ -31,6 +30,7 @@ from forge.plan.fingerprint import has_other_key
 from forge.plan.flat_network import with_routes
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
+from forge.plan.lifetimes import with_due_services
 from forge.plan.links import with_link_causes
 from forge.plan.node_images import only_with_loads
 from forge.plan.order import order
@@ -81,6 +81,7 @@ def prepare(  # noqa: PLR0913 - independent options
     trust_builds: bool = False,
     trust_records: bool = False,
     reload: bool = False,
+    is_save: bool = False,
 ) -> PreparedPlan:
     """Plan the resources in *only*, or all. For *pull*, see `choose_runtime`."""
     desired_state, host = load_desired_state(lab, state, factories, note, pull)
@@ -101,7 +102,8 @@ def prepare(  # noqa: PLR0913 - independent options
         trust_builds=trust_builds,
     )
     observed = _selected_observations(found, desired_state, only)
-    observed = _with_named_jobs_due(observed, set(only) - {fault.key for fault in known.faults})
+    named = set(only) - {fault.key for fault in known.faults}
+    observed = with_due_services(observed, desired_state.resources, named, is_whole_up=not (only or is_save))
 
     desired = without_reruns(known.owner, desired_state.resources, observed, recorded)
     desired_state = replace(desired_state, resources=desired)
@@ -201,11 +203,6 @@ def _with_faults_ended(
     # A fault that its timer ended while this command waited for the lock is no error.
     ended = {key: Desired(key, key.name, "", None) for key in only if key.kind == FAULT}
     return ended | restored
-
-
-def _with_named_jobs_due(observed: Mapping[Key, Observed], named: set[Key]) -> dict[Key, Observed]:
-    """Start a service that the command names even if it has completed."""
-    return {key: with_exit_judged(live, is_server=key in named) for key, live in observed.items()}
 
 
 def _select(desired_state: DesiredState, keys: tuple[Key, ...]) -> DesiredState:

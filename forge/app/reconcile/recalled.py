@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from forge.app.observed import ObservedState, from_record
-from forge.plan.crashes import with_exit_judged
 from forge.plan.fingerprint import keyed
+from forge.plan.lifetimes import with_exit_judged
 from forge.plan.live_update import pending_update
 from forge.plan.resources import ImageResource
 from forge.plan.values import Desired, Key, Observed, Phase, RecordPhase
@@ -39,7 +39,7 @@ def state_without_refresh(live: ObservedState, desired: Mapping[Key, Desired]) -
         if service is None:
             return None
         found[service.key] = with_exit_judged(
-            keyed(service, live.key), is_server=desired[service.key].is_server
+            keyed(service, live.key), desired[service.key].lifetime, live.recorded[service.key]
         )
     return found
 

@@ -76,20 +76,31 @@ def init(
     ] = None,
 ) -> None:
     """Write a forge.yaml: starter, template, Compose or Procfile."""
-    from forge.app.procfile import lab_from_procfile
-    from forge.app.templates import find_compose_file, is_compose, template_files, write_new_files
+    from forge.app.procfile import find_procfile, lab_from_procfile
+    from forge.app.templates import (
+        find_compose_file,
+        is_compose,
+        is_other_input,
+        template_files,
+        write_new_files,
+    )
     from forge.spec.init import compose_starter, name_from, starter
-    from forge.spec.procfile import PROCFILE
+    from forge.spec.procfile import is_procfile_name
 
     config = flags.config or Path("forge.yaml")  # never the lab of a parent folder
     compose_file = None
-    names_procfile = config.name == PROCFILE
-    if names_procfile or is_compose(config):  # it is the file to read, and even --force must not overwrite it
+    procfile = None
+    if is_compose(config):
         compose_file = config.name
+    elif is_procfile_name(config.name) or is_other_input(config):
+        procfile = config.name
+    if compose_file or procfile:  # it is the file to read, and even --force must not overwrite it
         config = config.with_name("forge.yaml")
         flags = replace(flags, config=config if config.parent != Path() else None)
     with session(replace(flags, config=config)) as (lab, console):
         compose_file = compose_file or find_compose_file(lab.root)
+        if compose_file is None:
+            procfile = procfile or find_procfile(lab)
         name = name_from(lab.root.name)
         summary = f"wrote {lab.config}"
         if template is not None:
@@ -97,9 +108,9 @@ def init(
             others = {path.relative_to(lab.config.parent).parts[0] for path in files if path != lab.config}
             if others:
                 summary += f", with {', '.join(sorted(others))}"
-        elif names_procfile or (compose_file is None and (lab.root / PROCFILE).is_file()):
-            files = {lab.config: lab_from_procfile(lab, name).encode()}
-            summary += f", with the processes of {PROCFILE}"
+        elif procfile is not None:
+            files = {lab.config: lab_from_procfile(lab, name, procfile).encode()}
+            summary += f", with the processes of {procfile}"
         elif compose_file is not None:
             files = {lab.config: compose_starter(name, compose_file).encode()}
             summary += f", which includes {compose_file}"

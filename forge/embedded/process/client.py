@@ -36,6 +36,7 @@ class SupervisorClient:
 
     def __init__(self, folder: Path) -> None:
         self._files = wire.SupervisorPaths(folder)
+        self._knows_bindings = True
 
     def statuses(self) -> list[ProcessStatus]:
         """List all processes, reading the on-disk records if no daemon is running."""
@@ -109,6 +110,17 @@ class SupervisorClient:
         """Return `Switch.report`, or None without a daemon. One of an older Forge raises FG0506."""
         raw = self._request({"op": "links", "reload": reload})
         return None if raw is None else dict(raw["ok"])
+
+    def bindings(self, name: str) -> dict[str, Any] | None:
+        """Return `Network.bindings`, or None without a daemon that knows them."""
+        try:
+            raw = self._request({"op": "bindings", "name": name}) if self._knows_bindings else None
+        except OperationFailed as error:
+            if error.code != "FG0506":
+                raise
+            self._knows_bindings = False  # the daemon of an older Forge would log every further request
+            return None
+        return dict(raw["ok"]) if raw and raw["ok"] else None
 
     def halt(self) -> None:
         """Shut the daemon down with any processes that it still runs, keeping their records and logs."""

@@ -137,6 +137,8 @@ class SupervisorDaemon:
                 if request["reload"]:
                     self._switch.reload()
                 return self._switch.report() | {"resolves_names": True}
+            case "bindings":
+                return self._network.bindings(request["name"])
             case "adopt":
                 return self._adopt(request["name"], request["pid"], request["fd"])
             case "end":

@@ -84,6 +84,9 @@ class Listeners:
             candidates = {caller.address}
         elif publisher is not None:
             candidates &= {publisher.address} if publishes_unchanged(publisher, port) else set()
+        if not candidates and publisher and publishes_unchanged(publisher, port) and wanted[0] == LOCALHOST:
+            # Its published port would take the connection even before it listens, and past every fault.
+            return Target((publisher.address, port.number), publisher.address)
         if not candidates:
             return Target(wanted)
         if len(candidates) > 1:
@@ -92,6 +95,13 @@ class Listeners:
         if listener is None or listener.process not in running:
             return None
         return Target(listener.address, listener.host.address)
+
+    def rivals(self, new: Listener, port: Port) -> Iterator[Listener]:
+        """Yield the host's listeners that would clash with a new one, were they not at other addresses."""
+        for known in self.on(port):
+            is_apart = known.host.address == new.host.address and known.address != new.address
+            if is_apart and set(known.loopbacks) & set(new.loopbacks):
+                yield known
 
     def add(self, port: Port, listener: Listener) -> None:
         """Record a listener, ahead of the earlier ones of its host."""

@@ -5,20 +5,23 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import os
 import socket
+from collections import deque
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from forge import borrowed_ports
 from forge.embedded.process import sockaddr
 from forge.embedded.process.hosts import LOCALHOST, Host
-from forge.embedded.process.listeners import LOCALHOST_6, Listener, Listeners, Port, Target
+from forge.embedded.process.listeners import LOCALHOST_6, Listener, Listeners, Port, Target, loopback_of
 from forge.embedded.process.peer_relay import in_family
 from forge.embedded.process.relay import TcpRelay
 from forge.embedded.process.sockaddr import Address
 from forge.embedded.process.udp_relay import PublishedUdpPort
 
 _MIN_PORTS_TO_PRUNE = 64
+_RECENT_FREE_PORTS = 256
 
 
 class Localhost:
@@ -30,6 +33,56 @@ class Localhost:
         self._listeners = Listeners()
         self._loans: dict[Port, _Loan] = {}
         self._prune_at = _MIN_PORTS_TO_PRUNE
+        self._bound: dict[str, dict[int, int]] = {}  # by process and inode, the TCP port that it asked for
+        self._on_free_ports: deque[tuple[Port, Listener, int]] = deque(maxlen=_RECENT_FREE_PORTS)
+
+    def report(self, process: str) -> dict[str, object]:
+        """Return a process's TCP sockets, and what on the machine's localhost is the lab's own."""
+        inodes: list[int] = []
+        for sockets in self._bound.values():
+            inodes += sockets
+        loans: list[Address] = []
+        for loan in self._loans.values():
+            loans += loan.listening
+        ports = list(self._bound.get(process, {}).items())
+        return {"ports": ports, "inodes": inodes, "loans": loans}
+
+    def note_socket(self, process: str, own: socket.socket, port: int) -> None:
+        """Remember a socket that a process binds to a port of its choice."""
+        if own.type == socket.SOCK_STREAM:
+            self._bound.setdefault(process, {})[os.fstat(own.fileno()).st_ino] = port
+
+    def bind_to_free_port(self, process: str, own: socket.socket, wanted: Address) -> int:
+        """Bind a socket to port 0 as it asks, and return the error number.
+
+        It clashes with nothing, and may be a client that needs a route to other machines. It enters the table
+        only if its process then asks for the same port in the other IP family.
+        """
+        code = _bind(own, wanted)
+        if code == 0:
+            address = (str(loopback_of(wanted)), own.getsockname()[1])
+            listener = Listener(process, self._hosts[process], (address[0],), address, is_wildcard=False)
+            self._on_free_ports.append((_port(own, address), listener, os.fstat(own.fileno()).st_ino))
+        return code
+
+    def _add_twin(self, new: Listener, port: Port) -> None:
+        for free_port, twin, inode in self._on_free_ports:
+            is_twin = (free_port, twin.process) == (port, new.process) and twin.address[
+                0
+            ] not in new.loopbacks
+            if is_twin and not _is_closed(twin, port):
+                self._listeners.add(port, twin)
+                self._bound.setdefault(twin.process, {})[inode] = port.number
+
+    def _clashes(self, new: Listener, port: Port, own: socket.socket) -> bool:
+        """Whether the kernel would refuse it in a container, as 127.0.0.1 beside 0.0.0.0."""
+        for rival in self._listeners.rivals(new, port):
+            is_lent_since = rival.address in ((LOCALHOST, port.number), (LOCALHOST_6, port.number))
+            if is_lent_since and borrowed_ports.is_borrowed(*port):
+                continue
+            if not _is_closed(rival, port, sharing_as=own):
+                return True
+        return False
 
     def bind(self, process: str, own: socket.socket, wanted: Address) -> int:
         """Bind a socket that wants a wildcard or localhost, and return the error number."""
@@ -37,12 +90,16 @@ class Localhost:
         is_dual_stack = wanted[0] == "::" and not own.getsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY)
         host = self._hosts[process]
         listener = self._listeners.place(process, host, wanted[0], port, is_dual_stack=is_dual_stack)
+        if self._clashes(listener, port, own):
+            return errno.EADDRINUSE
         if listener.address == wanted:
             borrowed_ports.reclaim(*port)
         code = _bind(own, listener.address)
         if code == errno.EADDRNOTAVAIL and wanted[0] == "::":  # this machine has no ::1
             return _bind(own, ("::", 0))
         if code == 0:
+            self.note_socket(process, own, port.number)
+            self._add_twin(listener, port)
             self._listeners.add(port, replace(listener, address=sockaddr.plain(own.getsockname())))
             self._offer_to_machine(port)
         if len(self._listeners) >= self._prune_at:
@@ -63,6 +120,7 @@ class Localhost:
         return borrowed_ports.is_borrowed(*port)
 
     def on_exit(self, process: str) -> None:
+        self._bound.pop(process, None)
         for port in self._listeners.ports_of(process):
             self._offer_to_machine(port)
 
@@ -115,6 +173,13 @@ class _Loan:
         self._claim = borrowed_ports.Claim(*port, give_back=self.close)
         self.is_open = True
 
+    @property
+    def listening(self) -> list[Address]:
+        addresses: list[Address] = []
+        for relay in self._relays.values():
+            addresses += relay.listening
+        return addresses
+
     def relay(self, endpoints: Mapping[str, Address]) -> None:
         relay_type = TcpRelay if self._port.protocol == "tcp" else PublishedUdpPort
         try:
@@ -140,10 +205,14 @@ def _port(own: socket.socket, address: Address) -> Port:
     return Port(address[1], "udp" if own.type == socket.SOCK_DGRAM else "tcp")
 
 
-def _is_closed(listener: Listener, port: Port) -> bool:
+def _is_closed(listener: Listener, port: Port, sharing_as: socket.socket | None = None) -> bool:
+    """Whether its address can be bound, by a socket that shares ports as *sharing_as* does."""
     family = socket.AF_INET6 if ":" in listener.address[0] else socket.AF_INET
     kind = socket.SOCK_DGRAM if port.protocol == "udp" else socket.SOCK_STREAM
     with contextlib.suppress(OSError), socket.socket(family, kind) as trial:
+        if sharing_as is not None:
+            for option in (socket.SO_REUSEADDR, socket.SO_REUSEPORT):
+                trial.setsockopt(socket.SOL_SOCKET, option, sharing_as.getsockopt(socket.SOL_SOCKET, option))
         return _bind(trial, listener.address) == 0
     return False
 

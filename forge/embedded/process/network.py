@@ -16,6 +16,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 from functools import partial
+from itertools import chain
 
 from forge.embedded.process import machine_resolver, sockaddr
 from forge.embedded.process.hosts import Host, Names, host_of
@@ -59,6 +60,23 @@ class Network:
         self._attached: set[str] = set()  # the processes that run with the filter
         self._localhost = Localhost(self._hosts, self._attached)
         self._nat = UdpNat(names)
+        self._published: dict[str, list[Address]] = {}  # by process name
+        self._reached: dict[str, set[int]] = {}  # by process name, ports of the machine's own localhost
+        self._with_unseen_sockets: set[str] = set()
+
+    def bindings(self, name: str) -> dict[str, object] | None:
+        """Return what tells where a process listens, or None if some of its sockets are not seen.
+
+        That is `Localhost.report`, the lab's published addresses, and who has reached which port of the
+        machine's localhost. The last outlives an exit, because a job may have written there.
+        """
+        if name not in self._attached or name in self._with_unseen_sockets:
+            return None
+        published = list(chain.from_iterable(self._published.values()))
+        reached = []
+        for process, ports in self._reached.items():
+            reached += [(process, port) for port in ports]
+        return self._localhost.report(name) | {"published": published, "reached": reached}
 
     def wants(self, spec: ProcessSpec) -> bool:
         """Whether a process should start with the filter."""
@@ -66,6 +84,9 @@ class Network:
 
     def attach(self, spec: ProcessSpec, pid: int, listener: int | None) -> None:
         """Serve a process that has just started, and take over its *listener*."""
+        self._published[spec.name] = []
+        for forward in spec.publish:
+            self._published[spec.name] += [(address, forward.port) for address in forward.listen]
         host = host_of(spec)
         if host is None:
             return
@@ -89,6 +110,7 @@ class Network:
     def detach(self, name: str) -> None:
         """Note that a process has exited."""
         self._attached.discard(name)
+        self._with_unseen_sockets.discard(name)
         self._localhost.on_exit(name)
         if self._switch is not None:
             self._switch.detach(name)
@@ -96,6 +118,8 @@ class Network:
     def forget(self, name: str) -> None:
         """Release what a removed process had."""
         host = self._hosts.pop(name, None)
+        self._published.pop(name, None)
+        self._reached.pop(name, None)
         self._localhost.forget(name)
         if host is not None and host not in self._hosts.values():
             self._nat.forget(host)
@@ -124,6 +148,8 @@ class Network:
 
     def _note_failure(self, caller: _Caller, call: SocketCall, error: OSError) -> None:
         """Record traffic that escapes. After other errors the call is invalid, or its thread is gone."""
+        if call.name == "bind" and isinstance(error, PermissionError):
+            self._with_unseen_sockets.add(caller.process)
         if call.name not in ("connect", "sendto", "sendmsg", "sendmmsg"):
             return
         if isinstance(error, PermissionError):
@@ -154,11 +180,16 @@ class Network:
 
     def _bind(self, caller: _Caller, call: SocketCall) -> bool:
         wanted = call.address()
-        # Port 0 clashes with nothing, and may be that of a client which needs a route to other machines.
-        if wanted is None or wanted[1] == 0 or loopback_of(wanted) is None:
+        if wanted is None:
             return False
         with call.socket() as own:
-            call.finish(self._localhost.bind(caller.process, own, wanted))
+            if loopback_of(wanted) is None:
+                if wanted[1]:
+                    self._localhost.note_socket(caller.process, own, wanted[1])
+                return False
+            bind = self._localhost.bind if wanted[1] else self._localhost.bind_to_free_port
+            code = bind(caller.process, own, wanted)
+        call.finish(code)
         return True
 
     def _connect(self, caller: _Caller, call: SocketCall) -> bool:
@@ -184,6 +215,8 @@ class Network:
         target = self._target(caller, own, wanted)
         if target is None:
             return errno.ECONNREFUSED
+        if target.localhost_of is None and loopback_of(wanted) and own.type == socket.SOCK_STREAM:
+            return self._connect_to_machine(caller, own, wanted)
         code = None
         if self._switch is not None:
             code = self._switch.connect(caller.process, own, target, partial(self._note_unseen, caller))
@@ -193,6 +226,15 @@ class Network:
             code = begin_connect(own, target.address)
         if code == 0 and own.type == socket.SOCK_DGRAM:
             self._nat.note_redirect(own, wanted, sockaddr.plain(own.getpeername()))
+        return code
+
+    def _connect_to_machine(self, caller: _Caller, own: socket.socket, wanted: Address) -> int:
+        """Connect to the machine's own localhost, and record it if it opens. A refusal comes at once."""
+        code = begin_connect(own, wanted)
+        if code in (0, errno.EINPROGRESS) and not _is_unconnected_stream(own):
+            self._reached.setdefault(caller.process, set()).add(wanted[1])
+            if self._switch is not None:
+                self._switch.note_bypass(caller.process, wanted[1])
         return code
 
     def _send(self, caller: _Caller, call: SocketCall) -> bool:

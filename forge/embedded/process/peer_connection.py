@@ -13,7 +13,8 @@ from enum import IntEnum
 from forge.embedded.process.relay import Connection
 from forge.embedded.process.shapers import BLOCKED, DIRECT, Route, Shaper
 
-_IP_MINTTL = 21
+_MIN_TTL = {socket.AF_INET: (socket.IPPROTO_IP, 21), socket.AF_INET6: (socket.IPPROTO_IPV6, 73)}
+"""The options IP_MINTTL and IPV6_MINHOPCOUNT."""
 _SO_MEMINFO = 55
 _DROPS = struct.Struct("32xI")  # SK_MEMINFO_DROPS
 _TEARDOWN_S = 0.2
@@ -47,7 +48,7 @@ class PeerConnection(Connection):
         shapers = route if self._gone is None else BLOCKED
         for end, shaper in zip((self._client, self._server), shapers, strict=True):
             # No packet on loopback has so high a TTL. Unlike a firewall rule, this needs no privilege.
-            end.setsockopt(socket.IPPROTO_IP, _IP_MINTTL, 255 if _is_cut(shaper) else 0)
+            end.setsockopt(*_MIN_TTL[end.family], 255 if _is_cut(shaper) else 0)
         for pump, shaper in zip(self._pumps, shapers, strict=False):
             pump.follow(shaper, route.round_trip_s, is_held=_is_cut(shaper))
 

@@ -10,7 +10,7 @@ import select
 import socket
 
 from forge.embedded.process.peer_connection import PeerConnection, Side
-from forge.embedded.process.relay import Address, open_listener
+from forge.embedded.process.relay import Address, family_of, open_listener
 from forge.embedded.process.shapers import DIRECT, Route
 from forge.embedded.process.socket_inodes import has_listener
 
@@ -36,6 +36,8 @@ class PeerRelay:
         self._endpoint = endpoint
         self._route = DIRECT
         self._listener = open_listener(endpoint[0], 0)
+        self._address: Address = self._listener.getsockname()[:2]
+        self._family = family_of(endpoint[0])
         self._listener.listen(_BACKLOG)
         self._plug: socket.socket | None = None
         self._dialed: dict[int, socket.socket] = {}  # by the port of the client that has yet to be accepted
@@ -59,7 +61,7 @@ class PeerRelay:
             server = self._dial()
             if server is None:
                 return errno.ECONNREFUSED
-        code = begin_connect(client, self._listener.getsockname())
+        code = begin_connect(client, self._address)
         if server is not None and code in (0, errno.EINPROGRESS):
             self._keep_for(client.getsockname()[1], server)
         elif server is not None:
@@ -71,11 +73,11 @@ class PeerRelay:
         is_unreachable = route.stalls_streams or self._is_server_down
         if is_unreachable and self._plug is None:
             self._accept()
-            self._plug = socket.socket()
+            self._plug = socket.socket(self._family)
             self._plug.settimeout(0)
             self._loop.remove_reader(self._listener)
             self._listener.listen(0)
-            self._plug.connect_ex(self._listener.getsockname())
+            self._plug.connect_ex(self._address)
         self._route = route
         for connection in tuple(self._connections):
             connection.follow(route)
@@ -147,7 +149,7 @@ class PeerRelay:
         return None
 
     def _new_socket(self) -> socket.socket:
-        server = socket.socket()
+        server = socket.socket(self._family)
         server.settimeout(0)
         bind_source(server, self._source)
         return server

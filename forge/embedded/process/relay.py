@@ -113,7 +113,7 @@ class TcpRelay:
         self._turn += 1
         endpoint = self._endpoints[self._turn % len(self._endpoints)]
         try:
-            server = socket.socket(_family(endpoint[0]), socket.SOCK_STREAM)
+            server = socket.socket(family_of(endpoint[0]), socket.SOCK_STREAM)
         except OSError:
             _reset(client)
             client.close()
@@ -134,7 +134,7 @@ class TcpRelay:
 
 def open_listener(address: str, port: int) -> socket.socket:
     """Open a non-blocking listener. Raises OSError with `address:port` as its filename."""
-    listener = socket.socket(_family(address), socket.SOCK_STREAM)
+    listener = socket.socket(family_of(address), socket.SOCK_STREAM)
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if listener.family == socket.AF_INET6:
@@ -360,5 +360,5 @@ def _reset(end: socket.socket) -> None:
         end.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
 
 
-def _family(address: str) -> socket.AddressFamily:
+def family_of(address: str) -> socket.AddressFamily:
     return socket.AF_INET6 if ":" in address else socket.AF_INET

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import errno
 import fcntl
 import functools
 import os
+import re
 import socket
 import struct
 import subprocess
@@ -18,6 +20,11 @@ from typing import Any
 from forge.embedded.process import linux, procfs, seccomp, sockaddr
 
 Address = tuple[str, int]
+
+FOREIGN_LISTENER = (
+    "another program's seccomp listener covers this process, "
+    "as under WSL2's mirrored networking (set networkingMode=nat in .wslconfig)"
+)
 
 _RECEIVE, _SEND, _IS_VALID = 0xC0502100, 0xC0182101, 0x80082102
 _NOTIFICATION = struct.Struct("=QI4x i12x6Q")  # seccomp_notif: id, thread, system call, arguments
@@ -108,6 +115,19 @@ class SocketCall:
         except OSError:
             os.close(descriptor)
             raise
+
+    def is_interrupted(self) -> bool:
+        """Whether the caller has gone, or has a signal to handle."""
+        try:
+            self._require_waiting()
+        except OSError:
+            return True
+        status = procfs.read(f"/proc/{self._thread}/status")
+        masks = re.findall(rb"\n(?:SigPnd|ShdPnd|SigBlk):\s*(\w+)", status)
+        if not masks:
+            return True
+        of_thread, of_process, blocked = (int(mask, 16) for mask in masks)
+        return bool((of_thread | of_process) & ~blocked)
 
     def proceed(self) -> None:
         """Let the kernel carry the call out."""
@@ -214,17 +234,28 @@ def why_unsupported() -> str:
                 child = subprocess.Popen(
                     ["/bin/sh", "-c", "read _"],
                     stdin=subprocess.PIPE,
-                    preexec_fn=functools.partial(seccomp.enter_and_tell, theirs, b"+"),  # noqa: PLW1509 - takes no lock
+                    preexec_fn=functools.partial(_try_filter, theirs),  # noqa: PLW1509 - takes no lock
                 )
         except (OSError, subprocess.SubprocessError) as error:
             return f"a trial process does not start: {error}"
         with child:
-            listener = seccomp.receive(ours)[1]
-            if listener is None:
+            code = ours.recv(1)[0]
+            if code == errno.EBUSY:
+                return FOREIGN_LISTENER
+            if code:
                 return "the kernel refuses a seccomp filter with user notification"
-            os.close(listener)
             try:
                 os.close(take_descriptor(child.pid, 0))
             except OSError as error:
                 return f"the kernel refuses pidfd_getfd on a child process ({error.strerror})"
     return ""
+
+
+def _try_filter(channel: socket.socket) -> None:
+    """Install the filter, and send the error number or 0."""
+    code = 0
+    try:
+        seccomp.enter()
+    except OSError as error:
+        code = error.errno or errno.EINVAL
+    channel.sendall(bytes([code]))

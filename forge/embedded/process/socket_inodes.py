@@ -12,6 +12,7 @@ import socket
 import struct
 import sys
 from collections.abc import Iterator
+from ipaddress import ip_address
 from pathlib import Path
 
 from forge.embedded.process import procfs
@@ -28,12 +29,12 @@ _REPLY = struct.Struct("=4xH10x xB66xI")  # the type of nlmsghdr; the state and 
 
 
 def find_inodes(protocol: str, client: Address, server: Address, tables: Tables) -> set[int]:
-    """Return the open `tcp` or `udp` sockets that talk from *client* to *server*, over IPv4.
+    """Return the open `tcp` or `udp` sockets that talk from *client* to *server*, over IPv4 or ::1.
 
     The client's address is not enough: Linux gives one port to connections with different servers.
     *tables* keeps what had to be read from /proc/net.
     """
-    if not has_sock_diag(protocol):
+    if client[0] == "::1" or not has_sock_diag(protocol):
         return read_inodes(protocol, client, server, tables)
     state, inode = _look_up(protocol, client, server)
     return {inode} if inode and state != _TCP_LISTEN else set()
@@ -58,7 +59,7 @@ def read_inodes(protocol: str, client: Address, server: Address, tables: Tables)
 
 def localhost_listeners() -> dict[int, set[int]]:
     """Return, by port, the inodes of the TCP sockets that take connections to localhost."""
-    hosts = (_hex((_ANY, 0))[:8], _hex(("127.0.0.1", 0))[:8], _hex(("0.0.0.1", 0))[:8])  # the last is ::1
+    hosts = (_hex((_ANY, 0))[:8], _hex(("127.0.0.1", 0))[:8], _hex(("::1", 0))[:8])
     found: dict[int, set[int]] = {}
     for host, port, inode in _tcp_listeners():
         if host.endswith(hosts):
@@ -85,15 +86,26 @@ def wildcard_listeners(address: Address) -> set[int]:
 
 def has_listener(address: Address) -> bool:
     """Whether a TCP socket takes the connections to *address*."""
-    own_host = _hex(address)[:8]
-    hosts = (host for host, port, _ in _tcp_listeners() if port == address[1])
-    return any(host.endswith(own_host) or int(host, 16) == 0 for host in hosts)
+    wanted = {address, (_ANY, address[1]), ("::", address[1])}
+    return not wanted.isdisjoint(listening_addresses().values())
+
+
+def listening_addresses() -> dict[int, Address]:
+    """Return the address of each listening TCP socket, by its inode."""
+    found = {}
+    for host, port, inode in _tcp_listeners():
+        words = [int(host[start : start + 8], 16) for start in range(0, len(host), 8)]
+        address = ip_address(struct.pack(f"={len(words)}I", *words))
+        found[inode] = (str(getattr(address, "ipv4_mapped", None) or address), port)
+    return found
 
 
 def _tcp_listeners() -> Iterator[tuple[str, int, int]]:
     """Yield the host, in the hexadecimal form of /proc/net, the port and the inode of each."""
     for name in ("tcp", "tcp6"):
         for line in procfs.read(f"/proc/net/{name}").decode().splitlines()[1:]:
+            if f" {_TCP_LISTEN:02X} " not in line:  # there may be thousands of closed connections
+                continue
             row = line.split()
             host, _, port = row[_LOCAL].partition(":")
             if int(row[_STATE], 16) == _TCP_LISTEN:
@@ -132,5 +144,5 @@ def _look_up(protocol: str, client: Address, server: Address) -> tuple[int, int]
 
 
 def _hex(address: Address) -> str:
-    """Format an address as /proc/net does."""
-    return f"{int.from_bytes(socket.inet_aton(address[0]), sys.byteorder):08X}:{address[1]:04X}"
+    """Format an address as /proc/net does. Of an IPv6 address, that is the last word."""
+    return f"{int.from_bytes(ip_address(address[0]).packed[-4:], sys.byteorder):08X}:{address[1]:04X}"

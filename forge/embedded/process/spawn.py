@@ -61,10 +61,12 @@ class Child:
         """Reap the process and return its exit code, 128 + N for signal N. Call once `exited` is readable."""
         code = self._popen.wait()
         os.close(self.exited)
+        if isinstance(self._popen, subprocess.Popen) and self._popen.stdin is not None:
+            self._popen.stdin.close()
         return code if code >= 0 else 128 - code
 
 
-def start(
+def start(  # noqa: PLR0913 - independent options
     name: str,
     argv: Sequence[str],
     env: Mapping[str, str],
@@ -74,11 +76,13 @@ def start(
     fork: Fork | None = None,
     filtered: bool = False,
     is_container: bool = False,
+    keeps_stdin: bool = False,
 ) -> Child:
     """Start *argv*, searching the PATH in *env*, through *fork* if that succeeds.
 
     filtered: with the filter of seccomp.py, if the kernel allows it.
     is_container: all that it starts ends with it; see members.py.
+    keeps_stdin: its standard input is a pipe that stays open, instead of /dev/null.
 
     Raises OperationFailed, leaving nothing running.
     """
@@ -99,7 +103,15 @@ def start(
             members.add(fork.pid, fork.pid)
         else:
             popen, listener = _execute(
-                program, argv, env, cwd, all_groups, output, filtered=filtered, is_container=is_container
+                program,
+                argv,
+                env,
+                cwd,
+                all_groups,
+                output,
+                filtered=filtered,
+                is_container=is_container,
+                keeps_stdin=keeps_stdin,
             )
         exited = _watch(popen)
     except (OSError, ValueError) as error:  # ValueError: a NUL byte in argv or env
@@ -124,7 +136,7 @@ def find_program(program: str, env: Mapping[str, str], cwd: str) -> str | None:
     return shutil.which(program, path=env.get("PATH", os.defpath))
 
 
-def _execute(
+def _execute(  # noqa: PLR0913 - those of `start`
     program: str,
     argv: Sequence[str],
     env: Mapping[str, str],
@@ -134,6 +146,7 @@ def _execute(
     *,
     filtered: bool,
     is_container: bool,
+    keeps_stdin: bool,
 ) -> tuple[subprocess.Popen[bytes], int | None]:
     """Return the process, and the listener of its filter."""
     die_with_parent = linux.parent_death_hook()
@@ -153,7 +166,7 @@ def _execute(
             executable=program,
             env=dict(env),
             cwd=cwd,
-            stdin=subprocess.DEVNULL,
+            stdin=subprocess.PIPE if keeps_stdin else subprocess.DEVNULL,
             stdout=output[0],
             stderr=output[1],
             start_new_session=True,

@@ -170,11 +170,15 @@ class Conduct:
         stop_signal: The signal that asks it to end.
         grace_s: The time from that signal to SIGKILL.
         signals_all: All of its processes get the signal and the time, and not only the first.
+        keeps_stdin: Its standard input stays open and empty, instead of being at its end.
+        max_restarts: How often its policy may restart it after one start.
     """
 
     stop_signal: int = signal.SIGTERM
     grace_s: float = 10.0
     signals_all: bool = False
+    keeps_stdin: bool = False
+    max_restarts: int | None = None
 
     @classmethod
     def of(cls, labels: Mapping[str, str]) -> Conduct:

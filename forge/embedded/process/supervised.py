@@ -110,6 +110,7 @@ class SupervisedProcess:
         self._ended = asyncio.Event()
         self._ended.set()
         self._running_since = 0.0
+        self._restarts_before_start = 0
         self._group_stop: GroupStop | None = None
 
     def command(self, argv: Sequence[str]) -> ResolvedCommand:
@@ -127,6 +128,7 @@ class SupervisedProcess:
         self._stopping = False
         self.was_stopped_while_running = False
         self._quick_exits = 0
+        self._restarts_before_start = self.status.restarts
         self._port_error = ""
         mounts.materialise(self.spec.root, self.spec.mounts)
         if self.spec.cwd and not posixpath.isabs(self.spec.cwd):
@@ -199,6 +201,7 @@ class SupervisedProcess:
             fork=fork,
             filtered=filtered,
             is_container=is_container(self.spec.labels),
+            keeps_stdin=Conduct.of(self.spec.labels).keeps_stdin,
         )
         if self._network is not None:
             self._network.attach(self.spec, child.pid, child.listener)
@@ -265,12 +268,15 @@ class SupervisedProcess:
     def _apply_policy(self, code: int, ran_s: float, detail: str) -> None:
         """Record an exit and apply the restart policy."""
         over = {"pid": None, "ticks": None, "exit_code": code, "ended_at": time.time(), "detail": detail}
-        if self._stopping or not restart.should_restart(self.spec.restart, code):
+        limit = Conduct.of(self.spec.labels).max_restarts
+        has_attempts = limit is None or self.status.restarts - self._restarts_before_start < limit
+        restarts = has_attempts and restart.should_restart(self.spec.restart, code)
+        if self._stopping or not restarts:
             with contextlib.suppress(OSError):  # the next start or the removal tries again
                 nested_mounts.write_back(self.spec.root)
         if self._stopping:
             self._set(phase=ProcessPhase.STOPPED, **over)
-        elif not restart.should_restart(self.spec.restart, code):
+        elif not restarts:
             self._set(phase=restart.final_phase(code), **over)
         else:
             self._quick_exits = restart.count_quick_exits(self._quick_exits, ran_s, self.spec.backoff)

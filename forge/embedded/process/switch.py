@@ -36,6 +36,7 @@ Paths = Mapping[str, Mapping[str, Mapping[str, float]]]
 """By sender and receiver, the fields of a `Shaper`."""
 
 _HOST = "127.0.0.1"
+_HOST_6 = "::1"
 _OWNER_S = 1.0
 
 
@@ -82,6 +83,11 @@ class Switch:
             self._members[name].unseen = why
         elif is_command and any(name in pair for pair in self._shapers):
             self._escapes[name] = f"a command that ran in it escaped: {why}"
+
+    def note_bypass(self, name: str, port: int) -> None:
+        """Record that a service has opened a connection to the machine's localhost, where no link lies."""
+        if name in self._members:
+            self._members[name].localhost_ports.add(port)
 
     def detach(self, name: str) -> None:
         """Note that a service has exited. Its address and paths stay, for its next run."""
@@ -155,12 +161,12 @@ class Switch:
         """
         endpoint = target.address
         receiver = self._names.get(target.localhost_of or endpoint[0])
-        if receiver is None or ":" in endpoint[0]:
-            if endpoint[0] in (_HOST, "::1") and sender in self._members:
-                self._members[sender].localhost_ports.add(endpoint[1])
+        if receiver is None:
             return None
         # Servers trust a client of localhost by its address, as Redis's protected mode does.
         source = _bound_address(client) or (_HOST if target.localhost_of else self._addresses[sender])
+        if endpoint[0] == _HOST_6:
+            source = _HOST_6
         bind_source(client, source)
         if receiver == sender:
             return None
@@ -182,7 +188,7 @@ class Switch:
         return self._relays[key]
 
     def _receiver_at(self, address: Address) -> str | None:
-        if address[0] == _HOST and self._shapers:
+        if address[0] in (_HOST, _HOST_6) and self._shapers:
             return self._owner(address)
         return self._names.get(address[0])
 
@@ -208,7 +214,7 @@ class Switch:
             self._owners[address] = None
             self._loop.call_later(_OWNER_S, self._owners.pop, address)
             for name, member in self._members.items():
-                if OwnedSockets([member.pid], tables).has("udp", address, (_HOST, 1)):
+                if OwnedSockets([member.pid], tables).has("udp", address, (address[0], 1)):
                     self._owners[address] = name
                     break
         return self._owners[address]

@@ -15,6 +15,7 @@ from functools import partial
 from ipaddress import ip_address
 
 from forge.embedded.process import machine_resolver, sockaddr
+from forge.embedded.process.held_receive import HeldReceive
 from forge.embedded.process.hosts import LOCALHOST, Host, Names
 from forge.embedded.process.machine_resolver import DNS_PORT
 from forge.embedded.process.name_server import NameServer
@@ -78,18 +79,12 @@ class UdpNat:
             return False
         with call.socket() as own:
             try:
-                _, source = own.recvfrom(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
-            except OSError as error:
-                waits = os.get_blocking(own.fileno()) and not call.receive_flags & socket.MSG_DONTWAIT
-                if waits and error.errno == errno.EAGAIN:
-                    return False
-                call.finish(error.errno or errno.EIO)
-                return True
-            wanted = asked.get(sockaddr.plain(source)) if source else None
-            if wanted is None:
-                return False
-            data = own.recv(_DATAGRAM, socket.MSG_DONTWAIT | (call.receive_flags & socket.MSG_PEEK))
-            call.finish_receive(data, sockaddr.pack(own.family, wanted))
+                return _hand_over(call, asked, own)
+            except BlockingIOError:
+                if os.get_blocking(own.fileno()) and not call.receive_flags & socket.MSG_DONTWAIT:
+                    HeldReceive(call, socket.socket(fileno=own.detach()), partial(_hand_over, call, asked))
+                else:
+                    call.finish(errno.EAGAIN)
         return True
 
     def forget(self, host: Host) -> None:
@@ -97,6 +92,23 @@ class UdpNat:
             self._name_servers.pop(server_key).close()
         for relay_key in [key for key in self._relays if key[0] == host]:
             self._relays.pop(relay_key).close()
+
+
+def _hand_over(call: SocketCall, asked: dict[Address, Address], own: socket.socket) -> bool:
+    """Answer a call, unless its datagram needs no translation. Raises BlockingIOError if there is none."""
+    try:
+        _, source = own.recvfrom(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+    except BlockingIOError:
+        raise
+    except OSError as error:
+        call.finish(error.errno or errno.EIO)
+        return True
+    wanted = asked.get(sockaddr.plain(source)) if source else None
+    if wanted is None:
+        return False
+    data = own.recv(_DATAGRAM, socket.MSG_DONTWAIT | (call.receive_flags & socket.MSG_PEEK))
+    call.finish_receive(data, sockaddr.pack(own.family, wanted))
+    return True
 
 
 def _is_of_glibc(own: socket.socket) -> bool:

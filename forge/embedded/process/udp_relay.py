@@ -12,6 +12,7 @@ import errno
 import socket
 from collections.abc import Callable, Sequence
 
+from forge.embedded.process.relay import family_of
 from forge.embedded.process.shapers import DIRECT, Route, Shaper
 
 Address = tuple[str, int]
@@ -76,7 +77,7 @@ class UdpRelay:
         self.set_endpoints(())
 
     def _open(self) -> socket.socket:
-        one = socket.socket(socket.AF_INET6 if ":" in self._listen[0] else socket.AF_INET, socket.SOCK_DGRAM)
+        one = socket.socket(family_of(self._listen[0]), socket.SOCK_DGRAM)
         try:
             one.settimeout(0)
             one.bind(self._listen)
@@ -163,7 +164,7 @@ class _UdpSession:
         self._relay = relay
         self._loop = loop
         self._address = address
-        self._socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        self._socket = socket.socket(family_of(endpoint[0]), socket.SOCK_DGRAM)
         self._socket.settimeout(0)
         try:
             self._socket.bind((relay.source, 0))
@@ -171,7 +172,7 @@ class _UdpSession:
         except OSError:
             self._socket.close()
             raise
-        self.local: Address = self._socket.getsockname()
+        self.local: Address = self._socket.getsockname()[:2]
         loop.add_reader(self._socket, self._on_reply)
         self._active_at = loop.time()
         self._timer = loop.call_later(_IDLE_S, self._check_idle)

@@ -31,9 +31,11 @@ from forge.errors import ForgeError, OperationFailed, ToolMissing
 from forge.host import written_files
 from forge.host.embedded import commands, conflicts, processes, subnet_claims
 from forge.host.embedded.disks import EmbeddedDisks
+from forge.host.embedded.listeners import find_listeners
 from forge.host.system import host_network, probe
 from forge.plan.interfaces.host import LogLine, NetworkUsage, ServiceCommand
 from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.listeners import Listener
 from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, ProbeType, ServiceResource
 from forge.plan.values import PAUSED, Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
@@ -249,18 +251,16 @@ class EmbeddedHost:
         status = self._client.status(key.name)
         return None if status is None else _observe_service(status)
 
+    def listeners(self, service: Key) -> Sequence[Listener] | None:
+        return find_listeners(self._client, service.name)
+
     def effective_check(self, observed: Observed, check: HealthCheck) -> HealthCheck:  # noqa: ARG002 - part of the interface
         return check
 
     def probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
-        address = processes.address(wanted)
         match check.type:
-            case ProbeType.TCP:
-                result = probe.tcp(address, check.port, check.timeout_s)
-                return conflicts.reject_foreign_answer(result, observed, address, check.port)
-            case ProbeType.HTTP:
-                result = probe.http(address, check.port, check.path, check.timeout_s)
-                return conflicts.reject_foreign_answer(result, observed, address, check.port)
+            case ProbeType.TCP | ProbeType.HTTP:
+                return self._port_probe(observed, wanted, check)
             case ProbeType.IMAGE:
                 return ProbeResult(ok=False, detail="the embedded runtime reads no images")
             case ProbeType.EXEC:
@@ -268,6 +268,22 @@ class EmbeddedHost:
                     return self._exec_probe(observed, check)
                 except OperationFailed as error:
                     return ProbeResult(ok=False, detail=error.why)
+
+    def _port_probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
+        """Dial the socket that the service has for the port, which may be on localhost."""
+        listeners = self.listeners(observed.key) or ()
+        own = [listener.address for listener in listeners if listener.port == check.port]
+        address, port = own[0] if own else (processes.address(wanted), check.port)
+        if check.type is ProbeType.TCP:
+            result = probe.tcp(address, port, check.timeout_s)
+        else:
+            result = probe.http(address, port, check.path, check.timeout_s)
+        if own:
+            return result
+        if listeners and not result.ok:
+            others = ", ".join(dict.fromkeys(str(listener.port) for listener in listeners))
+            return replace(result, detail=f"{result.detail}; it listens on port {others}")
+        return conflicts.reject_foreign_answer(result, observed, address, port)
 
     def _exec_probe(self, observed: Observed, check: HealthCheck) -> ProbeResult:
         if not self._resolve(observed, check.command).get("runs"):  # an older Forge started the supervisor

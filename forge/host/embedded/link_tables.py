@@ -12,7 +12,7 @@ from forge import atomic
 from forge.embedded.lb import encounters, impairments, partition
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.network import OPT_OUT
-from forge.embedded.process.socket_calls import why_unsupported
+from forge.embedded.process.socket_calls import FOREIGN_LISTENER, why_unsupported
 from forge.embedded.process.wire import SupervisorPaths
 from forge.errors import OperationFailed, ToolMissing
 from forge.host.clusters import embedded_faults
@@ -139,7 +139,7 @@ def refusal(link: str, paths: Paths, spec: Environment) -> ToolMissing | None:
 
 
 def _hint() -> str:
-    if why_unsupported():
+    if why_unsupported() not in ("", FOREIGN_LISTENER):
         return "in a container, add the capability SYS_PTRACE; or use --runtime docker"
     return "see `praxis-forge explain FG0795`, or use --runtime docker"
 

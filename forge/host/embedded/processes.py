@@ -81,7 +81,13 @@ def process_spec(
 
 
 def _conduct(service: ServiceResource) -> Conduct:
+    # A watcher such as esbuild ends with its input, while a job that reads it would never end.
+    keeps_stdin = not service.image and not service.is_job
+    if service.flag("--interactive") is not None:
+        keeps_stdin = service.flag("--interactive") == "true"
     return Conduct(
+        keeps_stdin=keeps_stdin,
+        max_restarts=service.max_restarts,
         stop_signal=stop_signal(service),
         grace_s=float(service.flag("--stop-timeout") or GRACE_S),
         signals_all=not service.image,

@@ -188,6 +188,9 @@ class ContainerHost:
         exits = self._engine.exits(container.id) if container.is_up and container.restarts else []
         return observe_service(key, container, network_ids, exits[-1][1] if exits else None)
 
+    def listeners(self, service: Key) -> None:  # noqa: ARG002 - an engine does not know them
+        return None
+
     def effective_check(self, observed: Observed, check: HealthCheck) -> HealthCheck:
         return health.with_image_check(self._engine, observed, check)
 

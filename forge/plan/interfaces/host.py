@@ -9,6 +9,7 @@ from typing import Protocol
 from forge.errors import ForgeError
 from forge.plan.interfaces.disks import Disks
 from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.listeners import Listener
 from forge.plan.resources import (
     HealthCheck,
     ImageResource,
@@ -187,6 +188,10 @@ class Host(Protocol):
 
     def inspect_service(self, key: Key, container: str) -> Observed | None:
         """Return the service's live state. Cheap enough to call four times a second."""
+        ...
+
+    def listeners(self, service: Key) -> Sequence[Listener] | None:
+        """Return where a running service listens, by port. None if the runtime cannot tell."""
         ...
 
     def effective_check(self, observed: Observed, check: HealthCheck) -> HealthCheck:

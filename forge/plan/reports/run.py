@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from forge.errors import ForgeError
+from forge.plan.resources import PortBinding
 from forge.plan.values import Key, Verb
 
 UNCHANGED = "unchanged"
@@ -60,6 +61,7 @@ class RunOutcome:
 
     cancelled: a signal or the run's timeout stopped it. skipped: actions that never started or were
     cancelled. not_ready: why each service, workload or forward that has not failed is not ready, by its name.
+    ports: where this machine reaches each service whose listeners the runtime knows.
     """
 
     done: tuple[Key, ...]
@@ -68,6 +70,7 @@ class RunOutcome:
     timings: Mapping[Key, ActionTiming]
     cancelled: bool = False
     not_ready: Mapping[str, str] = field(default_factory=dict)
+    ports: Mapping[Key, tuple[PortBinding, ...]] = field(default_factory=dict)
 
     @property
     def is_complete(self) -> bool:

@@ -7,9 +7,11 @@ from enum import StrEnum
 
 from forge.errors import ForgeError
 from forge.plan.faults import Fault
+from forge.plan.lifetimes import EXITED, IF_A_JOB, starts_again
 from forge.plan.readiness import Program, judge, service_state
 from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded
 from forge.probes.result import ProbeResult
+from forge.spec.services import Lifetime
 
 
 class Health(StrEnum):
@@ -108,8 +110,20 @@ def _drift(
     is_built = desired is not None and not desired.owned and desired.in_place and live is not None
     if is_built and desired and recorded and recorded.fingerprint != desired.fingerprint:
         found.append("its build inputs changed")
-    if live is not None and live.phase in (Phase.FAILED, Phase.BROKEN, Phase.STARTING):
-        found.append(judge(Program([service_state(live)])).reason)
-    if live is not None and live.phase is Phase.STOPPED and not (recorded and recorded.stopped):
-        found.append("stopped outside Forge")
+    if live is not None and (why := why_down(live, desired, recorded)):
+        found.append(why)
     return tuple(found)
+
+
+def why_down(live: Observed, desired: Desired | None, recorded: Recorded | None) -> str:
+    """Say why a resource does not run although it should, or return ""."""
+    if live.phase is Phase.STOPPED:
+        return "" if recorded and recorded.stopped else "stopped outside Forge"
+    if live.detail == EXITED and desired is not None and starts_again(desired):
+        return EXITED
+    if live.phase not in (Phase.FAILED, Phase.BROKEN, Phase.STARTING):
+        return ""
+    reason = judge(Program([service_state(live)])).reason
+    if live.exit_code == 0 and desired is not None and desired.lifetime is Lifetime.SERVER_OR_SETUP:
+        return f"{reason}; {IF_A_JOB}"
+    return reason

@@ -111,6 +111,7 @@ class ServiceResource:
     directory's group to the process. hostname: None for its name, which is not hashed, so that containers
     of earlier releases stay. flags: further ones for `docker create`. peers: the lab's names and addresses.
     folder: the lab's, where a service without an image runs. It is the user's, and is never cleared.
+    is_job: it is known to be one. Saying so replaces nothing, or the job would run again.
     """
 
     name: str
@@ -142,6 +143,7 @@ class ServiceResource:
     compose_defaults: bool = field(default=False, metadata=HASHED_IF_SET)
     peers: tuple[str, ...] = field(default=(), repr=False, compare=False, metadata=NOT_HASHED)
     folder: str | None = field(default=None, metadata=HASHED_IF_SET)
+    is_job: bool = field(default=False, metadata=NOT_HASHED)
 
     @property
     def platform(self) -> str | None:

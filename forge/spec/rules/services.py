@@ -60,6 +60,10 @@ def conditions_are_satisfiable(environment: Environment, source: Source) -> Iter
         if dependency.condition == "completed" and target.restart in ("always", "unless-stopped"):
             message = f'"{target.name}" restarts whenever it exits, so it never completes'
             yield source.problem("FG0124", message, at, help=f"set restart: on-failure on {target.name}")
+        elif dependency.condition == "completed" and target.job is False:
+            message = f'"{target.name}" has job: false, so it never completes'
+            help_ = f"set job: true on {target.name}, or wait for started"
+            yield source.problem("FG0124", message, at, help=help_)
 
 
 def dependencies_have_no_cycles(environment: Environment, source: Source) -> Iterator[Problem]:

@@ -4,6 +4,7 @@ import pytest
 
 from forge.app.lab import LabOptions, find
 from forge.app.procfile import lab_from_procfile
+from forge.cli.main import run
 from forge.errors import UsageError
 from forge.spec.load import load_text
 
@@ -20,10 +21,34 @@ def test_each_entry_is_a_shell_line_with_its_own_port(tmp_path, encoding):
     web, worker, release, api = services = loaded.environment.spec.services
     assert web.command[1:] == ("-c", "a 'b: c' && d")
     assert (worker.name, worker.env, worker.ports) == ("mail-worker", {"PORT": "5100"}, ())
-    assert [port.host for port in (*web.ports, *api.ports)] == [5000, 5300]
-    assert [one for one in services if not one.depends_on] == [release]
+    assert [port.host for port in (*web.ports, *api.ports)] == [5300]
+    assert [one.job for one in services] == [False, False, True, False]
+    assert [[need.name for need in one.depends_on] for one in services] == [
+        ["release"],
+        ["release"],
+        ["api"],
+        [],
+    ]
+    assert release.restart == "on-failure"
     assert web.depends_on[0].condition == "completed"
     assert loaded.warnings == ()
+
+
+def test_a_release_that_can_need_no_other_line_gets_one_attempt(tmp_path):
+    release, _ = load_text(written(tmp_path, "release: a\nweb: b")).environment.spec.services
+    assert (release.restart, release.depends_on) == ("no", ())
+
+
+@pytest.mark.parametrize(
+    ("file", "flags"),
+    [("Procfile.dev", []), ("Procfile.dev", ["-c", "Procfile.dev"]), ("procs", ["-c", "procs"])],
+)
+def test_init_never_overwrites_its_input(tmp_path, monkeypatch, file, flags):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / file).write_text("css: watch\n")
+    assert run(["config", "init", "--force", *flags]) == 0
+    assert (tmp_path / file).read_text() == "css: watch\n"
+    assert "name: css" in (tmp_path / "forge.yaml").read_text()
 
 
 def test_only_the_port_is_copied_from_the_env_file(tmp_path):

@@ -5,6 +5,7 @@ select its behaviour:
 
     serve [SECONDS]      runs; its checks pass after SECONDS (0)
     exit CODE [SECONDS]  ends with CODE after SECONDS (0); its checks never pass
+    set-up               passes one check, and then ends with 0; when started again, it ends at once
     sick                 runs; its checks never pass
     say TEXT...          writes each TEXT as a line (on stderr with a `!` first) and `ready`, then serves
     say-exit CODE TEXT...  writes them, then ends with CODE
@@ -55,6 +56,8 @@ class Thing:
     running: bool = False
     stopped: bool = False
     killed: bool = False
+    has_exited: bool = False
+    was_probed: bool = False
     pid: int = 0
     restarts: int = 0
     lines: list[LogLine] = field(default_factory=list)
@@ -244,10 +247,14 @@ class FakeHost:
             thing = self.machine.containers.get(container)
             return None if thing is None else replace(self._observe(thing), key=key)
 
+    def listeners(self, service):
+        return None
+
     def probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
         self.machine.probes.wait(60)
         with self.machine.lock:
             thing = self._container(observed)
+            thing.was_probed = True
             words = wanted.args or ("serve",)
             if words[0] in ("sick", "exit"):
                 return ProbeResult(False, "connection refused")
@@ -303,6 +310,7 @@ class FakeHost:
 
     def _start(self, thing: Thing) -> None:
         thing.running, thing.stopped = True, False
+        thing.has_exited = False
         thing.started_at, thing.started_wall = self.machine.now(), time.time()
         thing.pid = next(self.machine.numbers)
         words = thing.resource.args if isinstance(thing.resource, ServiceResource) else ()
@@ -338,6 +346,8 @@ class FakeHost:
         if thing.stopped:
             return Phase.STOPPED, 137 if thing.killed else 143
         words = thing.resource.args
+        if thing.has_exited or (words == ("set-up",) and thing.was_probed):
+            return self._exited(thing, 0)
         if words[:1] == ("say-exit",):
             return self._exited(thing, int(words[1]))
         if words[:1] == ("exit",):

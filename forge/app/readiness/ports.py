@@ -1,0 +1,57 @@
+"""Wait until a service listens behind its published ports, where the runtime can tell."""
+
+from __future__ import annotations
+
+import time
+
+from forge.errors import Unhealthy
+from forge.plan.interfaces.host import Host
+from forge.plan.listeners import mix_up, unserved
+from forge.plan.readiness import Cause, Program, Verdict
+from forge.plan.resources import ServiceResource
+from forge.plan.values import Key
+
+
+class PortsTarget:
+    """The ports of one service. They fail if the lab has reached another program on one of them.
+
+    Args:
+        host: The lab's runtime.
+        key: The service.
+        service: Its definition. A health check, if it has one, alone decides when it is ready.
+        patience_s: Once it listens on some port, the wait for the others. It may never use them.
+    """
+
+    def __init__(self, host: Host, key: Key, service: ServiceResource, patience_s: float) -> None:
+        self.owner = key
+        self._host = host
+        self._service = service
+        self._patience_s = patience_s
+        self._listening_since: float | None = None
+
+    def __str__(self) -> str:
+        return str(self.owner)
+
+    def observe(self) -> Program:
+        listeners = self._host.listeners(self.owner)
+        if listeners is None:
+            return Program()
+        if why := mix_up(listeners):
+            return Program(controller=Verdict(Cause.ENDED, why))
+        missing = unserved(self._service, listeners)
+        if not missing or self._service.health is not None or self._service.is_job:
+            return Program()
+        if listeners:
+            self._listening_since = self._listening_since or time.monotonic()
+            if time.monotonic() - self._listening_since >= self._patience_s:
+                return Program()
+        reason = f"it does not listen on its published port {missing[0].container}"
+        return Program(controller=Verdict(Cause.STARTING, reason))
+
+    def failure(self, verdict: Verdict) -> Unhealthy:
+        what = f"{self.owner} did not come up"
+        hint = f"correct its `ports`, or read its log with: praxis-forge service logs {self.owner.name}"
+        if verdict.cause is Cause.ENDED:
+            what = f"the lab uses another program in place of {self.owner}"
+            hint = "run `praxis-forge stop`; then end that program, or give the lab another port"
+        return Unhealthy("FG0402", what, why=verdict.reason, hint=hint, changed=True)

@@ -1,0 +1,142 @@
+"""The services of one run: what it waits for, and what it records and reports of them at its end."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
+
+from forge.app.journal import Journal
+from forge.app.readiness.builds import build_ids
+from forge.app.readiness.ports import PortsTarget
+from forge.app.readiness.services import ServiceTarget
+from forge.app.readiness.waits import Awaited
+from forge.app.reconcile.prepare import PreparedPlan
+from forge.errors import ForgeError
+from forge.plan.lifetimes import EXITED
+from forge.plan.listeners import port_warnings, working_ports
+from forge.plan.patience import PATIENCE_S, SHORT_PATIENCE_S, Expectation
+from forge.plan.reports.run import RunOutcome
+from forge.plan.resources import ServiceResource
+from forge.plan.values import Condition, Desired, Key, Phase, Verb
+from forge.spec.services import Lifetime
+
+_MAKES_ANEW = (Verb.CREATE, Verb.REPLACE)
+_UNDECLARED = (Lifetime.UNKNOWN, Lifetime.SERVER_OR_SETUP)
+
+
+class ServiceWaits:
+    """Makes the waits for a run's services, and keeps what they have seen.
+
+    Args:
+        prepared: The run's plan.
+        journal: Its state, before the first action.
+        desired: The resources to apply. The executor updates this mapping as values become known.
+    """
+
+    def __init__(self, prepared: PreparedPlan, journal: Journal, desired: Mapping[Key, Desired]) -> None:
+        self._prepared = prepared
+        self._host = prepared.host
+        self._journal = journal
+        self._desired = desired
+        self._planned = {action.change.key: action.change.verb for action in prepared.plan.actions}
+        self._faulted = {fault.key for fault in journal.state.faults} if prepared.partial else set()
+        # A set-up container that runs again may find its work done, and end before the first check.
+        self._passed: set[Key] = set()
+        for key, record in journal.state.resources.items():
+            if record.left_as is Phase.COMPLETED and self._planned.get(key) not in _MAKES_ANEW:
+                self._passed.add(key)
+
+    def target(self, key: Key, condition: Condition, builds: Collection[str] = ()) -> ServiceTarget:
+        return ServiceTarget(self._host, self._desired[key], condition, builds, self._passed)
+
+    def awaited(self, keys: Collection[Key], min_uptime_s: float, *, require_all: bool) -> Iterator[Awaited]:
+        """Yield what the last wait of the run looks at.
+
+        A restore has waited for its service already, and other faults may keep that from being healthy.
+        """
+        records = self._journal.state.resources
+        for key in keys:
+            desired = self._desired[key]
+            if key.kind != "service" or not desired.start or key in self._faulted or key not in records:
+                continue
+            if self._prepared.partial and records[key].pending:
+                continue
+            is_changed = key in self._planned
+            patience_s = PATIENCE_S if is_changed else SHORT_PATIENCE_S
+            must_end = desired.lifetime is Lifetime.JOB and not self._prepared.partial
+            condition = Condition.COMPLETED if must_end else Condition.HEALTHY
+            target = self.target(key, condition, self._builds(desired))
+            target.reloaded_at = self._prepared.restarts.services.reloaded_at.get(key, 0.0)
+            expected = Expectation(patience_s, is_required=desired.gated or require_all)
+            if (
+                not expected.is_required and not must_end
+            ):  # `healthGate: false` asks not to wait for its check
+                expected = replace(expected, patience_s=min_uptime_s)
+            yield Awaited(target, expected, is_changed)
+            if isinstance(desired.resource, ServiceResource):
+                ports = PortsTarget(
+                    self._host, key, desired.resource, SHORT_PATIENCE_S if is_changed else 0.0
+                )
+                yield Awaited(ports, Expectation(patience_s), is_changed)
+
+    def _builds(self, service: Desired) -> Collection[str]:
+        """A partial run may start the image that ran before."""
+        lab = self._prepared.factories.adapters(self._prepared.plan.runtime)
+        for image in (need.key for need in service.needs if need.key.kind == "image"):
+            if not self._prepared.partial:
+                return build_ids(lab, self._desired[image], self._journal.state.resources.get(image))
+        return ()
+
+    def conclude(self, outcome: RunOutcome, note: Callable[[str], None]) -> RunOutcome:
+        """Record how the run leaves its services. Returns the outcome with their ports and unknown exits."""
+        if not outcome.is_complete:
+            with suppress(ForgeError):  # the run has most likely failed for the same reason
+                self._record_phases(note)
+            return outcome
+        self._record_phases(note)
+        not_ready = dict(outcome.not_ready)
+        ports = {}
+        for key, desired in self._desired.items():
+            if not isinstance(desired.resource, ServiceResource):
+                continue
+            before = self._prepared.observed.get(key)
+            if before is not None and before.detail == EXITED and not self._has_started(key):
+                not_ready[str(key)] = EXITED
+            listeners = self._host.listeners(key) if key not in self._faulted else None
+            if listeners is not None:
+                ports[key] = working_ports(desired.resource, listeners)
+                for warning in port_warnings(desired.resource, listeners):
+                    note(f"warning: {key}: {warning}")
+        return replace(outcome, not_ready=not_ready, ports=ports)
+
+    def _has_started(self, key: Key) -> bool:
+        """Whether this run has acted on a service. A planned update may have found nothing to do."""
+        earlier = self._prepared.state.resources.get(key) if self._prepared.state else None
+        record = self._journal.state.resources.get(key)
+        return key in self._planned and record is not None and (earlier is None or record.at != earlier.at)
+
+    def _record_phases(self, note: Callable[[str], None]) -> None:
+        """Record what lifetimes.py needs to know of the services that may or may not be jobs."""
+        state = self._journal.state
+        manual = {one.name for one in self._prepared.desired_state.spec.spec.services if not one.auto_start}
+        names = {}
+        for key, desired in self._desired.items():
+            if key.kind == "service" and desired.lifetime in _UNDECLARED and key in state.resources:
+                names[key] = desired.name
+        observed = self._prepared.observed
+        if any(map(self._has_started, names)):
+            observed = self._host.observe_services(state.owner, names)
+        phases = {}
+        for key in names.keys() & observed.keys():
+            has_completed = observed[key].phase is Phase.COMPLETED and self._has_started(key)
+            is_setup = self._desired[key].lifetime is Lifetime.SERVER_OR_SETUP and key in self._passed
+            if observed[key].is_active and key.name not in manual:
+                phases[key] = Phase.RUNNING
+            elif has_completed and is_setup:
+                phases[key] = Phase.COMPLETED
+                note(
+                    f"{key} has passed its health check and exited with 0, so it counts as a set-up job; "
+                    "if it must keep running, give it `job: false` in forge.yaml"
+                )
+        self._journal.mark_left_as(phases)

@@ -1,0 +1,51 @@
+"""Find where an embedded service listens.
+
+The supervisor knows each socket that a service has bound, but sees neither `listen` nor `close`. The kernel
+knows what listens now, but not for whom. The socket's inode joins the two.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from forge import borrowed_ports
+from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.listeners import loopback_of
+from forge.embedded.process.sockaddr import Address
+from forge.embedded.process.socket_inodes import listening_addresses
+from forge.host.system import host_network
+from forge.plan.listeners import Listener
+
+
+def find_listeners(supervisor: SupervisorClient, name: str) -> list[Listener] | None:
+    """Return them by port, IPv4 first. None if the supervisor does not see the service's sockets."""
+    listening = listening_addresses()  # first, so that the supervisor knows each of the lab's among them
+    report = supervisor.bindings(name)
+    if report is None:
+        return None
+    found = []
+    for inode, port in report["ports"]:
+        if inode in listening:
+            address = (loopback_of(listening[inode]) or listening[inode][0], listening[inode][1])
+            entrance = min((tuple(one) for one in report["loans"] if one[1] == port), default=address)
+            found.append(_with_outsider(Listener(port, address, entrance), listening, report))
+    return sorted(set(found), key=lambda listener: (listener.port, listener.address))
+
+
+def _with_outsider(
+    listener: Listener, listening: Mapping[int, Address], report: Mapping[str, Any]
+) -> Listener:
+    for inode, address in listening.items():
+        loopback = loopback_of(address)
+        if loopback is None or address[1] != listener.port:
+            continue
+        if inode in report["inodes"] or list(address) in (*report["loans"], *report["published"]):
+            continue
+        misled = tuple(sorted(name for name, port in report["reached"] if port == listener.port))
+        if borrowed_ports.is_borrowed(listener.port):
+            return replace(listener, outsider="another embedded lab", is_outsider_a_lab=True, misled=misled)
+        held = host_network.port_holder(loopback, listener.port)
+        return replace(listener, outsider=held.holder if held else "another process", misled=misled)
+    return listener

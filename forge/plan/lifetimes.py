@@ -1,0 +1,66 @@
+"""Decide what it means that a service has exited with 0. No I/O.
+
+The code alone says nothing: a migration ends with 0, and so does PostgreSQL after `docker stop`. So a service
+is a job if forge.yaml says so (its `Lifetime`), or if it ended during the `up` that started it (`left_as` in
+its record). If that `up` left it running, Forge does not know, and says which line would settle it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+
+from forge.plan.resources import ServiceResource
+from forge.plan.values import Desired, Key, Observed, Phase, Recorded
+from forge.spec.services import Lifetime
+
+EXITED = (
+    "exited with 0 after `up` left it running; in forge.yaml, give it `job: true` if its work is done, "
+    "or `job: false` if it must keep running"
+)
+"""The `detail` of a COMPLETED service that may be a finished job, or a server that is down."""
+IF_A_JOB = "if it is meant to end, give it `job: true` in forge.yaml"
+
+
+def with_exit_judged(live: Observed, lifetime: Lifetime, record: Recorded | None) -> Observed:
+    """Mark a server that exited with 0 as failed, and a service that may be one with EXITED."""
+    if live.phase is not Phase.COMPLETED:
+        return live
+    left_as = record.left_as if record is not None else None
+    is_unproven_setup = lifetime is Lifetime.SERVER_OR_SETUP and left_as is not Phase.COMPLETED
+    if lifetime is Lifetime.SERVER or is_unproven_setup:
+        return replace(live, phase=Phase.FAILED)
+    if lifetime is Lifetime.UNKNOWN and left_as is Phase.RUNNING:
+        return replace(live, detail=EXITED)
+    return live
+
+
+def starts_again(desired: Desired) -> bool:
+    """Whether `up` starts it after any exit, as `docker compose up` does."""
+    is_of_compose = isinstance(desired.resource, ServiceResource) and desired.resource.compose_defaults
+    return is_of_compose and desired.start and desired.lifetime is not Lifetime.JOB
+
+
+def with_due_services(
+    observed: Mapping[Key, Observed],
+    desired: Mapping[Key, Desired],
+    named: Collection[Key],
+    *,
+    is_whole_up: bool,
+) -> dict[Key, Observed]:
+    """Mark the completed services that a run starts again as failed, so that the plan starts them.
+
+    Args:
+        observed: What the run is about.
+        desired: The same resources, as they should be.
+        named: What the command names. Such a service always runs, and so does a server that it may need.
+        is_whole_up: Unlike a save under `up --watch` or the end of a fault, it repeats Compose's one-offs.
+    """
+    marked = dict(observed)
+    for key, live in observed.items():
+        if live.phase is not Phase.COMPLETED or key not in desired:
+            continue
+        may_be_needed = bool(named) and live.detail == EXITED
+        if key in named or (starts_again(desired[key]) and (is_whole_up or may_be_needed)):
+            marked[key] = replace(live, phase=Phase.FAILED)
+    return marked

@@ -1,0 +1,113 @@
+"""A job is declared or seen, and never guessed."""
+
+from dataclasses import replace
+
+import pytest
+
+from forge.app.readiness.waits import slowdown
+from forge.app.status import status
+from forge.errors import ForgeError
+from forge.plan.crashes import ServiceRun, crashes, unexplained_exits
+from forge.render.plan import counts
+from forge.render.status import status_lines
+from forge.render.style import Style
+from tests.forge.kit.fake_lab import FakeLab, file
+
+COMPOSE = "composeDefaults: true"
+CHECK = "healthCheck: {type: exec, command: [ok]}"
+ENDS = "args: [exit, '0']"
+
+
+@pytest.fixture
+def lab(tmp_path, monkeypatch):
+    monkeypatch.setenv("FORGE_MIN_UPTIME", "0.001")
+    return FakeLab(tmp_path)
+
+
+def look(lab):
+    return status(lab.lab, print, lab.request)
+
+
+def runs_again(lab, **options):
+    before = lab.machine.containers["lab-a"].pid
+    assert lab.up(replace(lab.request, **options))[1].is_complete
+    return lab.machine.containers["lab-a"].pid != before
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_ok", "is_started"),
+    [
+        (COMPOSE, False, True),
+        (f"{COMPOSE}, {CHECK}", False, True),
+        ("job: false", False, True),
+        (f"{COMPOSE}, {ENDS}", True, True),
+        (f"{COMPOSE}, {ENDS}, job: true", True, False),
+        (f"{ENDS}, {CHECK}, ports: [80], job: true", True, False),
+        (ENDS, True, False),
+    ],
+)
+def test_what_follows_an_exit_with_0(lab, fields, is_ok, is_started):
+    lab.write(file(f"name: a, {fields}"))
+    assert lab.up()[1].is_complete
+    lab.machine.containers["lab-a"].has_exited = True
+    assert (look(lab).ok, runs_again(lab)) == (is_ok, is_started)
+
+
+@pytest.mark.parametrize("job", ["true", "false"])
+def test_an_unknown_exit_is_named_until_a_line_settles_it(lab, job):
+    lab.write(file("name: a"))
+    lab.up()
+    before = {"a": ServiceRun(look(lab).rows[-1].live)}
+    lab.machine.containers["lab-a"].has_exited = True
+    after = {"a": ServiceRun(look(lab).rows[-1].live)}
+    assert (unexplained_exits(before, after), crashes(before, after)) == (["a"], {})
+    assert not runs_again(lab)
+    plan, outcome = lab.up()
+    assert counts(plan) == "Nothing to apply. No longer running: service/a."
+    assert "`job: true`" in outcome.not_ready["service/a"]
+    assert "`job: false`" in status_lines(look(lab), 0, Style(), 200)[-1]
+    lab.write(file(f"name: a, job: {job}"))
+    assert runs_again(lab) == (job == "false")
+    assert counts(lab.up()[0]).startswith("No changes")
+
+
+def test_a_save_repeats_no_one_off_of_compose(lab):
+    lab.write(file(f"name: a, {COMPOSE}, {ENDS}"))
+    lab.up()
+    assert not runs_again(lab, is_save=True)
+
+
+def test_a_set_up_container_may_end_after_its_check(lab):
+    lab.write(file(f"name: a, args: [set-up], {COMPOSE}, {CHECK}", "name: b, dependsOn: [a]"))
+    assert lab.up()[1].is_complete
+    assert "service/a has passed its health check and exited with 0" in lab.notes[-1]
+    assert runs_again(lab)
+    assert look(lab).ok
+
+
+@pytest.mark.parametrize(
+    "fields", [f"{ENDS}, {COMPOSE}", f"args: [set-up], {COMPOSE}, ports: [80]", "args: [set-up]"]
+)
+def test_any_other_exit_with_a_health_check_fails_and_says_why(lab, fields):
+    lab.write(file(f"name: a, {CHECK}, {fields}"))
+    (error,) = lab.up()[1].failed.values()
+    assert "`job: true`" in error.hint
+    assert not look(lab).ok
+
+
+def test_up_waits_for_the_end_of_a_declared_job(lab):
+    lab.write(file("name: a, job: true, args: [exit, '3', '0.2']"))
+    assert [error.why for error in lab.up()[1].failed.values()] == ["exited with 3"]
+
+
+@pytest.mark.parametrize("fields", ["job: false", "job: true, restart: always"])
+def test_a_contradiction_is_refused(lab, fields):
+    lab.write(file(f"name: a, {fields}", "name: b, dependsOn: {a: {condition: completed}}"))
+    with pytest.raises(ForgeError) as refused:
+        lab.up()
+    assert any("job" in problem.message for problem in refused.value.problems)
+
+
+@pytest.mark.parametrize(("load", "cores", "times"), [(5, 2, 1), (35, 2, 5), (35, 16, 1), (900, 2, 8)])
+def test_an_overloaded_machine_gives_a_program_longer_to_crash(load, cores, times):
+    assert slowdown(load, cores) == times
