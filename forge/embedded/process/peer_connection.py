@@ -40,15 +40,19 @@ class PeerConnection(Connection):
 
     _gone: Side | None = None
     _is_back = False
+    _discards = (False, False)
 
     def follow(self, route: Route) -> None:
         self._route = route
         if self._closed:
             return
         shapers = route if self._gone is None else BLOCKED
-        for end, shaper in zip((self._client, self._server), shapers, strict=True):
-            # No packet on loopback has so high a TTL. Unlike a firewall rule, this needs no privilege.
-            end.setsockopt(*_MIN_TTL[end.family], 255 if _is_cut(shaper) else 0)
+        discards = (_is_cut(shapers.inbound), _is_cut(shapers.outbound))
+        if discards != self._discards:
+            self._discards = discards
+            for end, is_cut in zip((self._client, self._server), discards, strict=True):
+                # No packet on loopback has so high a TTL. Unlike a firewall rule, this needs no privilege.
+                end.setsockopt(*_MIN_TTL[end.family], 255 if is_cut else 0)
         for pump, shaper in zip(self._pumps, shapers, strict=False):
             pump.follow(shaper, route.round_trip_s, is_held=_is_cut(shaper))
 

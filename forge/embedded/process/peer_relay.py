@@ -14,6 +14,7 @@ from forge.embedded.process.relay import Address, family_of, open_listener
 from forge.embedded.process.shapers import DIRECT, Route
 from forge.embedded.process.socket_inodes import has_listener
 
+WILDCARDS = ("0.0.0.0", "::", "::ffff:0.0.0.0")  # noqa: S104 - compared, not bound
 _BACKLOG = 4096
 _ACCEPT_PAUSE_S = 0.1
 _HANDSHAKE_S = 1.0  # a client that takes longer has given up, as HAProxy's health check does
@@ -149,8 +150,7 @@ class PeerRelay:
         return None
 
     def _new_socket(self) -> socket.socket:
-        server = socket.socket(self._family)
-        server.settimeout(0)
+        server = socket.socket(self._family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         bind_source(server, self._source)
         return server
 
@@ -185,24 +185,24 @@ class PeerRelay:
 
 def begin_connect(client: socket.socket, address: Address) -> int:
     """Connect another process's socket without waiting, and return the error number."""
-    was_blocking = os.get_blocking(client.fileno())
+    if not os.get_blocking(client.fileno()):
+        return client.connect_ex(in_family(client, address))
     os.set_blocking(client.fileno(), False)  # its owner is waiting for us, and cannot notice
     try:
         return client.connect_ex(in_family(client, address))
     finally:
-        os.set_blocking(client.fileno(), was_blocking)
+        os.set_blocking(client.fileno(), True)
 
 
 def bind_source(client: socket.socket, source: str) -> None:
-    """Let a socket connect from this address, unless it is bound already."""
-    if is_wildcard(client):
-        with contextlib.suppress(OSError):  # it has a port
-            client.setsockopt(socket.IPPROTO_IP, _IP_BIND_ADDRESS_NO_PORT, 1)
-            client.bind(in_family(client, (source, 0)))
+    """Let a socket that has no address yet connect from this one."""
+    with contextlib.suppress(OSError):  # it has a port
+        client.setsockopt(socket.IPPROTO_IP, _IP_BIND_ADDRESS_NO_PORT, 1)
+        client.bind(in_family(client, (source, 0)))
 
 
 def is_wildcard(user: socket.socket) -> bool:
-    return user.getsockname()[0] in ("0.0.0.0", "::", "::ffff:0.0.0.0")  # noqa: S104 - compared, not bound
+    return user.getsockname()[0] in WILDCARDS
 
 
 def in_family(user: socket.socket, address: Address) -> Address:

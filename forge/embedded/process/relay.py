@@ -3,6 +3,9 @@
 It listens only while it has endpoints, so clients are refused instead of accepted and dropped. A failed dial
 resets the client. Half-closes and resets are propagated, and each direction holds at most one buffer, or
 the window of its shaper, which provides backpressure.
+
+A connection gives the event loop descriptors instead of sockets. For each socket that it does not know yet,
+the loop formats a KeyError and drops it, which costs a `getsockname` and a `getpeername`.
 """
 
 from __future__ import annotations
@@ -113,7 +116,7 @@ class TcpRelay:
         self._turn += 1
         endpoint = self._endpoints[self._turn % len(self._endpoints)]
         try:
-            server = socket.socket(family_of(endpoint[0]), socket.SOCK_STREAM)
+            server = socket.socket(family_of(endpoint[0]))
         except OSError:
             _reset(client)
             client.close()
@@ -187,12 +190,16 @@ class Connection:
         self._flowing = 2
         self._closed = False
         for end in (client, server):
-            end.settimeout(0)
+            if end.getblocking():
+                end.settimeout(0)
             end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._deadline = loop.call_later(_DIAL_S, self.reset)
+        self._deadline: asyncio.TimerHandle | None = None  # while it waits for the server
         code = server.connect_ex(endpoint)
-        if code in (0, errno.EINPROGRESS, errno.EALREADY, errno.EISCONN):
-            loop.add_writer(server, self._on_connected)
+        if code in (0, errno.EISCONN):
+            loop.call_soon(self._start_pumps)
+        elif code in (errno.EINPROGRESS, errno.EALREADY):
+            self._deadline = loop.call_later(_DIAL_S, self.reset)
+            loop.add_writer(server.fileno(), self._on_connected)
         else:
             loop.call_soon(self.reset)
 
@@ -208,11 +215,21 @@ class Connection:
             _reset(end)
         self._close()
 
+    def _stop_dialing(self) -> None:
+        if self._deadline is not None:
+            self._deadline.cancel()
+            self._deadline = None
+            self._loop.remove_writer(self._server.fileno())
+
     def _on_connected(self) -> None:
-        self._deadline.cancel()
-        self._loop.remove_writer(self._server)
+        self._stop_dialing()
         if self._server.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             self.reset()
+        else:
+            self._start_pumps()
+
+    def _start_pumps(self) -> None:
+        if self._closed:
             return
         # Over a real link, the handshake costs a round trip before the client can send.
         opens_at = self._loop.time() + self._route.round_trip_s
@@ -235,11 +252,9 @@ class Connection:
         for pump in self._pumps:
             pump.close()
         self._pumps = []
-        self._deadline.cancel()
-        for end in (self._client, self._server):
-            self._loop.remove_reader(end)
-            self._loop.remove_writer(end)
-            end.close()
+        self._stop_dialing()
+        self._client.close()
+        self._server.close()
         self._ended()
 
 
@@ -285,6 +300,7 @@ class _Pump:
 
     def close(self) -> None:
         self._closed = True
+        self._watch(read=False, write=False)
         if self._timer is not None:
             self._timer.cancel()
 
@@ -344,13 +360,13 @@ class _Pump:
 
     def _watch(self, *, read: bool, write: bool) -> None:
         if read and not self._reading:
-            self._loop.add_reader(self._source, self._readable)
+            self._loop.add_reader(self._source.fileno(), self._readable)
         elif self._reading and not read:
-            self._loop.remove_reader(self._source)
+            self._loop.remove_reader(self._source.fileno())
         if write and not self._writing:
-            self._loop.add_writer(self._sink, self._flush)
+            self._loop.add_writer(self._sink.fileno(), self._flush)
         elif self._writing and not write:
-            self._loop.remove_writer(self._sink)
+            self._loop.remove_writer(self._sink.fileno())
         self._reading, self._writing = read, write
 
 

@@ -106,12 +106,18 @@ class SocketCall:
 
     def socket(self) -> socket.socket:
         """Return the caller's socket. It shares the caller's flags, so its timeout must not be set."""
-        status = procfs.read(f"/proc/{self._thread}/status")
-        process = int(status.partition(b"\nTgid:")[2].partition(b"\n")[0] or self._thread)
-        descriptor = take_descriptor(process, self._arguments[0] & 0x7FFFFFFF)
+        number = self._arguments[0] & 0x7FFFFFFF
+        try:
+            descriptor = take_descriptor(self._thread, number)
+        except OSError:  # only a process's first thread has its PID
+            status = procfs.read(f"/proc/{self._thread}/status")
+            process = int(status.partition(b"\nTgid:")[2].partition(b"\n")[0] or self._thread)
+            descriptor = take_descriptor(process, number)
         try:
             self._require_waiting()
-            return socket.socket(fileno=descriptor)
+            return socket.socket(
+                proto=0, fileno=descriptor
+            )  # or Python would ask the kernel for the protocol
         except OSError:
             os.close(descriptor)
             raise

@@ -23,7 +23,7 @@ from forge.embedded.process import procfs
 from forge.embedded.process.datagrams import Datagrams
 from forge.embedded.process.listeners import Target
 from forge.embedded.process.peer_connection import Side
-from forge.embedded.process.peer_relay import PeerRelay, begin_connect, bind_source
+from forge.embedded.process.peer_relay import WILDCARDS, PeerRelay, begin_connect, bind_source
 from forge.embedded.process.sessions import OwnedSockets
 from forge.embedded.process.shapers import Route, Shaper
 from forge.embedded.process.socket_calls import Address, Message, SocketCall
@@ -163,11 +163,13 @@ class Switch:
         receiver = self._names.get(target.localhost_of or endpoint[0])
         if receiver is None:
             return None
+        bound = client.getsockname()[0]
         # Servers trust a client of localhost by its address, as Redis's protected mode does.
-        source = _bound_address(client) or (_HOST if target.localhost_of else self._addresses[sender])
+        source = _lab_address(bound) or (_HOST if target.localhost_of else self._addresses[sender])
         if endpoint[0] == _HOST_6:
             source = _HOST_6
-        bind_source(client, source)
+        if bound in WILDCARDS:
+            bind_source(client, source)
         if receiver == sender:
             return None
         if client.type == socket.SOCK_DGRAM:
@@ -220,8 +222,8 @@ class Switch:
         return self._owners[address]
 
 
-def _bound_address(client: socket.socket) -> str:
-    address: str = client.getsockname()[0].removeprefix("::ffff:")
+def _lab_address(bound: str) -> str:
+    address = bound.removeprefix("::ffff:")
     return address if address.startswith("127.") and address != _HOST else ""
 
 
