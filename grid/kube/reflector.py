@@ -71,9 +71,14 @@ class Reflector:
             await asyncio.sleep(backoff.next_delay(retry_after_s))
 
     def record_write(self, document: Document) -> None:
-        """Cache the response to one of our own writes."""
-        self._written.add(_name(document))
+        """Cache the response to one of our own writes. It replaces the same version from the watch."""
+        name = _name(document)
+        self._written.add(name)
+        cached = self.objects.get(name)
         self._put(document)
+        if cached is not None and self.objects[name] is cached and not _is_newer(cached, document):
+            self.objects[name] = document
+            self.count += 1  # without `on_change`, or a write that changes nothing could cause the next
 
     def record_delete(self, namespace: str, name: str) -> None:
         """Evict an object that we deleted."""

@@ -69,8 +69,7 @@ class ActionApplier:
     async def apply(self, actions: Iterable[Action]) -> bool:
         """Apply *actions* and return whether all were attempted within `round_s`.
 
-        One object's actions run in order and stop at the first failure, so an Event follows only a successful
-        status write. The time limit keeps bulk status writes from delaying the next overlay.
+        The time limit keeps bulk status writes from delaying the next overlay.
         """
         by_target: dict[str, list[Action]] = {}
         for action in actions:
@@ -91,21 +90,35 @@ class ActionApplier:
             target, actions = next(waiting, ("", []))
             if not actions:
                 return True
-            for action in actions:
-                if self.now() < self._waits.get(target, (None, 0.0))[1] or not await self._try(
-                    action, target
-                ):
-                    break
+            await self._apply_in_order(target, actions)
         return next(waiting, None) is None
 
-    async def _try(self, action: Action, target: str) -> bool:
+    async def _apply_in_order(self, target: str, actions: Iterable[Action]) -> None:
+        """Apply one object's actions.
+
+        An Event follows only a successful status write. A site's spec and its status fail and back off
+        separately, because routing and trust need the spec even if no status can be written.
+        """
+        is_removed = False
+        for action in actions:
+            if isinstance(action, WriteSite | RemoveSite):
+                is_done = await self._try(action, f"{target} spec")
+                is_removed = is_done and isinstance(action, RemoveSite)
+            elif is_removed and isinstance(action, WriteStatus):
+                continue
+            elif not await self._try(action, target):
+                return
+
+    async def _try(self, action: Action, backoff_key: str) -> bool:
+        if self.now() < self._waits.get(backoff_key, (None, 0.0))[1]:
+            return False
         verb = type(action).__name__
         try:
             await self._execute(action)
         except KubeError as error:
-            backoff = self._waits.get(target, (Backoff(self.random), 0.0))[0]
+            backoff = self._waits.get(backoff_key, (Backoff(self.random), 0.0))[0]
             wait_s = 0.0 if error.is_conflict else backoff.next_delay(error.retry_after_s)
-            self._waits[target] = (backoff, self.now() + wait_s)
+            self._waits[backoff_key] = (backoff, self.now() + wait_s)
             self.on_result(verb, "failed")
             if isinstance(action, WriteOverlay | WriteTopology) and not error.is_conflict:
                 # Transient errors vary in wording, and each new message would cause a status write.
@@ -113,7 +126,7 @@ class ActionApplier:
                 self.write_errors[action.namespace, action.name] = str(error) if is_lasting else error.brief
             fields = {
                 "verb": verb,
-                "resource": target,
+                "resource": _target(action),
                 "status": error.status,
                 "reason": error.reason,
                 "wait_s": round(wait_s, 1),
@@ -121,7 +134,7 @@ class ActionApplier:
             }
             log.warning("not done", extra=fields)
             return False
-        self._waits.pop(target, None)
+        self._waits.pop(backoff_key, None)
         self.on_result(verb, "done")
         return True
 
@@ -169,7 +182,7 @@ class ActionApplier:
 
 
 def _target(action: Action) -> str:
-    """Return the object that an action affects, used as its backoff key."""
+    """Return the object that an action affects."""
     if isinstance(action, WriteStatus | Emit):
         return f"{action.kind} {action.name}"
     if isinstance(action, WriteSite | RemoveSite):

@@ -1,9 +1,15 @@
-"""Write a resource's status, without its optional fields if the API cannot store them."""
+"""Write a resource's status, or as much of it as the API can store.
+
+Helm never upgrades CRDs, so the operator may run with those of any release. Server-side apply refuses a whole
+status for one field that the CRD lacks, and names that field. We leave it out and try again. A status that is
+too large loses its optional parts instead.
+"""
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping
+import re
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -12,33 +18,49 @@ from grid.reconcile.actions import WriteStatus
 from grid.reconcile.apply.manifests import KINDS
 
 log = logging.getLogger("grid.reconcile.act")
-# How the API server reports a field that an older CRD lacks, and an object beyond its or etcd's size limit.
-_CANNOT_STORE: Final = ("field not declared", "too large", "larger than max")
+# How the API server reports an object beyond its or etcd's size limit, and a field that the CRD lacks.
+_TOO_LARGE: Final = ("too large", "larger than max")
+_UNDECLARED: Final = re.compile(r"\.status\.([\w.]+): field not declared")
+_LIST_KEY: Final = re.compile(r"\[[^]]*]")
+_OLD_CRDS: Final = "the status is stored without its newest fields: apply the current CRDs"
 Status = Mapping[str, Any]
 
 
-def _without(fields: Status, *names: str) -> Status:
-    return {key: value for key, value in fields.items() if key not in names}
-
-
-def _without_reports(status: Status) -> Status:
-    """Leave out what only `grid-admin status` reads."""
-    if "overlayStatus" in status:
-        return {**status, "overlayStatus": [_without(each, "report") for each in status["overlayStatus"]]}
-    return _without(status, "providers", "unlistedModels")
-
-
-def _without_recovery(status: Status) -> Status:
-    if "spendLedger" not in status:
-        return status
-    return {**status, "spendLedger": _without(status["spendLedger"], "recovery")}
-
-
-# In the order in which they are given up.
-_OPTIONAL: Final[Mapping[str, Callable[[Status], Status]]] = {
-    "the status is stored without its newest fields: apply the current CRDs": _without_reports,
-    "spendLedger.recovery is not stored: apply the current CRDs, or list fewer tenants": _without_recovery,
+# The fields to give up in turn, by the warning for them. Only `grid-admin status` reads the first ones.
+_OPTIONAL: Final = {
+    "the status is too large, and is stored without its reports": (
+        "overlayStatus.report",
+        "providers",
+        "unlistedModels",
+    ),
+    "spendLedger.recovery is not stored: list fewer tenants": ("spendLedger.recovery",),
 }
+
+
+def _without(value: Any, path: Sequence[str]) -> Any:
+    """Return a copy without the field at *path*. A path through a list means each of its items."""
+    if isinstance(value, list | tuple):
+        return type(value)(_without(item, path) for item in value)
+    name, *rest = path
+    if not isinstance(value, Mapping) or name not in value:
+        return value
+    if rest:
+        return {**value, name: _without(value[name], rest)}
+    return {key: inner for key, inner in value.items() if key != name}
+
+
+def _reduce(status: Status, error: KubeError) -> tuple[Status, str]:
+    """Return a smaller status to try, and the warning for it. Raises *error* if there is none."""
+    options: Mapping[str, Sequence[str]] = _OPTIONAL
+    if not any(text in error.message for text in _TOO_LARGE):
+        options = {_OLD_CRDS: _UNDECLARED.findall(_LIST_KEY.sub("", error.message))}
+    for warning, paths in options.items():
+        reduced = status
+        for path in paths:
+            reduced = _without(reduced, path.split("."))
+        if reduced != status:
+            return reduced, warning
+    raise error
 
 
 @dataclass(slots=True)
@@ -48,19 +70,20 @@ class StatusWriter:
     _warned: set[tuple[str, str, str]] = field(default_factory=set)
 
     async def write(self, kube: KubeApi, action: WriteStatus) -> Document:
+        """Return the resource with the whole status, even if only a part of it is stored.
+
+        The caller caches that, so the next reconcile finds nothing left to write. An upgrade of the CRD ends
+        its watches. The cache is then filled from the API again, and the missing fields are written.
+        """
         status = action.status
-        for warning, reduce in _OPTIONAL.items():
-            reduced = reduce(status)
-            if reduced == status:
-                continue
+        while True:
             try:
-                return await _apply(kube, action, status)
+                stored = await _apply(kube, action, status)
             except KubeError as error:
-                if not any(text in error.message for text in _CANNOT_STORE):
-                    raise
+                status, warning = _reduce(status, error)
                 self._warn(warning, action, error)
-            status = reduced
-        return await _apply(kube, action, status)
+            else:
+                return stored if status is action.status else {**stored, "status": dict(action.status)}
 
     def _warn(self, warning: str, action: WriteStatus, error: KubeError) -> None:
         key = (warning, action.kind, action.name)

@@ -91,6 +91,9 @@ def decide(observed: ObservedState, previous: ReconcileState, now: float) -> Dec
         admissions |= admitted
         outcomes[network.metadata.name] = overlays
 
+    # These depend on the resourceVersion that was observed, so they precede the status write that changes it.
+    actions += site_writes(observed)
+    actions += site_removals(observed, now)
     site_actions, site_cache = site_statuses(observed, sites, local, previous.site_statuses, wall_time)
     actions += site_actions
     results = [overlay for overlays in outcomes.values() for overlay in overlays]
@@ -100,10 +103,6 @@ def decide(observed: ObservedState, previous: ReconcileState, now: float) -> Dec
     configmaps = frozenset(result.gateway.configmap for result in results)
     actions += orphaned_overlays(observed, configmaps)
     actions += orphaned_topologies(observed)
-    # A status write changes the resourceVersion that these depend on, so they wait for the next reconcile.
-    changing = {action.name for action in site_actions}
-    actions += [each for each in site_writes(observed) if each.name not in changing]
-    actions += [each for each in site_removals(observed, now) if each.name not in changing]
 
     overlay_states = {result.gateway.key: result.overlay_state for result in results}
     state = ReconcileState(admissions, overlay_states, configmaps, site_cache, spend)

@@ -16,7 +16,9 @@ from e2e.report import files
 from e2e.runner.recorder import ScenarioRecord, run_scenarios
 from e2e.runner.scenario import Scenario
 from e2e.steps.actions import replace_file
+from tests.kit import release
 from tests.kit.guides import blocks
+from tests.kit.ports import free_port
 
 ROOT = Path(__file__).parents[3]
 WORDS = ("8443", "8444")
@@ -50,6 +52,17 @@ def copied(folder: Path) -> Path:
     text = text.replace("  name: grid-edge\n", f"  name: grid-{secrets.token_hex(4)}\n")
     config.write_text(text, encoding="utf-8")
     shorten_expiry(config.parent)
+    return config
+
+
+def released_copy(folder: Path, version: str) -> Path:
+    """Copy a release's environment and manifests, with only its name and host ports changed."""
+    for part in ("environments", "grid/deploy"):
+        shutil.copytree(release.source(version) / part, folder / part)
+    config = folder / "environments" / "grid-edge" / "forge.yaml"
+    for word in WORDS:
+        substitute(config, rf'(default: "|host: ){word}', rf"\g<1>{free_port()}")
+    substitute(config, "  name: grid-edge\n", f"  name: grid-{secrets.token_hex(4)}\n")
     return config
 
 
