@@ -19,6 +19,7 @@ from forge.plan.interfaces.clusters import Balancers, Clusters, Images
 from forge.plan.interfaces.containers import Containers
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.forwards import Forwards
+from forge.plan.interfaces.jobs import JobHistory
 from forge.plan.interfaces.key_material import KeyMaterial
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.links import Links
@@ -136,6 +137,12 @@ class Adapters:
         access = self.clusters.access(cluster)
         made = access.kubeconfig.stat().st_mtime_ns  # changes when a run replaces the cluster
         return self._open(f"kube {cluster} {made}", lambda: open_kube(access, cluster))
+
+    def job_history(self, cluster: str) -> JobHistory:
+        with IMPORT_LOCK:
+            from forge.host.clusters.job_history import StoredJobHistory
+
+        return self._open(f"jobs {cluster}", lambda: StoredJobHistory(self._state_dir, cluster))
 
     def close(self) -> None:
         """Close the idle connections of the cluster clients."""

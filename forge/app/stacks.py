@@ -14,11 +14,14 @@ from forge.app.up import DEFAULTS, RunListener, RunOptions
 from forge.errors import UsageError
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
+from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object, ObjectRef
+from forge.plan.readiness import judge
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Owner, Plan, Recorded
 from forge.stack.conditions import current_pods
-from forge.stack.readiness import ObjectStatus, Readiness, has_pods, readiness
+from forge.stack.deleted_jobs import deleted_job_program
+from forge.stack.readiness import ObjectStatus, Readiness, has_pods, readiness, readiness_of
 from forge.stack.workloads import pod_selector
 
 _MAX_WORKERS = 8
@@ -115,7 +118,7 @@ def status(
         require_running(state, key.cluster)
         records.setdefault(str(key.cluster), {})[key] = state.resources[key]
     with ThreadPoolExecutor(_MAX_WORKERS) as pool:
-        results = pool.map(lambda name: tuple(_object_statuses(adapters.kube(name), records[name])), records)
+        results = pool.map(lambda name: tuple(_object_statuses(adapters, records[name])), records)
         held = {fault.uid: f"by {fault}" for fault in state.faults if fault.uid}
         return tuple(_mark_faulted(line, held) for lines in results for line in lines)
 
@@ -128,16 +131,19 @@ def _mark_faulted(line: ObjectStatus, held: Mapping[str, str]) -> ObjectStatus:
     return replace(line, readiness=Readiness.FAULTED, reason=reason)
 
 
-def _object_statuses(kube: Kube, records: Mapping[Key, Recorded]) -> Iterator[ObjectStatus]:
+def _object_statuses(lab: LabAdapters, records: Mapping[Key, Recorded]) -> Iterator[ObjectStatus]:
     refs = [(key, ref) for key in sorted(records) for ref in records[key].objects]
     with ThreadPoolExecutor(_MAX_WORKERS) as pool:
-        yield from pool.map(lambda pair: _object_status(kube, *pair), refs)
+        yield from pool.map(lambda pair: _object_status(lab, *pair), refs)
 
 
-def _object_status(kube: Kube, key: Key, ref: ObjectRef) -> ObjectStatus:
+def _object_status(lab: LabAdapters, key: Key, ref: ObjectRef) -> ObjectStatus:
+    kube = lab.kube(str(key.cluster))
     instance = kube.get(ref.api_version, ref.kind, ref.namespace, ref.name)
     if instance is None and ref.is_self_deleting:
-        return ObjectStatus(key, ref, Readiness.READY, "deleted after finishing")
+        program = deleted_job_program(kube, lab.job_history(str(key.cluster)), ref, key)
+        state, reason = readiness_of(judge(program))
+        return ObjectStatus(key, ref, state, reason or "deleted after finishing")
     found = readiness(instance)
     if instance is not None and not found[0].is_ok and has_pods(ref):
         found = readiness(instance, _pods(kube, ref.namespace, instance))

@@ -9,10 +9,8 @@ from dataclasses import replace
 from forge.app.faults.checks import lapses
 from forge.app.lab import Lab, now
 from forge.app.observed import ObservedState, observe_lab
-from forge.app.readiness.builds import NodeBuilds
 from forge.app.readiness.services import service_health
 from forge.app.readiness.waits import configured_uptime_s
-from forge.app.readiness.workloads import WorkloadTarget
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
 from forge.app.restarts.made_workloads import MadeWorkloads
 from forge.app.restarts.tracker import RestartTracker
@@ -28,10 +26,11 @@ from forge.plan.readiness import State as Readiness
 from forge.plan.reports.status import LabStatus, ResourceStatus, resource_status
 from forge.plan.resources import ClusterResource, ForwardResource
 from forge.plan.restarts import RestartTrigger
+from forge.plan.step_traits import awaits_readiness
 from forge.plan.values import Desired, Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
 from forge.state.model import State
-from forge.threads import parallel_map
+from forge.threads import IMPORT_LOCK, parallel_map
 
 _WORKERS = 32
 
@@ -147,22 +146,42 @@ def _judge_workloads(
     live: Mapping[Key, Observed],
     note: Callable[[str], None],
 ) -> dict[Key, ProbeResult]:
-    """The health of each step with workloads, ignoring those stopped by a fault."""
+    """The health of each step with workloads or custom resources, ignoring those stopped by a fault."""
+    running = [key for key in live if key.kind == "cluster" and live[key].phase is Phase.RUNNING]
+    if not running:
+        return {}
+    with IMPORT_LOCK:
+        from forge.app.readiness.builds import NodeBuilds
+        from forge.app.readiness.owned import OwnedWorkloads
+        from forge.app.readiness.resources import ResourceTarget, resources_of
+        from forge.app.readiness.workloads import WorkloadTarget
+
     adapters, records = live_state.lab, live_state.recorded
-    targets = []
-    for cluster in (key for key in live if key.kind == "cluster" and live[key].phase is Phase.RUNNING):
+    exempt = {key for key in desired if not awaits_readiness(desired[key])}
+    targets: list[WorkloadTarget | ResourceTarget] = []
+    for cluster in running:
         builds = NodeBuilds(adapters, cluster.name, clusters.get(cluster), desired, records)
         made = MadeWorkloads(InputDigests(lab.state_dir, cluster.name))
-        for key, record in records.items():
-            if key.kind == "step" and key.cluster == cluster.name and key in live:
-                refs = (*programs_of(adapters.kube(cluster.name), record), *made.of(key))
-                targets += [
-                    WorkloadTarget(adapters, key, r, builds) for r in refs if r.uid not in live_state.held
-                ]
+        steps = [
+            r
+            for key, r in records.items()
+            if (key.kind, key.cluster) == ("step", cluster.name) and key in live
+        ]
+        for step in steps:
+            for ref in (*programs_of(adapters.kube(cluster.name), step), *made.of(step.key)):
+                if not (ref.is_self_deleting and step.key in exempt):
+                    targets.append(WorkloadTarget(adapters, step.key, ref, builds))
+            if step.key not in exempt:
+                targets += [ResourceTarget(adapters, step.key, ref) for ref in resources_of(step)]
+        for owned in OwnedWorkloads(adapters, cluster.name, steps).find():
+            if owned.step not in exempt:
+                targets.append(WorkloadTarget(adapters, owned.step, owned.ref, root=owned.root))
         for warning in builds.earlier_builds(records):
             note(f"warning: {warning}")
+    targets = [target for target in targets if target.ref.uid not in live_state.held]
+    observed = parallel_map(lambda target: target.observe(), targets, _WORKERS)
     programs: dict[Key, dict[str, Program]] = {}
-    for target, program in zip(targets, parallel_map(WorkloadTarget.observe, targets, _WORKERS), strict=True):
+    for target, program in zip(targets, observed, strict=True):
         programs.setdefault(target.owner, {})[str(target.ref)] = program
     return {key: _health(named) for key, named in programs.items()}
 

@@ -34,7 +34,9 @@ def programs_of(kube: Kube, record: Recorded) -> list[ObjectRef]:
     refs = [ref for ref in record.objects if (ref.api_version, ref.kind) in _PROGRAMS]
     if record.releases and not any(map(is_helm_ref, record.objects)):
         refs += map(ref_of, workloads_of(kube, replace(record, objects=())))
-    return [ObjectRef(*ref.address, ref.uid) for ref in refs]
+    return [
+        ObjectRef(*ref.address, ref.uid, fields=ref.fields if ref.is_self_deleting else "") for ref in refs
+    ]
 
 
 def ref_of(live: Object) -> ObjectRef:

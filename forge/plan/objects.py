@@ -8,11 +8,17 @@ from typing import Any, NamedTuple, TypeAlias
 FIELD_MANAGER = "praxis-forge"
 """The field manager of every write to a Kubernetes API."""
 
-_SELF_DELETING = "ttl"
+_SELF_DELETING = "ttl:watched"
 """Stands in `ObjectRef.fields` for a Job that deletes itself, which is exempt from drift detection."""
+_SELF_DELETING_UNWATCHED = "ttl"
+"""The same, from a release that did not record how such a Job ended."""
 
 Object: TypeAlias = dict[str, Any]
 """A Kubernetes object as decoded JSON."""
+
+
+def has_ttl(job: Object) -> bool:
+    return (job.get("spec") or {}).get("ttlSecondsAfterFinished") is not None
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,13 +59,19 @@ class ObjectRef:
 
     @property
     def is_self_deleting(self) -> bool:
-        return self.fields == _SELF_DELETING
+        return self.fields in (_SELF_DELETING, _SELF_DELETING_UNWATCHED)
+
+    @property
+    def predates_job_history(self) -> bool:
+        return self.fields == _SELF_DELETING_UNWATCHED
+
+    @property
+    def is_job(self) -> bool:
+        return (self.api_version, self.kind) == ("batch/v1", "Job")
 
     def with_ttl_of(self, obj: Object) -> ObjectRef:
         """Mark the ref as self-deleting if the object is a Job with `ttlSecondsAfterFinished`."""
-        is_job = (self.api_version, self.kind) == ("batch/v1", "Job")
-        has_ttl = is_job and (obj.get("spec") or {}).get("ttlSecondsAfterFinished") is not None
-        return replace(self, fields=_SELF_DELETING) if has_ttl else self
+        return replace(self, fields=_SELF_DELETING) if self.is_job and has_ttl(obj) else self
 
     @property
     def identity(self) -> tuple[str, str, str, str]:

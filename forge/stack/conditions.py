@@ -131,7 +131,10 @@ def _with_pod_status(verdict: WaitResult, condition: WaitCondition, pods: Iterab
 def _check_object(condition: WaitCondition, obj: Object) -> WaitResult:
     verdict = _check_status(condition, obj)
     if verdict.state is WaitState.MET and condition.is_workload and (reason := rollout.pending(obj)):
-        return WaitResult(WaitState.WAITING, f"{_title(obj)}: {reason}")
+        verdict = WaitResult(WaitState.WAITING, f"{_title(obj)}: {reason}")
+    refusal = _condition(_mapping(obj.get("status")), "replicafailure")
+    if verdict.state is not WaitState.MET and refusal is not None and refusal.get("status") == "True":
+        return WaitResult(verdict.state, f"{_title(obj)}: {refusal.get('reason')}: {refusal.get('message')}")
     return verdict
 
 

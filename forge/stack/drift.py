@@ -14,7 +14,6 @@ from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef
 from forge.stack.handover import HELM_MANAGER
 from forge.stack.ignored_fields import placeholders, watched_fields
 
-"""Why a step whose record is `pending` runs again."""
 _HELM = "helm:"
 """Prefix of `ObjectRef.fields` for an object of a Helm release."""
 _WORKERS = 8

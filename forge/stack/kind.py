@@ -28,6 +28,7 @@ from forge.spec.rules.template_uses import render_static
 from forge.spec.steps import ForEachStep, Step
 from forge.stack.cluster_view import ClusterView
 from forge.stack.commands import first_captures
+from forge.stack.deleted_jobs import LookupWithDeletedJobs
 from forge.stack.dependencies import reruns
 from forge.stack.expand import expand_resource
 from forge.stack.fingerprint import fingerprint
@@ -144,7 +145,7 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     resource = _resource_of(desired)
     view = _view(resource, context)
     identity = view.kube.identity()
-    if has_passed(desired, observed) and _cannot_repeat(resource, view):
+    if has_passed(desired, observed) and _cannot_repeat(resource, view, context):
         return ApplyResult(identity)
     if desired.name:
         context.intend(ApplyIntent(identity))  # record the cluster, so a failed step's file is cleaned up
@@ -173,10 +174,11 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     )
 
 
-def _cannot_repeat(resource: StepResource, view: ClusterView) -> bool:
+def _cannot_repeat(resource: StepResource, view: ClusterView, context: ApplyContext) -> bool:
     if isinstance(resource.step, ForEachStep):
         return False
-    return any(rendered.step.cannot_repeat(view) for rendered in expand_resource(resource))
+    lookup = LookupWithDeletedJobs(view, resource.cluster, context.records())
+    return any(rendered.step.cannot_repeat(lookup) for rendered in expand_resource(resource))
 
 
 def _view(resource: StepResource, context: ApplyContext) -> ClusterView:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -9,7 +10,7 @@ from dataclasses import dataclass
 from forge.errors import ForgeError, OperationFailed
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.objects import Object, ObjectRef
-from forge.plan.readiness import Program, judge
+from forge.plan.readiness import Cause, Program, State, judge
 from forge.stack import in_place
 from forge.stack.conditions import (
     WaitCondition,
@@ -19,6 +20,7 @@ from forge.stack.conditions import (
     evaluate_condition,
     parse_condition,
 )
+from forge.stack.jobs import job_program
 from forge.stack.pod_states import pod_states
 from forge.stack.readiness import has_pods
 from forge.stack.workloads import pod_selector
@@ -43,11 +45,17 @@ class ConditionCheck:
         if not self.condition.is_workload:
             return self._result.state, self._result.reason
         workloads = [one for one in objects if has_pods(ObjectRef.of(one))]
-        self._pods = [pod for one in workloads for pod in pods_of(self.kube, one)]
+        telling: list[Object] = []
+        for workload in workloads:
+            pods = pods_of(self.kube, workload)
+            self._pods = (*self._pods, *pods)
+            telling += _without_retried(workload, pods)
         if self._result.state is WaitState.MET:
             self._result = self._after_restarts()
         else:
-            self._result = evaluate_condition(self.condition, objects, self._pods)
+            self._result = evaluate_condition(self.condition, objects, telling)
+        if self._result.state is WaitState.WAITING and workloads and not self._pods:
+            return WaitState.WAITING, creation_refusal(self.kube, workloads[0]) or self._result.reason
         return self._result.state, self._result.reason
 
     def _after_restarts(self) -> WaitResult:
@@ -61,6 +69,25 @@ class ConditionCheck:
 
     def diagnostics(self) -> tuple[str, ...]:
         return diagnostics(self.kube, self._objects, self._pods, self._result.pod if self._result else "")
+
+
+def _without_retried(workload: Object, pods: Sequence[Object]) -> Sequence[Object]:
+    """Leave out the failed pods of a Job that may yet succeed, as a container may after a crash."""
+    if workload["kind"] != "Job" or judge(job_program(workload, pods)).state is State.FAILED:
+        return pods
+    return [pod for pod in pods if judge(Program(pod_states(pod))).cause is not Cause.ENDED]
+
+
+def creation_refusal(kube: Kube, workload: Object) -> str:
+    """Return why the API refuses a workload's pods, for the kinds that report it only in an Event."""
+    ref = ObjectRef.of(workload)
+    if ref.kind not in ("StatefulSet", "DaemonSet", "Job"):
+        return ""
+    with suppress(ForgeError):
+        for line in kube.events(ref.namespace, ref.kind, ref.name)[-1:]:
+            if line.startswith("FailedCreate"):
+                return re.sub(r" \(\d+ times\)$", "", line)
+    return ""
 
 
 def diagnostics(kube: Kube, objects: Sequence[Object], pods: Sequence[Object], name: str) -> tuple[str, ...]:

@@ -8,9 +8,11 @@ from enum import StrEnum
 from typing import Any, Final
 
 from forge.plan.objects import Object, ObjectRef
-from forge.plan.readiness import Cause, ContainerState, Program, State, Verdict, judge
-from forge.plan.values import Key, Phase
+from forge.plan.readiness import Cause, Program, State, Verdict, judge
+from forge.plan.values import Key
 from forge.stack.conditions import WaitState, evaluate_condition, parse_condition
+from forge.stack.custom_resources import is_custom, judge_resource, says_ready
+from forge.stack.jobs import job_program
 from forge.stack.old_pods import why_pods_stay
 from forge.stack.pod_states import pod_states
 
@@ -46,7 +48,6 @@ _READY_CONDITIONS: Final = {
     "StatefulSet": "available",
     "DaemonSet": "available",
     "ReplicaSet": "available",
-    "Job": "complete",
     "CustomResourceDefinition": "established",
     "APIService": "available",
 }
@@ -55,7 +56,7 @@ _READY_CONDITIONS: Final = {
 
 def has_pods(ref: ObjectRef) -> bool:
     """Whether the object manages pods, whose status can explain why it is not ready."""
-    return ref.kind in _WITH_PODS
+    return ref.kind in _WITH_PODS and not is_custom(ref.api_version)
 
 
 def readiness(obj: Object | None, pods: Iterable[Object] = ()) -> tuple[Readiness, str]:
@@ -65,11 +66,11 @@ def readiness(obj: Object | None, pods: Iterable[Object] = ()) -> tuple[Readines
     if (obj.get("metadata") or {}).get("deletionTimestamp"):
         return Readiness.WAITING, "it is being deleted"
     kind = str(obj.get("kind"))
+    if is_custom(obj.get("apiVersion", "")):
+        verdict = judge_resource(obj)
+        return readiness_of(verdict) if verdict.reason or says_ready(obj) else (Readiness.PRESENT, "")
     if kind in ("Pod", *_WITH_PODS):
-        verdict = judge(program_of(obj, pods))
-        if verdict.state is State.FAILED or verdict.cause is Cause.BLOCKED:
-            return Readiness.FAILED, verdict.reason
-        return Readiness.READY if verdict.state is State.READY else Readiness.WAITING, verdict.reason
+        return readiness_of(judge(program_of(obj, pods)))
     if kind in _READY_CONDITIONS:
         result = evaluate_condition(parse_condition(_READY_CONDITIONS[kind]), [obj])
         return Readiness.READY if result.state is WaitState.MET else Readiness.WAITING, result.reason
@@ -77,6 +78,12 @@ def readiness(obj: Object | None, pods: Iterable[Object] = ()) -> tuple[Readines
     if missing is None:
         return Readiness.PRESENT, ""
     return (Readiness.WAITING, missing) if missing else (Readiness.READY, "")
+
+
+def readiness_of(verdict: Verdict) -> tuple[Readiness, str]:
+    if verdict.state is State.FAILED or verdict.cause is Cause.BLOCKED:
+        return Readiness.FAILED, verdict.reason
+    return Readiness.READY if verdict.state is State.READY else Readiness.WAITING, verdict.reason
 
 
 def program_of(
@@ -88,6 +95,8 @@ def program_of(
         return Program(pod_states(workload))
     if spec.get("suspend"):
         return Program()
+    if kind == "Job":
+        return job_program(workload, pods)
     containers = []
     for pod in pods:
         # The controller replaces a pod that was deleted, evicted or has failed.
@@ -95,8 +104,6 @@ def program_of(
             containers += pod_states(pod, builds)
     result = evaluate_condition(parse_condition(_READY_CONDITIONS[kind]), [workload])
     reason = result.reason.removeprefix(f"{ObjectRef.of(workload)}: ")
-    if kind == "Job":
-        return _job(result.state, reason, containers)
     if held := why_pods_stay(workload):
         status = workload.get("status") or {}
         updated = status.get("updatedReplicas", status.get("updatedNumberScheduled", 0))
@@ -105,16 +112,6 @@ def program_of(
             return Program(containers, Verdict(Cause.HELD, f"it gets no new pods, as {held}"))
     causes = {WaitState.MET: Cause.NONE, WaitState.WAITING: Cause.STARTING, WaitState.FAILED: Cause.BLOCKED}
     return Program(containers, Verdict(causes[result.state], reason))
-
-
-def _job(state: WaitState, reason: str, containers: Iterable[ContainerState]) -> Program:
-    """The Job's controller counts its crashes. It would wait for ever for a container that cannot start."""
-    if state is WaitState.MET:
-        return Program()
-    if state is WaitState.FAILED:
-        return Program(controller=Verdict(Cause.ENDED, reason))
-    unstarted = [one for one in containers if one.phase in (Phase.PRESENT, Phase.BROKEN)]
-    return Program(unstarted, Verdict(Cause.STARTING, "it has not completed"))
 
 
 def _pending_reason(kind: str, obj: Object) -> str | None:

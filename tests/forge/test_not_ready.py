@@ -1,9 +1,11 @@
 """What `up` waits for, gives up on and forgives, with real processes on the embedded runtime."""
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from tests.forge.kit import operands
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.kit.docker_engine import new_name
 
@@ -158,3 +160,42 @@ def test_a_service_without_a_health_gate_is_named_but_not_awaited(lab):
     lab.write(services=[lab.service("vault", STAY, check="false", healthGate=False)])
     assert lab("up").stdout.splitlines()[-1].startswith("not ready: service/vault")
     lab("up", "--wait", "--timeout=1", check=6)
+
+
+@pytest.mark.needs("kubectl")
+def test_what_a_custom_resource_owns_and_reports_is_part_of_the_lab(lab):
+    def kubectl(*arguments):
+        return lab("cluster", "kubectl", "dev", "--", *arguments).stdout
+
+    def create(document, owner):
+        uid = kubectl("get", "database", owner, "-ojsonpath={.metadata.uid}")
+        (lab.folder / "made.json").write_text(json.dumps(operands.owned(document, owner, uid)))
+        kubectl("create", f"--filename={lab.folder}/made.json")
+
+    def report(**status):
+        kubectl("patch", "database/db", "--type=merge", f"--patch={json.dumps({'status': status})}")
+
+    (lab.folder / "db.json").write_text(json.dumps(operands.listed(operands.CRD, operands.database("db"))))
+    step = {"type": "manifest", "path": "db.json"}
+    lab.write(step, wait=True)
+    lab("up")
+
+    report(conditions=[{"type": "Ready", "status": "False", "message": "no quorum"}])
+    assert "no quorum" in lab("up", "--timeout=1", check=6).stderr
+    assert "no quorum" in lab("status", check=6).stdout
+
+    lab.manifest("server", "echo BOOT FAILED; exit 1")
+    with ThreadPoolExecutor(1) as pool:
+        waiting = pool.submit(lab, "up", check=6)
+        create(operands.database("shard"), owner="db")
+        create(json.loads((lab.folder / "server.yaml").read_text()), owner="shard")
+    assert (
+        "Deployment default/server did not become available; Database default/db" in waiting.result().stderr
+    )
+    assert "BOOT FAILED" in waiting.result().stderr
+
+    report(conditions=[{"type": "Ready", "status": "True"}])
+    assert "Deployment default/server" in lab("status", check=6).stdout
+    lab.write(step | {"awaitReady": False}, wait=True)
+    lab("up")
+    lab("status")

@@ -45,6 +45,34 @@ def test_a_job_that_deleted_itself_is_not_drift(lab):
     lab.up(MANIFEST)
     lab.run("kubectl wait --for=delete job/j --timeout=90s")
     lab.forge("plan", "--detailed-exitcode")
+    lab.forge("up", "--wait")
+
+    (lab.forge.folder / ".forge/clusters/east/jobs.json").write_text("[{}]")
+    lab.forge("status")  # the Job controller's Event is evidence too
+    lab.run("kubectl delete events --all")
+    assert "its outcome is unknown" in lab.forge("up", "--wait", check=6).stderr
+
+    state = lab.forge.folder / ".forge/state.json"
+    state.write_text(state.read_text().replace('"ttl:watched"', '"ttl"'))  # as 0.6.0 recorded it
+    assert "No changes" in lab.forge("up", "--wait").stdout
+
+
+def test_a_workload_whose_pods_are_refused_gives_the_reason(lab):
+    pod = {"serviceAccountName": "mistyped", "containers": [{"name": "c", "image": "i"}]}
+    items = []
+    for kind in ("Deployment", "StatefulSet"):
+        labels = {"app": kind}
+        spec = {
+            "selector": {"matchLabels": labels},
+            "template": {"metadata": {"labels": labels}, "spec": pod},
+        }
+        metadata = {"name": "web", "namespace": "NS"}
+        items.append({"apiVersion": "apps/v1", "kind": kind, "metadata": metadata, "spec": spec})
+    lab.write("m.yaml", json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
+    lab.configure(MANIFEST + ", awaitReady: false")
+    eventually(
+        lambda: lab.forge("up").stdout, lambda said: said.splitlines()[-1].count('"mistyped" not found') == 2
+    )
 
 
 @BOTH_HELMS

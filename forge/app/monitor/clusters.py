@@ -14,6 +14,7 @@ from functools import partial
 from forge.app.adapters import namespaces
 from forge.app.logs.pod_logs import stored_lines
 from forge.app.masker import Masker
+from forge.app.monitor.operands import unready_objects
 from forge.app.monitor.views import Details, ItemEvent, ItemHealth, LogTail
 from forge.app.secrets import add_cluster_secrets, add_pod_values
 from forge.app.workloads import unless_refused
@@ -92,6 +93,11 @@ class ClusterReader:
         found = tuple(
             _workload(one, pods.get(ObjectRef.of(one).identity[1:], ()), time.time()) for one in objects
         )
+        others = unready_objects(self._adapters, state, self._name, {one.ref for one in found})
+        is_new = state.last_operation is not None and time.time() - state.last_operation.at < _STARTING_S
+        for ref, verdict in others.items():
+            health = ItemHealth.STARTING if is_new and not verdict.is_down else ItemHealth.FAILING
+            found += (Workload(ref, health, verdict.state.value, verdict.reason),)
         seen, (before, at) = (state.generation, {one.reason for one in found}), self._secrets_read
         if seen != before or time.monotonic() - at > _SECRETS_EVERY_S:
             if not unless_refused(lambda: self._learn_secrets(kube, spaces)):
@@ -176,12 +182,12 @@ class ClusterReader:
 
     def _with_pods(self, kube: Kube, ref: ObjectRef) -> tuple[Object | None, Sequence[Object]]:
         """Fetch a workload and its pods, newest first."""
-        workload = kube.get(*ref.address)
+        workload = kube.get(*ref.address) if (ref.api_version, ref.kind) in KINDS else None
         if workload is None:
             return None, ()
         selector = pod_selector(workload)
         listed = kube.find("pods", ref.namespace, selector=selector) if selector else (workload,)
-        pods = _by_owner(listed).get(ref.identity[1:], [])
+        pods = [workload] if ref.kind == "Pod" else _by_owner(listed).get(ref.identity[1:], [])
         with self._masker.learning() as known:
             for pod in pods:
                 add_pod_values(known, pod)

@@ -6,10 +6,16 @@ from collections.abc import Iterator, Mapping
 
 from forge.app.workloads import unless_refused
 from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.objects import Object
 from forge.plan.resources import ClusterResource, Driver, ImageResource
 from forge.plan.values import Desired, Key, Recorded
 from forge.stack.pod_containers import workload_of
 from forge.stack.pod_inputs import short_reference
+
+PULL_POLICY_HINT = (
+    "set `imagePullPolicy: IfNotPresent`: with `Always`, the default for the tag `latest`, "
+    "the node pulls a published image instead of using the lab's build"
+)
 
 
 def build_ids(lab: LabAdapters, image: Desired | None, current: Recorded | None) -> frozenset[str]:
@@ -56,6 +62,20 @@ class NodeBuilds:
             self._resolved[reported] = found.get(reported, reported)
         return self._resolved.get(reported, reported)
 
+    def pulls_instead(self, pod: Object) -> bool:
+        """Whether a container of the pod asks a registry for a built image, and has not got the build."""
+        reported = {}
+        for kind in ("initContainerStatuses", "containerStatuses"):
+            for status in pod.get("status", {}).get(kind) or ():
+                reported[status["name"]] = status.get("imageID", "")
+        for container in (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"]):
+            builds = self.ids_of(container["image"])
+            if not builds or container.get("imagePullPolicy") != "Always":
+                continue
+            if self.image_id(reported.get(container["name"], "")) not in builds:
+                return True
+        return False
+
     def earlier_builds(self, records: Mapping[Key, Recorded]) -> Iterator[str]:
         """Name the workloads that run an earlier build and that no step applies, such as an operator's."""
         if not any(self._ids.values()):
@@ -74,7 +94,8 @@ class NodeBuilds:
                     continue
                 if self.image_id(status["imageID"]) not in self.ids_of(image):
                     named.add(identity)
+                    hint = f"; {PULL_POLICY_HINT}" if self.pulls_instead(pod) else ""
                     yield (
                         f"{kind} {identity[1]}/{name} in {self._name} runs an earlier build of {image}; "
-                        "no step applies it, so Forge does not restart it"
+                        f"no step applies it, so Forge does not restart it{hint}"
                     )

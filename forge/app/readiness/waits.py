@@ -45,7 +45,12 @@ class Target(Protocol):
 
 @dataclass(eq=False)
 class Awaited:
-    """A target during one wait. is_bystander: it is watched only because a crashing one may need it."""
+    """A target during one wait.
+
+    Attributes:
+        is_bystander: It is watched only because a crashing one may need it.
+        parts: The workloads that it owns.
+    """
 
     target: Target
     expected: Expectation
@@ -54,6 +59,11 @@ class Awaited:
     verdict: Verdict = _UNSEEN
     decision: Decision = Decision.WAIT
     first_seen: dict[tuple[str, float], float] = field(default_factory=dict)
+    parts: list[Awaited] = field(default_factory=list)
+
+
+Search = Callable[[bool], Sequence[Awaited] | None]
+"""Returns new targets, or None if it cannot tell. Its argument says that the wait would otherwise end."""
 
 
 class Waits:
@@ -83,12 +93,16 @@ class Waits:
 
     def wait(
         self,
-        awaited: Sequence[Awaited],
+        awaited: list[Awaited],
         timeout_s: float,
         min_uptime_s: float,
         on_look: Callable[[], None],
+        search: Search = lambda _: (),
     ) -> None:
-        """Update each verdict and decision, until one fails or none is worth a wait. Raises Interrupted."""
+        """Update each verdict and decision, until one fails or none is worth a wait. Raises Interrupted.
+
+        What *search* finds is appended to *awaited*.
+        """
         began = time.time()
         token = object()
 
@@ -105,13 +119,18 @@ class Waits:
             look_at(unready)
             if len(unready) < len(awaited) and not _is_open(awaited):
                 look_at(awaited)  # those that were ready earlier may have ended meanwhile
+            appeared = search(not _is_open(awaited))
+            if appeared:
+                awaited.extend(appeared)
+                look_at(appeared)
             has_hope = any(map(_gives_hope, awaited))
             (self._busy.add if has_hope else self._busy.discard)(token)
             for one in awaited:
                 if one.decision is Decision.FAIL_UNLESS_OTHERS_START and not self._busy:
                     one.decision = Decision.FAIL
             on_look()
-            return "waiting" if _is_open(awaited) else ""
+            must_search_again = appeared is None and time.time() < began + timeout_s
+            return "waiting" if _is_open(awaited) or must_search_again else ""
 
         try:
             if poll_until(pending, self._cancel, slowest_s=0.25):
@@ -128,15 +147,16 @@ class Waits:
     def _judge(self, one: Awaited, program: Program, min_uptime_s: float) -> None:
         now = time.time()
         was_waiting = one.verdict is not _UNSEEN and one.verdict.cause is not Cause.NONE
+        was_at_work = was_waiting and one.verdict.cause > Cause.TOO_NEW and one.target.owner.kind == "step"
         containers = []
         for container in program.containers:
             # The clock of a node or an engine may be ahead of ours.
             first = one.first_seen.setdefault((container.pod, container.started_at), now)
             containers.append(replace(container, started_at=min(container.started_at, first)))
         one.verdict = judge(replace(program, containers=containers), now, min_uptime_s)
-        if one.verdict.cause is not Cause.NONE or not containers:
+        if one.verdict.cause is not Cause.NONE:
             return
-        if was_waiting:
+        if was_at_work or (was_waiting and containers):  # a Job or a custom resource has no containers
             self._note_progress(now)
         for container in containers:
             if container.phase is Phase.RUNNING and container.probe is Probe.NONE and not container.restarts:
@@ -179,4 +199,6 @@ def _is_open(awaited: Sequence[Awaited]) -> bool:
 
 
 def _gives_hope(one: Awaited) -> bool:
+    if any(part.verdict.is_down for part in one.parts):  # it waits for that workload, and not the reverse
+        return False
     return one.target.owner.kind != "forward" and may_still_start(one.verdict, one.decision)

@@ -2,32 +2,47 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from forge.app.readiness.builds import NodeBuilds
+from forge.app.readiness.builds import PULL_POLICY_HINT, NodeBuilds
 from forge.errors import Unhealthy
+from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.readiness import Cause, Program, Verdict
 from forge.plan.resources import ForwardResource
 from forge.plan.values import Key
-from forge.stack.pod_status import diagnostics, pods_of
+from forge.stack.deleted_jobs import deleted_job_program, finished_job
+from forge.stack.pod_status import creation_refusal, diagnostics, pods_of
 from forge.stack.readiness import program_of
 from forge.stack.rollout import KINDS
+
+_EVENT_DELAY_S = 2.0
+"""How long after a Job's deletion its last status or Event may still be on its way."""
 
 
 @dataclass(eq=False)
 class WorkloadTarget:
-    """A workload, Job or bare pod of the step *owner*. A deleted one leaves nothing to wait for."""
+    """A workload, Job or bare pod. A deleted one leaves nothing to wait for, unless it is a Job.
+
+    Attributes:
+        owner: The step that it belongs to.
+        builds: The images that it must run. None if Forge does not restart it for a new build.
+        reloaded_at: When the run changed it, in Unix seconds.
+        root: The step's object that owns it, if the step did not apply it.
+    """
 
     lab: LabAdapters
     owner: Key
     ref: ObjectRef
-    builds: NodeBuilds
+    builds: NodeBuilds | None = None
     reloaded_at: float = 0.0
+    root: ObjectRef | None = None
     _objects: Sequence[Object] = field(default=(), repr=False)
     _pods: Sequence[Object] = field(default=(), repr=False)
+    _missed_at: float = 0.0
 
     def __str__(self) -> str:
         return f"{self.ref} in {self.owner.cluster}"
@@ -35,35 +50,62 @@ class WorkloadTarget:
     def observe(self) -> Program:
         kube = self.lab.kube(str(self.owner.cluster))
         live = kube.get(*self.ref.address)
+        if live is not None and self.ref.is_job:
+            self.lab.job_history(str(self.owner.cluster)).note(live)
         if live is None or live["metadata"].get("deletionTimestamp"):
-            return Program()
+            return self._deleted_job(kube) if self.ref.is_job else Program()
         self._objects = [live]
         self._pods = [live] if self.ref.kind == "Pod" else pods_of(kube, live)
         program = program_of(live, self._pods, self._allowed_images(live))
+        if program.controller.cause is Cause.STARTING and not self._pods:
+            reason = creation_refusal(kube, live) or program.controller.reason
+            program = replace(program, controller=Verdict(Cause.STARTING, reason))
         containers = []
         for one in program.containers:
-            containers.append(
-                replace(one, image_id=self.builds.image_id(one.image_id)) if one.builds else one
-            )
+            image_id = self.builds.image_id(one.image_id) if self.builds and one.builds else one.image_id
+            containers.append(replace(one, image_id=image_id))
         return replace(program, containers=containers, reloaded_at=self.reloaded_at)
+
+    def _deleted_job(self, kube: Kube) -> Program:
+        history = self.lab.job_history(str(self.owner.cluster))
+        if self.root is not None:  # an operator may delete a Job that it no longer needs
+            job = finished_job(kube, history, self.ref)
+            return Program() if job is None else program_of(job, ())
+        if not self.ref.is_self_deleting and not self._objects:  # by a later step, or else it is drift
+            return Program()
+        program = deleted_job_program(kube, history, self.ref, self.owner)
+        self._missed_at = self._missed_at or time.monotonic()
+        is_unknown = program.controller.cause is Cause.HELD
+        if is_unknown and time.monotonic() < self._missed_at + _EVENT_DELAY_S:
+            return Program(controller=replace(program.controller, cause=Cause.TOO_NEW))
+        return program
 
     def _allowed_images(self, live: Object) -> Mapping[str, Collection[str]]:
         """Other kinds are not restarted for a new build, and are only named."""
-        if self.ref.kind not in KINDS:
+        if self.builds is None or self.ref.kind not in KINDS:
             return {}
         containers = live["spec"].get("template", {}).get("spec", {}).get("containers", ())
         return {one["name"]: self.builds.ids_of(one.get("image", "")) for one in containers}
 
     def failure(self, verdict: Verdict) -> Unhealthy:
         cluster = str(self.owner.cluster)
+        what = f"{self.ref} did not {'complete' if self.ref.is_job else 'become available'}"
         return Unhealthy(
             "FG0767",
-            f"{self.ref} did not become available",
+            f"{what}; {self.root} owns it" if self.root else what,
             why=verdict.reason,
-            hint=f"run: praxis-forge cluster kubectl {cluster} -- -n {self.ref.namespace} get pods",
+            hint=self._hint(verdict),
             changed=True,
             detail=diagnostics(self.lab.kube(cluster), self._objects, self._pods, verdict.pod),
         )
+
+    def _hint(self, verdict: Verdict) -> str:
+        pods = [pod for pod in self._pods if pod["metadata"]["name"] == verdict.pod]
+        if self.builds is not None and any(map(self.builds.pulls_instead, pods)):
+            return PULL_POLICY_HINT
+        if self.ref.is_job and self.root is None and verdict.cause is Cause.ENDED:
+            return f"to run it again: praxis-forge up --replace {self.owner}"
+        return f"run: praxis-forge cluster kubectl {self.owner.cluster} -- -n {self.ref.namespace} get pods"
 
 
 @dataclass(eq=False)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping
+from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Protocol
@@ -113,7 +114,8 @@ def apply_plan(  # noqa: PLR0913 - independent options
 
     run = Dispatcher(journal, executor, links, prepared.restarts, awaiting, on_applied)
     work = masking.around(SchedulerCallbacks(run.act, run.await_gate, events.forward, time.monotonic))
-    outcome = apply(plan.schedule, desired_state.resources, work, parallel=parallel, cancel=cancel)
+    with closing(awaiting.jobs):
+        outcome = apply(plan.schedule, desired_state.resources, work, parallel=parallel, cancel=cancel)
     outcome = awaiting.services.conclude(events.without_tasks(outcome), note)
     _clear_restored_faults(journal, prepared, outcome)
     warnings = [*prepared.restarts.outdated(journal.state.resources)]

@@ -7,8 +7,9 @@ from dataclasses import replace
 
 from forge.app.journal import Journal
 from forge.app.readiness.builds import NodeBuilds
+from forge.app.readiness.job_watches import JobWatches
 from forge.app.readiness.services import await_service
-from forge.app.readiness.waits import Awaited, Waits
+from forge.app.readiness.waits import Awaited, Search, Waits
 from forge.app.readiness.workloads import ForwardTarget, WorkloadTarget
 from forge.app.reconcile.events import TaskEvents
 from forge.app.reconcile.prepare import PreparedPlan
@@ -25,7 +26,8 @@ from forge.plan.reports.run import ActionEventType
 from forge.plan.resources import ForwardResource
 from forge.plan.schedule import Task
 from forge.plan.step_traits import awaits_readiness, has_passed, runs_a_command
-from forge.plan.values import Condition, Desired, Key
+from forge.plan.values import Condition, Desired, Key, Recorded
+from forge.threads import IMPORT_LOCK
 
 
 class RunWaits:
@@ -49,6 +51,7 @@ class RunWaits:
         self._journal = journal
         self._desired = desired
         self.waits = waits
+        self.jobs = JobWatches(self._lab, lambda: journal.state)
         self._events = events
         self._timeout_s = timeout_s
         self._stay_up_s = min(stay_up_s, waits.min_uptime_s)
@@ -99,6 +102,7 @@ class RunWaits:
         keys = [key for key in self._desired if key in self._planned or not self._prepared.partial]
         services = self.services.awaited(keys, self.waits.min_uptime_s, require_all=self._require_all)
         awaited = [*services, *self._workloads(keys), *self._forwards(keys)]
+        search = self._add_operands(keys, awaited)
         has_started = False
 
         def start_once() -> None:
@@ -112,7 +116,7 @@ class RunWaits:
             if all(one.verdict.cause <= Cause.TOO_NEW for one in awaited if one.is_changed):
                 start_once()
 
-        self._wait(awaited, self._timeout_s, self._stay_up_s, on_look)
+        self._wait(awaited, self._timeout_s, self._stay_up_s, on_look, search)
         for one in awaited:
             if one.decision is Decision.GIVE_UP and self._require_all and one.expected.may_fail:
                 one.decision = Decision.FAIL
@@ -135,10 +139,11 @@ class RunWaits:
 
     def _wait(
         self,
-        awaited: Sequence[Awaited],
+        awaited: list[Awaited],
         timeout_s: float,
         min_uptime_s: float,
         on_look: Callable[[], None] = lambda: None,
+        search: Search = lambda _: (),
     ) -> None:
         """Wait, and report under each owner why its first program is awaited."""
         reported: dict[Key, str] = {}
@@ -147,7 +152,8 @@ class RunWaits:
             reasons: dict[Key, str] = {}
             for one in awaited:
                 if one.decision is not Decision.DONE and not one.is_bystander and one.verdict.reason:
-                    name = f"{one.target.ref}: " if isinstance(one.target, WorkloadTarget) else ""
+                    ref = getattr(one.target, "ref", None)
+                    name = f"{ref}: " if ref else ""
                     reasons.setdefault(one.target.owner, name + one.verdict.reason)
             for owner in reported.keys() - reasons.keys():
                 self._events.emit(owner, ActionEventType.DONE, "")
@@ -158,14 +164,15 @@ class RunWaits:
             reported.update(reasons)
             on_look()
 
-        self.waits.wait(awaited, timeout_s, min_uptime_s, report)
+        self.waits.wait(awaited, timeout_s, min_uptime_s, report, search)
         failing = {one.target.owner for one in awaited if one.decision is Decision.FAIL}
         for owner in reported.keys() - failing:
             self._events.emit(owner, ActionEventType.DONE, f"not ready: {reported[owner]}")
 
     def _raise_failures(self, awaited: Sequence[Awaited]) -> None:
+        """Report one failure for each owner. A workload's log says more than the resource that owns it."""
         errors: dict[Key, ForgeError] = {}
-        for one in awaited:
+        for one in sorted(awaited, key=lambda one: bool(one.parts)):
             if one.decision is Decision.FAIL and not one.is_bystander and one.target.owner not in errors:
                 errors[one.target.owner] = one.target.failure(one.verdict)
         for owner, error in errors.items():
@@ -205,6 +212,30 @@ class RunWaits:
                 expected = replace(expected, may_fail=is_awaited and awaits_readiness(self._desired[owner]))
                 target = WorkloadTarget(self._lab, owner, ref, builds, restarts.changed_at.get(ref.uid, 0.0))
                 yield Awaited(target, expected, is_changed)
+
+    def _add_operands(self, keys: Collection[Key], awaited: list[Awaited]) -> Search:
+        """Add the steps' custom resources to *awaited*, and return the search for what their objects own."""
+        records = self._journal.state.resources
+        steps: dict[str, list[Recorded]] = {}
+        for key in keys:
+            if key.kind == "step" and key in records:
+                steps.setdefault(str(key.cluster), []).append(records[key])
+        if not steps:
+            return lambda _: ()
+        with IMPORT_LOCK:
+            from forge.app.reconcile.operands import Operands
+
+        def expected(step: Key) -> Expectation:
+            may_fail = not self._prepared.partial and awaits_readiness(self._desired[step])
+            return replace(self._expectation(is_changed=step in self._planned), may_fail=may_fail)
+
+        for cluster in steps:
+            self.jobs.follow(cluster)
+        operands = Operands(
+            self._lab, steps, expected, self._planned, faulted_uids(self._journal.state.faults)
+        )
+        awaited += operands.resources(reaction_s=self._stay_up_s / 2)
+        return operands.new_workloads
 
     def _made_by(self, step: Key, restarts: WorkloadRestarts) -> Collection[ObjectRef]:
         return restarts.made.of(step) if runs_a_command(self._desired[step]) else ()

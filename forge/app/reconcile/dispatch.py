@@ -32,8 +32,10 @@ class Dispatcher:
         match task_of(key):
             case None:
                 desired = self.executor.desired.get(key)
+                self._follow_jobs(key)
                 with self.awaiting.waits.acting(runs_command=desired is not None and runs_a_command(desired)):
                     self.executor.act(action, progress)
+                self._follow_jobs(key)  # the step may have used a new namespace
                 self.links.after(action.change)
                 self.restarts.note_applied(key, self.journal.state.resources.get(key))
             case Task.RELOAD:
@@ -53,6 +55,10 @@ class Dispatcher:
                 self.awaiting.await_lab(self._report_applied)
             case task:
                 self.awaiting.await_rollouts(task, subject_of(key))
+
+    def _follow_jobs(self, key: Key) -> None:
+        if key.kind == "step" and key in self.executor.desired:
+            self.awaiting.jobs.follow(str(key.cluster))
 
     def _report_applied(self) -> None:
         self.on_applied(self.restarts.updated(self.journal.state.resources))

@@ -5,6 +5,7 @@ kubeconfig           Forge's credentials, mode 0600
 node-starts.json     KIND: when the nodes last started
 node-addresses.json  KIND: the addresses that the nodes start at again
 inputs.*             digests of the workloads' inputs, and their key
+jobs.json            the last status of Jobs that delete themselves
 images.json          embedded: the command that runs in place of each image
 data/                embedded: the daemon's store
 """

@@ -219,6 +219,9 @@ class KubernetesClient:
     def pod_changes(self, namespace: str) -> Iterator[tuple[Object, bool]]:
         return streams.pod_changes(self._session, namespace)
 
+    def job_changes(self, namespace: str, cancel: Cancel) -> Iterator[Object]:
+        return streams.job_changes(self._session, namespace, cancel)
+
     def patch(
         self, api_version: str, kind: str, namespace: str, name: str, change: Object, *, sub: str = ""
     ) -> Object:

@@ -1,8 +1,9 @@
-"""Read responses that may never end: a followed log, and a watch of pods."""
+"""Read responses that may never end: a followed log, and a watch of pods or Jobs."""
 
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -14,22 +15,46 @@ from urllib3.exceptions import HTTPError
 from forge.host.kube.api_client import CONNECT_TIMEOUT_S
 from forge.host.kube.session import ApiSession
 from forge.plan.interfaces.kube import LogQuery
+from forge.plan.interfaces.progress import Cancel
 from forge.plan.objects import Object
 
 _FOLLOW_IDLE_S = 300
 _READ_IDLE_S = 30
+_JOB_WATCH_S = 5
+"""Short, because a cancel is noticed only between two requests."""
 
 
 def pod_changes(session: ApiSession, namespace: str) -> Iterator[tuple[Object, bool]]:
     path = f"/api/v1/namespaces/{namespace}/pods" if namespace else "/api/v1/pods"
-    for line in _lines(session, path, {"watch": "true"}, "watch pods", _FOLLOW_IDLE_S):
+    for event in _events(session, path, {}, "watch pods"):
+        yield event["object"], event["type"] == "DELETED"
+
+
+def job_changes(session: ApiSession, namespace: str, cancel: Cancel) -> Iterator[Object]:
+    """Each request goes on at the version where the last one ended, so no change is missed."""
+    path = f"/apis/batch/v1/namespaces/{namespace}/jobs" if namespace else "/apis/batch/v1/jobs"
+    listed = session.request("GET", path, "list jobs", ignore=()) or {}
+    for item in listed.get("items") or ():
+        yield {**item, "apiVersion": "batch/v1", "kind": "Job"}
+    query = {"timeoutSeconds": str(_JOB_WATCH_S), "resourceVersion": listed["metadata"]["resourceVersion"]}
+    while not cancel.is_set():
+        began = time.monotonic()
+        for event in _events(session, path, query, "watch jobs"):
+            query["resourceVersion"] = event["object"]["metadata"]["resourceVersion"]
+            yield event["object"]
+        if time.monotonic() - began < _JOB_WATCH_S / 2:  # it broke, or the version has expired
+            return
+
+
+def _events(session: ApiSession, path: str, query: Mapping[str, str], action: str) -> Iterator[Object]:
+    for line in _lines(session, path, {"watch": "true", **query}, action, _FOLLOW_IDLE_S):
         try:
             event = json.loads(line)
         except ValueError:  # the connection broke within a line
             return
         if event["type"] == "ERROR":
             return
-        yield event["object"], event["type"] == "DELETED"
+        yield event
 
 
 def timed_log(session: ApiSession, query: LogQuery) -> Iterator[tuple[float, str]]:

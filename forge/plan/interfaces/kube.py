@@ -150,6 +150,10 @@ class Kube(Protocol):
         """Yield every pod and then each change, with whether the pod is gone, until the connection ends."""
         ...
 
+    def job_changes(self, namespace: str, cancel: Cancel) -> Iterator[Object]:
+        """Yield every Job and then each new version, until the watch breaks or soon after a cancel."""
+        ...
+
     def patch(
         self, api_version: str, kind: str, namespace: str, name: str, change: Object, *, sub: str = ""
     ) -> Object:

@@ -18,6 +18,7 @@ from forge.plan.interfaces.containers import Containers
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.forwards import Forwards
 from forge.plan.interfaces.host import Host
+from forge.plan.interfaces.jobs import JobHistory
 from forge.plan.interfaces.key_material import KeyMaterial
 from forge.plan.interfaces.kube import Kube, KubeOpener
 from forge.plan.interfaces.links import Links
@@ -174,6 +175,8 @@ class LabAdapters(Protocol):
 
     @property
     def links(self) -> Links: ...
+
+    def job_history(self, cluster: str) -> JobHistory: ...
 
     def open_context(self, context: str) -> AbstractContextManager[Kube]:
         """Connect to a context of the user's kubeconfig without recording it. Raises OperationFailed."""

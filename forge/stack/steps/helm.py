@@ -324,7 +324,8 @@ def _track(task: StepTask, release: HelmRelease, status: Object, crds: list[Obje
     def track(manifest: Object, *, is_patched: bool = False) -> ObjectRef | None:
         ref = ObjectRef.of(manifest)
         if (live := kube.get(*ref.address)) is None:
-            return None
+            gone = ref.with_ttl_of(manifest)  # a Job may have ended while helm waited
+            return gone if gone.is_self_deleting else None
         ignored, folded = task.step.ignored_fields(ref), with_data_only(manifest)
         if is_patched or folded is not manifest:
             live = reapply(folded, live, release, ignored, kube)

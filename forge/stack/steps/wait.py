@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import shlex
 from collections.abc import Iterable
 from operator import not_
@@ -11,9 +10,12 @@ from typing import Literal, Self, final
 from pydantic import Field, model_validator
 
 from forge.errors import OperationFailed, Unhealthy
+from forge.plan.objects import Object
 from forge.spec.fields import Duration, Label, NonBlank, field_error
 from forge.stack.conditions import InvalidCondition, WaitState, parse_condition
+from forge.stack.deleted_jobs import LookupWithDeletedJobs, names_jobs
 from forge.stack.inputs import StepInput
+from forge.stack.jobs import has_finished
 from forge.stack.pod_status import ConditionCheck
 from forge.stack.polling import WaitingStep, poll
 from forge.stack.step import ObjectLookup
@@ -65,11 +67,14 @@ class WaitStep(WaitingStep):
                 changed=False,
             ) from None
         seen = ConditionCheck(task.kube, condition)
+        lookup: ObjectLookup = task.view
+        if condition.type != "deleted":
+            lookup = LookupWithDeletedJobs(task.view, task.cluster, task.context.records())
 
         def check() -> tuple[WaitState, str]:
-            found = task.view.find(self.resource, self.namespace, self.selector or "")
-            if self.selector and condition.type != "deleted":  # the old pods of a rollout never get ready
-                found = tuple(one for one in found if not one["metadata"].get("deletionTimestamp"))
+            found = lookup.find(self.resource, self.namespace, self.selector or "")
+            if self.selector and condition.type != "deleted":
+                found = tuple(filter(_counts_as_match, found))
                 if not found:
                     return WaitState.WAITING, f"no {self.resource} match {self.selector} yet"
             return seen.check(found)
@@ -94,10 +99,14 @@ class WaitStep(WaitingStep):
         return f"{self.resource} -l {shlex.quote(self.selector)}" if self.selector else self.resource
 
     def cannot_repeat(self, view: ObjectLookup) -> bool:
-        """Whether it waits for a Job that is gone, as a finished one with a TTL is."""
-        kind, _, name = self.resource.partition("/")
-        is_job = (name or self.selector) and re.fullmatch(r"jobs?(\.batch)?", kind, re.IGNORECASE)
+        """Whether it waits for a Job that is gone, and whose outcome is not known any more."""
+        is_job = ("/" in self.resource or self.selector) and names_jobs(self.resource)
         return bool(is_job) and not view.find(self.resource, self.namespace, self.selector or "")
 
     def may_install_cni(self) -> bool:
         return "loadBalancer" not in self.condition
+
+
+def _counts_as_match(live: Object) -> bool:
+    """The old pods of a rollout never get ready. A finished Job keeps its outcome while it is deleted."""
+    return not live["metadata"].get("deletionTimestamp") or (live["kind"] == "Job" and has_finished(live))

@@ -9,6 +9,7 @@ from pathlib import Path
 from forge.app.lab import Lab
 from forge.app.up import RunOptions
 from forge.errors import OperationFailed
+from forge.host.clusters.job_history import StoredJobHistory
 from forge.host.files import LabFiles
 from forge.host.forwards.processes import ForwardProcesses
 from forge.host.metallb.install import MetalLB
@@ -71,6 +72,9 @@ class FakeAdapters:
     def open_context(self, context: str):
         identity = self._fleet.contexts.get(context, "")
         return nullcontext(FakeKube(self._apis.get(identity) or FakeCluster(uid=identity), context))
+
+    def job_history(self, cluster: str):
+        return StoredJobHistory(self._lab.state_dir, cluster)
 
     def kube(self, cluster: str) -> Kube:
         identity = next((c.id for c in self._fleet.clusters.values() if c.resource.name == cluster), None)

@@ -199,6 +199,9 @@ class FakeKube:
             if key[:2] == (known.api_version, known.kind) and namespace in ("", key[2])
         )
 
+    def job_changes(self, namespace: str, cancel):
+        return iter(())
+
     def observe(self, refs: Collection[ObjectRef]) -> Mapping[ObjectRef, ObjectRef]:
         self._reach()
         found = {ref: self.cluster.objects.get(_key(ref)) for ref in refs}

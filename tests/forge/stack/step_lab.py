@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from forge.errors import OperationFailed
+from forge.host.clusters.job_history import StoredJobHistory
 from forge.host.files import LabFiles
 from forge.host.tools.adapter import LabTools
 from forge.plan.deletion_policy import DOWN, DeletionPolicy
@@ -144,6 +145,9 @@ class StepLab:
         made = self.made.pop(key)
         site = replace(self.site(), previous=made.objects, installed=made.releases)
         kind.remove(Observed(key, OWNER, None, Phase.PRESENT), site)
+
+    def job_history(self, cluster):
+        return StoredJobHistory(self.state_dir, cluster)
 
     def site(self) -> ApplyContext:
         return ApplyContext(

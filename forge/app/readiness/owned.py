@@ -1,0 +1,132 @@
+"""Find the workloads that the lab's objects own, such as the Deployment that an operator makes.
+
+Kubernetes has no query for an object's dependents. So we list the workloads, and follow the `ownerReferences`
+of each upwards until they reach an object of the lab. The owners on the way may be of any kind.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from itertools import product
+
+from forge.app.workloads import ref_of, unless_refused
+from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.objects import Object, ObjectRef
+from forge.plan.resources import Driver
+from forge.plan.values import Key, Recorded
+from forge.stack.conditions import WaitState
+from forge.stack.custom_resources import is_custom
+from forge.stack.jobs import outcome
+from forge.threads import parallel_map
+
+_ON_EMBEDDED = ("deployments.apps", "replicasets.apps", "pods")
+_RESOURCES = (*_ON_EMBEDDED, "statefulsets.apps", "daemonsets.apps", "jobs.batch")
+_PARTS = {
+    ("apps/v1", "Deployment"): "ReplicaSet",
+    ("apps/v1", "ReplicaSet"): "Pod",
+    ("apps/v1", "StatefulSet"): "Pod",
+    ("apps/v1", "DaemonSet"): "Pod",
+    ("batch/v1", "Job"): "Pod",
+}
+"""By a workload's kind, the kind of its parts. They are judged with it, and not by themselves."""
+_NOT_FOLLOWED = (("batch/v1", "CronJob"), ("v1", "Node"))
+"""A CronJob's Jobs come and go on a schedule of their own. A Node owns its static pods."""
+
+
+@dataclass(frozen=True, slots=True)
+class OwnedWorkload:
+    """A workload that no step applied.
+
+    Attributes:
+        ref: The workload.
+        root: The lab's object that owns it, directly or not.
+        step: The step that applied that object.
+    """
+
+    ref: ObjectRef
+    root: ObjectRef
+    step: Key
+
+
+class OwnedWorkloads:
+    """Searches one cluster, as often as asked.
+
+    Args:
+        steps: The records of the cluster's steps. An object that several of them write belongs to the last.
+    """
+
+    def __init__(self, lab: LabAdapters, cluster: str, steps: Iterable[Recorded]) -> None:
+        self._kube = lab.kube(cluster)
+        self._driver = lab.clusters.driver(cluster)
+        self._history = lab.job_history(cluster)
+        self._applied: dict[str, tuple[ObjectRef, Recorded]] = {}
+        for step in steps:
+            self._applied |= {ref.uid: (ref, step) for ref in step.objects if ref.uid}
+
+    def find(self, only: Sequence[str] = ()) -> list[OwnedWorkload]:
+        """Return the owned workloads. *only* limits the resources that are listed."""
+        if not self._applied:
+            return []
+        owners: dict[str, Object | None] = {}
+        found = {}
+        # The failure of a deleted Job counts until its step runs again.
+        for seen in self._history.all():
+            if outcome(seen.job).state is not WaitState.FAILED:
+                continue
+            owned = self._trace(seen.job, owners)
+            if owned and (seen.is_new or seen.seen_at >= self._applied[owned.root.uid][1].at):
+                found[owned.ref.identity] = owned
+        for live in self._list(only):
+            if owned := self._trace(live, owners):
+                found[owned.ref.identity] = owned
+        return list(found.values())
+
+    def _list(self, only: Sequence[str]) -> Iterator[Object]:
+        def select(query: tuple[str, str]) -> tuple[Object, ...]:
+            return unless_refused(partial(self._kube.select, *query)) or ()
+
+        resources = _ON_EMBEDDED if self._driver is Driver.EMBEDDED else _RESOURCES
+        for objects in parallel_map(select, list(product(only or resources, self._namespaces())), 4):
+            yield from objects
+
+    def _namespaces(self) -> set[str]:
+        """Return where to look, with "" for everywhere. Only a cluster-scoped owner crosses namespaces."""
+        refs = [ref for ref, _ in self._applied.values()]
+        if self._driver is not Driver.EXISTING:
+            return {""}
+        return {ref.namespace for ref in refs if ref.namespace or is_custom(ref.api_version)}
+
+    def _trace(self, workload: Object, owners: dict[str, Object | None]) -> OwnedWorkload | None:
+        """Follow a workload's owners to the lab. *owners* caches those that were read, by UID."""
+        ref = ref_of(workload)
+        queue = _owners_of(workload)
+        if ref.uid in self._applied or any(_PARTS.get(_kind(owner)) == ref.kind for owner in queue):
+            return None
+        visited = set()
+        while queue:
+            owner = queue.pop(0)
+            uid = owner["uid"]
+            if uid in visited or _kind(owner) in _NOT_FOLLOWED:
+                continue
+            visited.add(uid)
+            if uid in self._applied:
+                root, step = self._applied[uid]
+                return OwnedWorkload(ref, root, step.key)
+            if uid not in owners:
+                owners[uid] = unless_refused(
+                    partial(self._kube.get, *_kind(owner), ref.namespace, owner["name"])
+                )
+            live = owners[uid]
+            if live is not None and live["metadata"]["uid"] == uid:
+                queue += _owners_of(live)
+        return None
+
+
+def _owners_of(live: Object) -> list[Mapping[str, str]]:
+    return list(live["metadata"].get("ownerReferences") or ())
+
+
+def _kind(owner: Mapping[str, str]) -> tuple[str, str]:
+    return owner["apiVersion"], owner["kind"]

@@ -1,0 +1,67 @@
+"""Observe a custom resource for a wait."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import dataclass
+
+from forge.app.workloads import unless_refused
+from forge.errors import Unhealthy
+from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.objects import ObjectRef
+from forge.plan.readiness import Cause, Program, Verdict
+from forge.plan.values import Key, Recorded
+from forge.stack.custom_resources import is_custom, judge_resource, reports_generation
+from forge.stack.pod_status import diagnostics
+
+
+def resources_of(record: Recorded) -> list[ObjectRef]:
+    """Return the custom resources that a step applied."""
+    return [ObjectRef(*ref.address, ref.uid) for ref in record.objects if is_custom(ref.api_version)]
+
+
+@dataclass(eq=False)
+class ResourceTarget:
+    """A custom resource that a step applied. A deleted one leaves nothing to wait for.
+
+    Attributes:
+        owner: The step.
+        settled_at: Until this Unix time, its operator may not have noticed the step's write. Its status then
+            counts only if it names the generation that it is about.
+    """
+
+    lab: LabAdapters
+    owner: Key
+    ref: ObjectRef
+    settled_at: float = 0.0
+
+    def __str__(self) -> str:
+        return f"{self.ref} in {self.owner.cluster}"
+
+    def observe(self) -> Program:
+        kube = self.lab.kube(str(self.owner.cluster))
+        live = unless_refused(lambda: kube.get(*self.ref.address))
+        if live is None:
+            return Program()
+        if time.time() < self.settled_at and not reports_generation(live):
+            return Program(controller=Verdict(Cause.TOO_NEW, "it has just been applied"))
+        return Program(controller=judge_resource(live))
+
+    def failure(self, verdict: Verdict) -> Unhealthy:
+        cluster = str(self.owner.cluster)
+        group, kind, namespace, name = self.ref.identity
+        full_name = f"{kind.lower()}.{group}/{name}"
+        where = f"-n {namespace} " if namespace else ""
+        resource = {
+            "apiVersion": self.ref.api_version,
+            "kind": kind,
+            "metadata": {"namespace": namespace, "name": name},
+        }
+        return Unhealthy(
+            "FG0767",
+            f"{self.ref} did not become ready",
+            why=verdict.reason,
+            hint=f"run: praxis-forge cluster kubectl {cluster} -- {where}describe {full_name}",
+            changed=True,
+            detail=diagnostics(self.lab.kube(cluster), [resource], (), ""),
+        )

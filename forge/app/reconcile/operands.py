@@ -1,0 +1,88 @@
+"""Add a lab's custom resources, and the workloads that its objects own, to the last wait of a run."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+
+from forge.app.readiness.owned import OwnedWorkloads
+from forge.app.readiness.resources import ResourceTarget, resources_of
+from forge.app.readiness.waits import Awaited
+from forge.app.readiness.workloads import WorkloadTarget
+from forge.errors import OperationFailed
+from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.objects import ObjectRef
+from forge.plan.patience import Expectation
+from forge.plan.values import Key, Recorded
+from forge.threads import parallel_map
+
+_SEARCH_EVERY_S = 2.0
+"""A search lists every workload and pod, which is too much for each look."""
+
+
+class Operands:
+    """What operators are to act on, and what they have made so far.
+
+    Args:
+        steps: By cluster, the records of the steps that the run waits for.
+        expected: Returns what the run expects of a step's objects.
+        changed: The steps that the run has planned.
+        held: The UIDs of the workloads that a fault has stopped.
+    """
+
+    def __init__(
+        self,
+        lab: LabAdapters,
+        steps: Mapping[str, Sequence[Recorded]],
+        expected: Callable[[Key], Expectation],
+        changed: Collection[Key],
+        held: Collection[str],
+    ) -> None:
+        self._lab = lab
+        self._steps = steps
+        self._expected = expected
+        self._changed = changed
+        self._held = held
+        self._searches = [OwnedWorkloads(lab, cluster, records) for cluster, records in steps.items()]
+        self._resources: dict[str, Awaited] = {}
+        self._workloads: dict[tuple[Key, tuple[str, ...]], WorkloadTarget] = {}
+        self._next_search_at = 0.0
+
+    def resources(self, reaction_s: float) -> Iterator[Awaited]:
+        """Yield the applied custom resources. An operator gets *reaction_s* to notice a write."""
+        for records in self._steps.values():
+            last_writer: dict[ObjectRef, Recorded] = {}
+            for record in records:
+                last_writer |= dict.fromkeys(resources_of(record), record)
+            for ref, record in last_writer.items():
+                target = ResourceTarget(self._lab, record.key, ref)
+                expected = self._expected(record.key)
+                if record.key in self._changed and expected.may_fail:
+                    target.settled_at = record.at + reaction_s
+                self._resources[ref.uid] = Awaited(target, expected, is_changed=False)
+                yield self._resources[ref.uid]
+
+    def new_workloads(self, is_last_look: bool) -> list[Awaited] | None:
+        """Return the owned workloads that have appeared since the last call, or None if an API is down."""
+        if not is_last_look and time.monotonic() < self._next_search_at:
+            return []
+        self._next_search_at = time.monotonic() + _SEARCH_EVERY_S
+        try:
+            by_cluster = parallel_map(OwnedWorkloads.find, self._searches, 4)
+        except OperationFailed as error:
+            if not error.may_pass:
+                raise
+            return None
+        new = []
+        for found in by_cluster:
+            for owned in found:
+                name = owned.step, owned.ref.identity
+                if name in self._workloads:
+                    self._workloads[name].ref = owned.ref  # its operator may have made it anew
+                elif owned.ref.uid not in self._held:
+                    self._workloads[name] = WorkloadTarget(self._lab, owned.step, owned.ref, root=owned.root)
+                    awaited = Awaited(self._workloads[name], self._expected(owned.step), is_changed=False)
+                    new.append(awaited)
+                    if owned.root.uid in self._resources:
+                        self._resources[owned.root.uid].parts.append(awaited)
+        return new
