@@ -9,7 +9,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import IO, cast
@@ -21,6 +21,7 @@ from rich.markup import escape
 from e2e.lab.forge_cli import ForgeCommandFailed
 from e2e.lab.grid_lab import GridLab, LabUnavailable
 from e2e.report.next_steps import forge_command
+from forge.api import LabStatus
 from forge.errors import ForgeError
 
 FAILED, USAGE, NO_LAB = 1, 2, 3
@@ -94,16 +95,37 @@ def _cancel_on_signals(lab: GridLab) -> threading.Event:
     return cancel
 
 
-def bring_up(lab: GridLab, console: Console, cancel: threading.Event, *, quiet: bool) -> None:
-    """Run `praxis-forge up` unless the lab is already healthy. Raises ForgeCommandFailed."""
-    if lab.api.is_up and lab.api.status().ok:
-        console.print(f"the lab is up: {escape(str(lab.config))}")
-        return
+def bring_up(lab: GridLab, console: Console, cancel: threading.Event, *, quiet: bool) -> tuple[str, ...]:
+    """Run `praxis-forge up` unless the lab is healthy, and return the drift that this repaired.
+
+    Raises ForgeCommandFailed.
+    """
+    drift: tuple[str, ...] = ()
+    if lab.api.is_up:
+        status = lab.api.status()
+        if status.ok:
+            console.print(f"the lab is up: {escape(str(lab.config))}")
+            return ()
+        drift = tuple(_drift(status))
+    for line in drift:
+        console.print(f"repairing {line}", style="yellow", markup=False)
     console.print("bringing the lab up" + "; --verbose shows each step" * quiet)
     started = time.monotonic()
     lab.forge.run_attached("up", quiet=quiet, cancel=cancel)
     if quiet:
         console.print(f"the lab is up after {time.monotonic() - started:.0f} s")
+    return drift
+
+
+def _drift(status: LabStatus) -> Iterator[str]:
+    for row in status.rows:
+        if row.ok:
+            continue
+        kinds = dict.fromkeys(ref.kind for ref in row.recorded.objects) if row.recorded else {}
+        name = f"{row.key} ({', '.join(kinds)})" if kinds else str(row.key)
+        yield f"{name}: {'; '.join(row.drift) or 'unhealthy'}"
+    for fault in status.faults:
+        yield f"{fault.name}: a fault was active"
 
 
 def take_down(lab: GridLab, console: Console, *, quiet: bool) -> None:

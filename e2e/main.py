@@ -10,7 +10,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from importlib.metadata import version
 from pathlib import Path
@@ -83,7 +83,12 @@ def list_() -> None:
     """List the scenarios and what each one checks."""
     width = max(len(s.name) for s in SCENARIOS)
     for scenario in (*SCENARIOS, *FLEET_SCENARIOS):
-        typer.echo(f"{scenario.name:<{width}}  {'(grid-fleet) ' * scenario.on_fleet}{scenario.intent}")
+        mark = ""
+        if scenario.on_fleet:
+            mark = "(grid-fleet) "
+        elif scenario not in DEFAULT_SCENARIOS:
+            mark = "(needs --only) "
+        typer.echo(f"{scenario.name:<{width}}  {mark}{scenario.intent}")
 
 
 def _minutes(given: str | float) -> float:
@@ -131,7 +136,12 @@ Bounds = Annotated[
 
 @dataclass(frozen=True, slots=True)
 class _Job:
-    """What a command runs. scenarios: called once it is known whether the lab is a fleet."""
+    """What a command runs.
+
+    Attributes:
+        scenarios: Called once it is known whether the lab is a fleet.
+        required: The names of the scenarios that must not be skipped.
+    """
 
     scenarios: Callable[[bool], Iterable[Scenario]]
     keep: bool
@@ -140,6 +150,7 @@ class _Job:
     bounds: Mapping[Bound, float]
     fleet_rate: float = FLEET_RATE
     needs_fleet: bool = False
+    required: tuple[str, ...] = ()
 
 
 @main.command()
@@ -168,7 +179,9 @@ def run(  # noqa: PLR0913 - one for each flag
     def scenarios(on_fleet: bool) -> Iterable[Scenario]:
         return (chosen or (FLEET_SCENARIOS if on_fleet else DEFAULT_SCENARIOS)) * repeat
 
-    job = _Job(scenarios, keep, verbose, out, bounds, needs_fleet=any(s.on_fleet for s in chosen))
+    needs_fleet = any(scenario.on_fleet for scenario in chosen)
+    required = tuple(scenario.name for scenario in chosen)
+    job = _Job(scenarios, keep, verbose, out, bounds, needs_fleet=needs_fleet, required=required)
     _execute(GridLab(config.absolute(), runtime, name, tuple(inputs or ())), job)
 
 
@@ -251,8 +264,9 @@ def _run(lab: GridLab, job: _Job, console: Console, cancel: threading.Event) -> 
     created_here = not lab.api.is_up
     quiet = not (job.verbose or console.is_terminal)  # on a terminal, Forge shows live progress
     try:
-        bring_up(lab, console, cancel, quiet=quiet)
+        repaired = bring_up(lab, console, cancel, quiet=quiet)
         result = _run_scenarios(lab, job, partial(print_step, console, verbose=job.verbose), cancel)
+        result = replace(result, required=job.required, repaired=repaired)
         _save_report(lab, result, job.out)
     except (ForgeCommandFailed, ForgeError) as failed:
         console.print(f"[red]cannot use the lab:[/] {escape(str(failed))}")
@@ -287,11 +301,17 @@ def report(
         passed = sum(step["ok"] and not step.get("skipped") for step in scenario["steps"])
         state = "skipped" if scenario["skipped"] else "passed" if scenario["ok"] else "FAILED"
         typer.echo(f"{scenario['name']:<22} {state:<8} {passed} of {len(scenario['steps'])} steps")
+        if scenario["skipped"]:
+            typer.echo(f"    {scenario['skipped']}")
         for step in (*scenario["steps"], *scenario.get("verdicts", ())):
             if step.get("skipped"):
                 typer.echo(f"    {step['title']}\n        skipped: {step['skipped']}")
             if not step["ok"]:
                 typer.echo(f"    {step['title']}\n        {step['fault']}")
+    if found.get("unproved"):
+        typer.echo(f"failed: {found['unproved']}")
+    for drift in found.get("repaired", ()):
+        typer.echo(f"repaired before the run: {drift}")
     typer.echo(f"see {folder / 'report.html'}")
     sys.exit(0 if found["ok"] else FAILED)
 

@@ -29,12 +29,20 @@ def render_page(result: RunReport) -> str:
             f'<p class="dim">{when} on {escape(result.runtime)}, {escape(result.machine)}. ',
             f"{len(result.records)} scenario{'' if len(result.records) == 1 else 's'}, ",
             f"{passed} of {len(steps)} checks passed, {skipped} skipped.</p>",
+            *_caveats(result),
             *_limits(result),
             *_failover_table(result),
             *(part for record in result.records for part in _scenario(record)),
             "</html>",
         )
     )
+
+
+def _caveats(result: RunReport) -> Iterator[str]:
+    if result.unproved:
+        yield f'<p class="bad">{escape(result.unproved)}</p>'
+    for drift in result.repaired:
+        yield f"<p>Repaired before the run: {escape(drift)}</p>"
 
 
 def _limits(result: RunReport) -> Iterator[str]:

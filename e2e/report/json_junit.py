@@ -29,8 +29,12 @@ _MIN_SAMPLES_FOR_P99 = 100
 class RunReport:
     """The results of one `grid-e2e run`.
 
-    machine: a description of the host. accept: seconds from overlay render to gateway reload. limits: the
-    runtime's limitations.
+    Attributes:
+        machine: A description of the host.
+        accept: Seconds from overlay render to gateway reload.
+        limits: The runtime's limitations.
+        required: The scenarios that `--only` named.
+        repaired: The drift that was repaired before the first scenario.
     """
 
     environment: str
@@ -41,10 +45,22 @@ class RunReport:
     failovers: tuple[FailoverTimes, ...] = ()
     accept: Percentiles | None = None
     limits: tuple[str, ...] = ()
+    required: tuple[str, ...] = ()
+    repaired: tuple[str, ...] = ()
+
+    @property
+    def unproved(self) -> str:
+        """Why the run fails even if no step did, or an empty string."""
+        ran = {record.outcome.scenario.name for record in self.records if not record.outcome.skipped}
+        skipped = {record.outcome.scenario.name for record in self.records if record.outcome.skipped}
+        missing = [name for name in dict.fromkeys(self.required) if name in skipped or name not in ran]
+        if missing:
+            return f"--only names {', '.join(missing)}, which did not run"
+        return "" if ran else "no scenario ran"
 
     @property
     def ok(self) -> bool:
-        return all(record.outcome.ok for record in self.records)
+        return not self.unproved and all(record.outcome.ok for record in self.records)
 
 
 def as_json(result: RunReport) -> str:
@@ -55,6 +71,8 @@ def as_json(result: RunReport) -> str:
         "machine": result.machine,
         "at": result.at,
         "ok": result.ok,
+        "unproved": result.unproved or None,
+        "repaired": list(result.repaired),
         "limits": list(result.limits),
         "scenarios": [_scenario(record) for record in result.records],
         "failover": {
@@ -95,6 +113,8 @@ def as_junit(result: RunReport) -> str:
         why_not_run = outcome.skipped or "an earlier step failed"
         cases += [JUnitCase(step.title, skipped=why_not_run) for step in outcome.not_run]
         suites.append(JUnitSuite(outcome.scenario.name, cases, record.ended_at - record.at))
+    if result.unproved:
+        suites.append(JUnitSuite("run", [JUnitCase("The scenarios ran.", failure=result.unproved)], 0.0))
     return junit_xml("grid-e2e", suites)
 
 

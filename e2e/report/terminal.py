@@ -37,6 +37,13 @@ def print_summary(console: Console, result: RunReport, out: Path) -> None:
     passed = sum(r.outcome.ok and not r.outcome.skipped for r in result.records)
     color = "green" if result.ok else "red"
     console.print(f"\n[{color}]{passed} of {len(result.records)} scenarios passed[/]")
+    skipped = {r.outcome.scenario.name: r.outcome.skipped for r in result.records if r.outcome.skipped}
+    for name, reason in skipped.items():
+        console.print(f"  skipped {name}: {reason}", style="yellow", markup=False)
+    if result.unproved:
+        console.print(f"  failed: {result.unproved}", style="red", markup=False)
+    for drift in result.repaired:
+        console.print(f"  repaired before the run: {drift}", style="yellow", markup=False)
     if fleet := [record for record in result.records if record.outcome.scenario.on_fleet]:
         _print_fleet_totals(console, fleet)
     for title in dict.fromkeys(

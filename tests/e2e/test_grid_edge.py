@@ -7,15 +7,18 @@ import re
 import shutil
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
 import openai
 import pytest
+from rich.console import Console
 
 from e2e.lab.grid_lab import CLUSTERS, EAST, EU, MODEL, US, WEST, GridLab
 from e2e.lab.kube import CORE, POLICIES
+from e2e.lifecycle import bring_up
 from e2e.main import SCENARIOS
 from e2e.scenarios import loss
 from e2e.steps import temporary
@@ -103,6 +106,13 @@ def test_ten_losses_in_a_row_fail_only_requests_in_flight(lab):
     for _ in range(10):
         record = run_one(lab, loss.SCENARIO)
         assert record.outcome.ok, transcript(record)
+
+
+def test_repaired_drift_is_named(lab):
+    lab.kube(EAST).delete(f"{POLICIES}/default-deny")
+    repaired = "\n".join(bring_up(lab, Console(), threading.Event(), quiet=True))
+    assert "(NetworkPolicy): it was modified outside Forge" in repaired
+    assert lab.kube(EAST).get(f"{POLICIES}/default-deny")
 
 
 def test_exported_logs_cover_the_lab_and_hold_no_secret(lab, tmp_path):

@@ -9,11 +9,13 @@ from io import FileIO
 from pathlib import Path
 
 import pytest
+from rich.console import Console
 from typer.testing import CliRunner
 
 from e2e.lab.grid_lab import GridLab
 from e2e.main import DEFAULT_SCENARIOS, FAILED, NO_LAB, SCENARIOS, USAGE, main, write
 from e2e.report.json_junit import RunReport
+from e2e.report.terminal import print_summary
 from tests.e2e.kit.records import BEGUN, record
 
 ROOT = Path(__file__).parents[2]
@@ -23,6 +25,32 @@ def test_every_scenario_is_listed_with_what_it_proves() -> None:
     said = CliRunner().invoke(main, ["list"]).output
     assert all(scenario.name in said and scenario.intent in said for scenario in SCENARIOS)
     assert len({scenario.name for scenario in SCENARIOS}) == len(SCENARIOS)
+
+
+def test_the_list_marks_what_a_plain_run_leaves_out() -> None:
+    lines = CliRunner().invoke(main, ["list"]).output.splitlines()
+    marked = {line.split()[0] for line in lines if "(needs --only)" in line}
+    assert marked == {"loss", "residency", "slow_links", "trust"}
+
+
+@pytest.mark.parametrize(
+    ("others", "required", "code"),
+    [
+        pytest.param([record()], (), 0, id="beside one that ran"),
+        pytest.param([record()], ("failover", "residency"), FAILED, id="named by --only"),
+        pytest.param([], (), FAILED, id="alone"),
+    ],
+)
+def test_a_skipped_scenario_is_explained(others, required, code, tmp_path, capsys) -> None:
+    records = (*others, record(name="residency", skipped="it needs netem"))
+    result = RunReport("grid-edge", "embedded", "2 cores", BEGUN, records, required=required)
+    print_summary(Console(), result, tmp_path)
+    assert "skipped residency: it needs netem" in capsys.readouterr().out
+    write(result, tmp_path)
+    shown = CliRunner().invoke(main, ["report", str(tmp_path)])
+    assert shown.exit_code == code
+    assert "it needs netem" in shown.output
+    assert ("<failure" in (tmp_path / "junit.xml").read_text()) == bool(code)
 
 
 def test_version_is_printed() -> None:
