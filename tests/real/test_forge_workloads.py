@@ -195,6 +195,10 @@ def test_exported_pod_logs_mask_the_secret(lab, tmp_path):
     assert "***" in logs
     assert "first" not in logs
     assert "Scheduled" in (tmp_path / "clusters/east/default/events.txt").read_text()
+    assert "readyReplicas" in (tmp_path / "clusters/east/objects.json").read_text()
+    (node,) = tmp_path.glob("nodes/*-control-plane")
+    assert "kubelet.go" in (node / "kubelet.log").read_text()
+    assert "level=" in (node / "containerd.log").read_text()
 
 
 def test_a_changed_secret_reaches_pods(lab):

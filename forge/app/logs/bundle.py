@@ -10,9 +10,10 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
-from forge.app.adapters import Adapters
+from forge.app.adapters import Adapters, namespaces
 from forge.app.lab import Lab, require_running
 from forge.app.secrets import add_cluster_secrets, add_service_values, local_secrets
 from forge.app.services import observe_services
@@ -20,16 +21,18 @@ from forge.app.status import status
 from forge.errors import ForgeError, OperationFailed, UsageError
 from forge.plan.faults import parse
 from forge.plan.interfaces.kube import Kube
-from forge.plan.objects import Object
+from forge.plan.objects import Object, ObjectRef
 from forge.plan.reports.status import ResourceStatus
 from forge.plan.resources import Driver
-from forge.plan.values import Key
+from forge.plan.values import Key, RecordPhase
 from forge.render.logs import LogStyle, log_line
 from forge.render.status import status_json
 from forge.render.style import Style
 from forge.spec.redaction.origins import KnownValues
+from forge.spec.redaction.values import without_secrets
 from forge.spec.show import config
 from forge.state.model import State, to_json
+from forge.threads import parallel_map
 
 _REMOVED_TAIL = 1000
 
@@ -125,7 +128,45 @@ def _collect(lab: Lab, tail: int) -> LogBundle:
                 for namespace in _namespaces(adapters, state, cluster):
                     with bundle.part(folder := f"clusters/{cluster}/{namespace}"):
                         _collect_namespace(bundle, adapters.kube(cluster), namespace, folder, tail)
+            with bundle.part(f"the nodes and applied objects of cluster {cluster}"):
+                _collect_cluster(bundle, adapters, state, cluster, tail)
     return bundle
+
+
+def _collect_cluster(bundle: LogBundle, adapters: Adapters, state: State, cluster: str, tail: int) -> None:
+    """Add the nodes' logs and the status of the applied objects.
+
+    A kubelet may quote a pod's variables, so its log needs the cluster's secrets. A node's console does not,
+    and a cluster whose creation was interrupted has none.
+    """
+    logs = {}
+    if adapters.clusters.driver(cluster) is Driver.KIND:
+        for name, text in adapters.clusters.node_logs(cluster, tail).items():
+            logs[f"nodes/{name}"] = text
+    bundle.files |= {path: text for path, text in logs.items() if path.endswith("/serial.log")}
+    contents = [record for key, record in state.resources.items() if key.cluster == cluster]
+    if contents or state.resources[Key("cluster", cluster)].phase is not RecordPhase.CREATING:
+        require_running(state, cluster)
+        add_cluster_secrets(bundle.known, adapters.kube(cluster), namespaces(adapters, state, cluster))
+    bundle.files |= logs
+    by_step = {}
+    for record in contents:
+        if record.objects:
+            by_step[str(record.key)] = parallel_map(
+                partial(_object_state, adapters.kube(cluster)), record.objects, 8
+            )
+    if by_step:
+        bundle.files[f"clusters/{cluster}/objects.json"] = by_step
+
+
+def _object_state(kube: Kube, ref: ObjectRef) -> Object:
+    """Describe an object without its spec and data, which may hold secrets that Forge cannot recognize."""
+    name = {"apiVersion": ref.api_version, "kind": ref.kind, "namespace": ref.namespace, "name": ref.name}
+    live = kube.get(*ref.address)
+    if live is None:
+        return {**name, "exists": False}
+    generation = live["metadata"].get("generation")
+    return {**name, "exists": True, "generation": generation, "status": without_secrets(live.get("status"))}
 
 
 def _collect_services(bundle: LogBundle, lab: Lab, rows: Sequence[ResourceStatus], tail: int) -> None:

@@ -22,6 +22,7 @@ from forge.host.clusters.existing import ExistingClusters, Identify
 from forge.host.clusters.kind import nodes, partition, pod_faults, power, routes
 from forge.host.clusters.kind.address_probe import AddressProbe
 from forge.host.clusters.kind.driver import KindClusters
+from forge.host.clusters.kind.node_logs import read_logs
 from forge.host.clusters.kind.nodes import Node
 from forge.host.clusters.state_files import ClusterDirectory
 from forge.host.clusters.targets import ClusterTarget
@@ -240,6 +241,14 @@ class ClusterDrivers:
             for node in found
             if node.role != "external-load-balancer"
         )
+
+    def node_logs(self, name: str, tail: int) -> dict[str, str]:
+        logs = {}
+        with _engine_errors(f"cannot read the nodes of cluster {name}"):
+            for node in self._kind_nodes(name):
+                for file, text in read_logs(self._engine, node, tail).items():
+                    logs[f"{node.name}/{file}"] = text
+        return logs
 
     def pause_pods(self, name: str, pods: Mapping[str, str]) -> None:
         with _engine_errors(f"cannot pause pods in cluster {name}"):

@@ -118,6 +118,10 @@ class Clusters(Protocol):
         """A KIND cluster's nodes, control planes first."""
         ...
 
+    def node_logs(self, name: str, tail: int) -> Mapping[str, str]:
+        """The last lines of the logs of a KIND cluster's nodes, unmasked, by `NODE/FILE`. Needs no API."""
+        ...
+
     def pause_pods(self, name: str, pods: Mapping[str, str]) -> None:
         """Freeze the containers of pods (pod uid -> node name). KIND clusters only."""
         ...

@@ -1,0 +1,36 @@
+"""Read the logs of a KIND node, under the file names of `kind export logs`.
+
+That command would write them to disk before they can be masked, and has no limit on their length.
+"""
+
+from __future__ import annotations
+
+from forge.host import command
+from forge.host.clusters.kind.nodes import Node
+from forge.host.engine import Engine
+
+_TIMEOUT_S = 30.0
+
+
+def read_logs(engine: Engine, node: Node, tail: int) -> dict[str, str]:
+    """Return the last lines of each log, or the error in its place. A halted node has only its console."""
+    with command.start(engine.argv("logs", f"--tail={tail}", node.id)) as running:
+        outputs = {"serial.log": running.output(None, _TIMEOUT_S)}
+    if node.running and node.role != "external-load-balancer":
+        for name, script in _scripts(tail).items():
+            outputs[name] = engine.exec(node.id, ["sh", "-c", script], _TIMEOUT_S)
+    return {name: (output.out + output.err).rstrip("\n") for name, output in outputs.items()}
+
+
+def _scripts(tail: int) -> dict[str, str]:
+    journal = f"journalctl --no-pager --lines={tail}"
+    scripts = {
+        "kubernetes-version.txt": "cat /kind/version",
+        "images.log": "crictl images",
+        "journal.log": journal,
+    }
+    for unit in ("kubelet", "containerd"):  # a node without systemd has files instead
+        scripts[f"{unit}.log"] = (
+            f"tail -n {tail} /var/log/{unit}.log 2>/dev/null || {journal} -u {unit}.service"
+        )
+    return scripts
