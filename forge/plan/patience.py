@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from forge.plan.readiness import Cause, Verdict
+from forge.plan.readiness import Cause, State, Verdict
 
 PATIENCE_S = 60.0
 """The wait for a program that the run has changed. No back-off of Docker's is longer."""
@@ -17,12 +17,16 @@ SHORT_PATIENCE_S = 10.0
 class Expectation:
     """What a run expects of a program.
 
-    is_required: it must become ready, and has until the timeout. may_fail: otherwise it is only named.
+    Attributes:
+        is_required: It must become ready, and has until the timeout.
+        may_fail: Otherwise it is only named.
+        repair_s: If an operator manages it, the time that this gets to mend it, once all else has come up.
     """
 
     patience_s: float = PATIENCE_S
     is_required: bool = False
     may_fail: bool = True
+    repair_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +70,12 @@ def decide(verdict: Verdict, expected: Expectation, clock: Clock) -> Decision:
 
 
 def _decide_down(verdict: Verdict, expected: Expectation, clock: Clock) -> Decision:
+    if expected.repair_s and verdict.state is State.FAILED and clock.now < clock.timeout_at:
+        # The failure may be older than the edit that fixes it, which its operator has yet to act on.
+        if clock.now < clock.quiet_at + expected.repair_s:
+            return Decision.WAIT
+        if verdict.cause is not Cause.KEEPS_EXITING:
+            return Decision.FAIL_UNLESS_OTHERS_START
     if verdict.cause is Cause.ENDED or clock.now >= clock.timeout_at:
         return Decision.FAIL
     if verdict.cause is Cause.CANNOT_START:

@@ -227,7 +227,8 @@ class RunWaits:
 
         def expected(step: Key) -> Expectation:
             may_fail = not self._prepared.partial and awaits_readiness(self._desired[step])
-            return replace(self._expectation(is_changed=step in self._planned), may_fail=may_fail)
+            usual = self._expectation(is_changed=step in self._planned)
+            return replace(usual, may_fail=may_fail, repair_s=self.waits.min_uptime_s)
 
         for cluster in steps:
             self.jobs.follow(cluster)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from forge.plan.patience import Clock, Decision, Expectation, decide
 from forge.stack.custom_resources import is_custom, judge_resource
 
 
@@ -41,3 +42,12 @@ def test_a_group_below_k8s_io_may_be_a_custom_one():
 def test_a_site_that_is_not_probed_does_not_hold_up_a_grid_lab(kind, state):
     head = {"apiVersion": "grid.praxis-proxy.io/v1alpha1", "kind": kind, "metadata": {}}
     assert judge_resource(head | {"status": having(Ready="False")}).state == state
+
+
+@pytest.mark.parametrize(
+    ("now", "decision"), [(13, Decision.WAIT), (15, Decision.FAIL_UNLESS_OTHERS_START), (600, Decision.FAIL)]
+)
+def test_an_operator_that_has_just_come_up_gets_time_to_mend_a_failure(now, decision):
+    stalled = judge_resource({"metadata": {}, "status": having(Stalled="True")})
+    clock = Clock(now, began=0, timeout_at=600, quiet_at=10)
+    assert decide(stalled, Expectation(repair_s=4), clock) is decision
