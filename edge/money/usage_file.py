@@ -1,7 +1,7 @@
 """The usage file: an SQLite table of totals by day, key and model, to which several processes can add.
 
-The file uses SQLite's write-ahead log, so a reader never holds up a paid request. The last connection to
-close merges that log into the file, which can then be copied by itself.
+The file uses SQLite's write-ahead log, so a reader never holds up a paid request. Each transaction merges
+that log into the file at once, so a copy of the file alone lacks charges only while a reader's query is open.
 
 Every function blocks, and raises UsageFileError. A connection lasts for one call, so none crosses a fork.
 """
@@ -167,6 +167,8 @@ def writing(file: Path) -> Iterator[sqlite3.Connection]:
             database.execute(f"PRAGMA user_version = {_VERSION}")
         yield database
         database.execute("COMMIT")
+        with suppress(database.Error):  # the transaction is safe in the log
+            database.execute("PRAGMA wal_checkpoint(PASSIVE)")
 
 
 def read_totals(

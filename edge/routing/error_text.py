@@ -26,24 +26,28 @@ _LOAD: Final = re.compile(
 _NO_CREDIT: Final = re.compile(
     rb"insufficient.(?:quota|credit|balance|funds)|credit.balance|billing.(?:error|hard.limit|not.active)"
     rb"|API usage limits|spend(?:ing)?.limit"
-    rb"|(?:account|organi[sz]ation|project|workspace|subscription|billing)[^\"]{1,40}"
+    rb"|\b(?:account|organi[sz]ation|project|workspace|subscription|billing) [^\":]{0,40}\b"
     rb"(?:disabled|deactivated|suspended|closed|terminated|banned|locked|inactive|not active|good standing)"
-    rb"|arrear|enable billing|location is not supported",
+    rb"|account_(?:disabled|deactivated|suspended)|arrearage|enable billing|location is not supported",
     re.IGNORECASE,
 )
 _BAD_KEY: Final = re.compile(rb"API.key.(?:not valid|invalid|expired)|incorrect API key", re.IGNORECASE)
 _NO_MODEL: Final = re.compile(
-    rb"(?:model|deployment)[^,]{0,300}(?:not.?found|not exist)|(?:no such|unknown) model|\"model: ",
+    rb"(?<!for )(?<!in )(?<!of )\bmodel(?:s/\S{1,300}| \S{0,300})? (?:is |was |does )?not (?:found|exist)"
+    rb'|model_not_found|DeploymentNotFound|(?:no such|unknown) model|"model: ',
     re.IGNORECASE,
 )
+_BLAMES_A_FIELD: Final = re.compile(rb'"param"\s*:\s*"(?!model"|None"|")')
 _LOADING: Final = re.compile(rb"loading model|model is (?:currently |still )?loading", re.IGNORECASE)
 _CODE: Final = re.compile(rb'"code"\s*:\s*"?([45][0-9][0-9])\b')
 _CLIENTS_FAULT: Final = re.compile(rb"invalid_request|BadRequest")
 
 
-def status_result(status: int, text: bytes) -> Result:
+def status_result(status: int, text: bytes, request_body: bytes | bytearray = b"") -> Result:
     """Classify an error response by its status and the start of its body."""
-    if status == 402 or (status in (400, 403, 429) and _NO_CREDIT.search(text)):
+    if status in (400, 404):
+        return _bad_request_result(status, text, request_body)
+    if status == 402 or (status in (403, 429) and _NO_CREDIT.search(text)):
         return Result.NO_CREDIT
     if status in (429, 529):
         return Result.SHED
@@ -51,15 +55,37 @@ def status_result(status: int, text: bytes) -> Result:
         if _LOADING.search(text):
             return Result.NOT_READY
         return Result.SHED if _LOAD.search(text) else Result.UNAVAILABLE
-    if status == 401 or (status == 400 and _BAD_KEY.search(text)):
+    if status == 401:
         return Result.UNAUTHORIZED
     if status == 504:
         return Result.SILENCE
     if status == 501:  # llama.cpp's answer at a route that its model does not have
         return Result.REFUSED
-    if status >= 500 or (status == 404 and _NO_MODEL.search(text)):
+    if status >= 500:
         return Result.ERROR
     return Result.REFUSED
+
+
+def _bad_request_result(status: int, text: bytes, request_body: bytes | bytearray) -> Result:
+    """Classify a 400 or 404, which is the client's mistake unless the server's own words say otherwise."""
+    if _BLAMES_A_FIELD.search(text):
+        return Result.REFUSED
+    if status == 404:
+        return Result.ERROR if _says(_NO_MODEL, text, request_body) else Result.REFUSED
+    if _says(_NO_CREDIT, text, request_body):
+        return Result.NO_CREDIT
+    return Result.UNAUTHORIZED if _says(_BAD_KEY, text, request_body) else Result.REFUSED
+
+
+def _says(wording: re.Pattern[bytes], text: bytes, request_body: bytes | bytearray) -> bool:
+    """Return whether *text* has that wording, other than as an echo of the request."""
+    found = wording.search(text)
+    if found is None:
+        return False
+    words = found[0]
+    if text[: found.start()].endswith(b"'"):  # only the quoted value can be the client's
+        words = words.partition(b"'")[0]
+    return words not in request_body
 
 
 def event_result(event: bytes) -> Result:

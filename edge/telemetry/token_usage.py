@@ -47,6 +47,7 @@ class UsageReader(BodyObserver):
     reported_usd: the cost, if the API reported one.
     is_priced_upstream, is_free_upstream: set by the `usage` filter.
     report_texts: for pricing, the body, or the first and the last event that have usage.
+    was_scanned: the report was in a text too large to keep, so only its `usage` is known.
     has_final_report: `tokens` is more than the opening report of a stream.
     is_running_total: that report came beside a choice that had not finished.
     unreported: the estimated output since the last report; None if the body's text could not be read.
@@ -65,6 +66,7 @@ class UsageReader(BodyObserver):
         self.reported_usd: float | None = None
         self.is_priced_upstream = False
         self.is_free_upstream = False
+        self.was_scanned = False
         self.report_texts: list[bytes] = []
         self.has_final_report = False
         self.is_running_total = False
@@ -214,6 +216,7 @@ class UsageReader(BodyObserver):
 
     def _report_scanned(self, scanner: UsageScanner) -> None:
         if scanner.found:
+            self.was_scanned = True
             self._keep(b'{"usage":' + scanner.found + b"}")
             self._report(scanned_usage(scanner))
 

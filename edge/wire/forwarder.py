@@ -253,7 +253,6 @@ class Forwarder(UpstreamRequest):
             self._fail_over_unsent(reader, reply)
             return False
         self._replying = True
-        writer.release_body()  # no retry is possible now, and a stream may last for hours
         if reply.status >= 300 and handler.upstream_key is not None:
             self._key_mask = KeyMask(handler.upstream_key)
             self._key_mask.begin(reply)
@@ -266,6 +265,7 @@ class Forwarder(UpstreamRequest):
         else:
             handler.rewriter = None
             writer.begin_reply(reply, reader.until, reader.length)
+        writer.release_body()  # no retry is possible now, and a stream may last for hours
         return True
 
     def _exceeds_size_limit(self, reader: ResponseParser) -> bool:

@@ -185,3 +185,17 @@ async def test_an_error_never_shows_the_providers_key(tmp_path, echo):
     assert reply.whole
     assert b"Bad key ***" in reply.body
     assert "sk-first" not in repr(reply)
+
+
+@pytest.mark.parametrize(
+    ("status", "words"),
+    [(400, "project_closed"), (400, "my account is closed"), (404, "model x not found"), (404, "model x")],
+)
+@in_virtual_time
+async def test_an_echo_of_the_clients_words_moves_nobody_on_a_route_without_probes(tmp_path, status, words):
+    async with Office(tmp_path) as office:
+        bob = create_key(tmp_path / "keys.json", "bob")
+        _, paid = await start(office, response(status, body=f"Voice '{words}' not found".encode()))
+        for key in [office.key, bob] * 4:
+            await office.ask(key=key, path=b"/v1/audio/speech", voice=words)
+    assert prompts(paid) == []

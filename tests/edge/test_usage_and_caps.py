@@ -505,3 +505,13 @@ async def test_a_reader_of_the_usage_file_stops_no_paid_request(tmp_path):
             assert reader.execute("SELECT * FROM usage").fetchone()
             assert (await office.ask()).status == 200
     assert booked(tmp_path) == pytest.approx(0.5)
+
+
+def test_a_copy_of_the_usage_file_is_whole_beside_an_idle_reader(tmp_path):
+    file = tmp_path / "usage.db"
+    add_usage(file, {ACCOUNT: Amounts(1)})
+    with closing(sqlite3.connect(file)) as reader:
+        reader.execute("SELECT * FROM usage").fetchall()
+        add_usage(file, {ACCOUNT: Amounts(1)})
+        shutil.copy(file, tmp_path / "copy.db")
+    assert read_totals(tmp_path / "copy.db") == {ACCOUNT: Amounts(2)}

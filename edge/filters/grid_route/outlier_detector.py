@@ -103,7 +103,9 @@ class OutlierDetector:
         if self.registry.troubled:
             self.registry.restore(exchange.cluster or "", "answered")
         if reply.status >= 300:
-            self._record_refusal(exchange, reply, status_result(reply.status, exchange.excerpt))
+            self._record_refusal(
+                exchange, reply, status_result(reply.status, exchange.excerpt, exchange.request.body)
+            )
 
     def on_first_event(self, exchange: Exchange) -> None:
         if has_begun_well(exchange):
@@ -137,7 +139,7 @@ class OutlierDetector:
     def did_no_work(self, exchange: Exchange, reply: Reply) -> bool:
         """Return whether the response proves that the server did not start on the request, and judge it."""
         if reply.status >= 300:
-            result = status_result(reply.status, exchange.excerpt)
+            result = status_result(reply.status, exchange.excerpt, exchange.request.body)
         else:
             error = read_answer(first_event(exchange.excerpt)).error
             result = event_result(error) if error else Result.SUCCESS

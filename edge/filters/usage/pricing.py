@@ -85,7 +85,8 @@ def final_charges(
         estimated.usd = max(0.0, cost.usd - reported.usd)
 
     is_unreported_image = meter.tokens is None and meter.path.endswith(IMAGES) and cost.usd > 0
-    if not cost.is_complete or meter.is_unanswered or is_unreported_image:
+    has_unseen_calls = meter.was_scanned and request.hosted_calls > 0 and cost.usd > 0
+    if not cost.is_complete or meter.is_unanswered or has_unseen_calls or is_unreported_image:
         (estimated if meter.tokens is None else reported).unpriced_requests = 1
 
     text_price = prices.rates(reported.input_tokens + estimated.input_tokens, wall).text
@@ -115,6 +116,8 @@ def _unreported_units(meter: TokenMeter, estimated: Charge, reported: Units) -> 
 
 def _has_details(meter: TokenMeter, units: Units, tier: Tier) -> bool:
     """Return whether a price list could need more than the request's token totals to price it."""
+    if meter.was_scanned and meter.request_cost.hosted_calls:
+        return True
     if meter.is_unanswered or meter.request_cost.wants_audio or meter.path.endswith(MEDIA_ROUTES):
         return True
     return not SPECIAL_TIERS.isdisjoint(tier.values()) or any(unit in units for unit in TOOL_CALLS.values())
