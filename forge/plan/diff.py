@@ -126,7 +126,10 @@ def _conflict_hint(wanted: Desired, live: Observed, owner: Owner) -> str:
     if wanted.key.traits.is_storage and is_same_name:
         return f"set `keep: true` on it to reuse its data; to start empty, delete {wanted.name} yourself"
     setting = "spec.runtime.clusterPrefix" if wanted.key.traits.is_cluster else "metadata.name"
-    return f"run this lab beside it with `--name NAME`, change {setting}, or remove the existing one yourself"
+    hint = f"run this lab beside it with `--name NAME`, change {setting}, or remove the existing one yourself"
+    if is_same_name or (live.owner is None and wanted.key.traits.is_cluster):
+        return f"if `praxis-forge ls` shows its lab as an orphan, run `praxis-forge gc`; otherwise {hint}"
+    return hint
 
 
 def _refuse_resized(wanted: Mapping[Key, Desired], observed: Mapping[Key, Observed]) -> None:

@@ -152,6 +152,13 @@ def test_a_name_conflict_is_refused(owner: Owner | None, why: str) -> None:
     assert "--name" in raised.value.hint
 
 
+def test_a_cluster_that_an_interrupted_creation_left_points_to_gc() -> None:
+    cluster = replace(WEB, key=Key("cluster", "dev"))
+    with pytest.raises(NotOurs) as raised:
+        diff(ME, [cluster], {cluster.key: live(cluster, owner=None)}, {})
+    assert "praxis-forge gc" in raised.value.hint
+
+
 def test_all_name_conflicts_are_reported_together() -> None:
     api = service("api")
     with pytest.raises(NotOurs) as raised:
