@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 from collections.abc import Iterator
 
@@ -77,8 +78,21 @@ def test_the_first_lab_guide(user):
 )
 def test_scenario_passes(user, name):
     user(f"grid-e2e run --config forge.yaml --only {name}")
-    # The test node's network plug-in enforces no policies; nothing else may be skipped.
-    assert all(title.startswith("NetworkPolicies") for title in skipped_steps(user, name))
+    assert skipped_steps(user, name) == []
+
+
+@pytest.mark.long
+def test_the_verifier_fails_without_the_policies_that_isolate_the_models(user):
+    file = user.lab / "policies/ingress.yaml"
+    original = file.read_text()
+    kept = [one for one in original.split("---\n") if not re.search("name: (default-deny|models-from)", one)]
+    file.write_text("---\n".join(kept))
+    try:
+        said = user("! grid-e2e run --config forge.yaml --only boundary 2>&1")
+    finally:
+        file.write_text(original)
+        user("praxis-forge up")
+    assert "an unrelated pod connected to the model server" in said
 
 
 def skipped_steps(user, name):

@@ -1,6 +1,6 @@
 """The grid-edge lab's NetworkPolicies admit every flow that the lab needs, and no other.
 
-kind's CNI enforces them and the test node's does not, so they are evaluated here by Kubernetes' rules. Pods,
+Only the slow tests on KIND enforce them, so they are evaluated here by Kubernetes' rules. Pods,
 labels and ports come from the lab's manifests. Kubelet probes come from the pod's node, which is always admitted.
 """
 

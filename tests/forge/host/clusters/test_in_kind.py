@@ -44,6 +44,7 @@ from tests.forge.kit.distribution import distribution, downloads
 from tests.forge.kit.small_registry import registry
 from tests.kind import fetch, metallb
 from tests.kind.fixtures import require_built_node
+from tests.kind.image import TOOLBOX
 from tests.kit import images as kit
 from tests.kit.docker_api import DockerApi
 from tests.kit.docker_engine import new_name
@@ -410,3 +411,44 @@ def broken(docker: DockerApi, name: str, program: str, code: int = 1) -> Iterato
         yield
     finally:
         run("sh", "-c", f"cp /var/kept {replacement}; mv {replacement} {program}")
+
+
+@pytest.mark.kind
+def test_the_test_node_enforces_network_policies_between_workers(cluster: Made) -> None:
+    require_built_node("the toolbox image")
+    kubeconfig = cluster.state_dir / "clusters/east/kubeconfig"
+
+    def kubectl(*arguments, document=None):
+        argv = [fetch.kubernetes() / "kubectl", f"--kubeconfig={kubeconfig}", *arguments]
+        return subprocess.run(
+            argv, input=json.dumps(document), capture_output=True, text=True, check=True
+        ).stdout
+
+    def is_reached():
+        script = f"/busybox nc -w 2 {address} 80 </dev/null && echo reached; true"
+        return "reached" in kubectl("exec", "client", "--", "sh", "-c", script)
+
+    rule = {"from": [{"podSelector": {"matchLabels": {"friend": "yes"}}}], "ports": [{"port": "web"}]}
+    policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "friends"}}
+    kubectl("create", "-f-", document=policy | {"spec": {"podSelector": {}, "ingress": [rule]}})
+    kubectl("wait", "--for=create", "serviceaccount/default", "--timeout=90s")
+    container = {
+        "name": "web",
+        "image": TOOLBOX,
+        "command": ["/busybox", "httpd", "-f"],
+        "ports": [{"name": "web", "containerPort": 80}],
+        "readinessProbe": {"tcpSocket": {"port": 80}, "periodSeconds": 1},
+    }
+    for name, node in (("server", "worker"), ("client", "worker2")):
+        spec = {"nodeName": f"{cluster.resource.full_name}-{node}", "containers": [container]}
+        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+        kubectl("create", "-f-", document=pod)
+    kubectl("wait", "--for=condition=Ready", "pod/server", "pod/client", "--timeout=120s")
+    address = kubectl("get", "pod/server", "-ojsonpath={.status.podIP}")
+
+    kubectl("label", "pod/client", "friend=yes")
+    eventually(is_reached, bool)
+    kubectl("label", "pod/client", "friend-")
+    eventually(is_reached, lambda reached: not reached)
+    kubectl("delete", "networkpolicy/friends")
+    eventually(is_reached, bool)
