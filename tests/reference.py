@@ -57,7 +57,7 @@ A typical order is `request_id`, `access_log`, `tracing`, `forwarded_headers`, `
 VARIABLES = {
     "praxis-forge": {
         "FORGE_KIND": "The kind program to run, instead of the one on PATH.",
-        "FORGE_MIN_UPTIME": "The seconds that a program without a probe must stay up to be ready. Default: 4, and up to 32 on an overloaded machine.",
+        "FORGE_MIN_UPTIME": "The seconds that a program without a probe must stay up to be ready. Default: 4, plus a service's wait for a CPU.",
         "DOCKER_HOST": "The address of the Docker engine.",
         "DOCKER_CONFIG": "The Docker client's configuration, with its plugins and proxies, instead of `~/.docker`.",
         "PWD": "Forge sets it to a Compose file's folder when Compose reads that file.",

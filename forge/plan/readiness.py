@@ -16,6 +16,8 @@ MIN_UPTIME_S = 4.0
 """Enough for an interpreter to import an application, and for a kubelet to report its exit."""
 SETTLE_S = 0.4
 """The uptime after which dependents may start. A program that cannot start exits much sooner."""
+_MAX_LOST_UPTIMES = 7
+"""Limits the wait for a program that is always busy on an overloaded machine."""
 MAX_RESTARTS = 3
 """Restarts after which a service that is down again keeps exiting."""
 
@@ -57,6 +59,7 @@ class ContainerState:
     phase: PRESENT until it first starts. detail: why it does not run, or why its probe fails.
     started_at: of its current or last run, in Unix seconds. restarts: those that followed an exit of its own.
     builds: the image ids that it may run, if the lab builds its image.
+    cpu_wait_s: how long it has waited for a free CPU, which does not count as staying up.
     """
 
     phase: Phase
@@ -70,6 +73,7 @@ class ContainerState:
     probe: Probe = Probe.NONE
     image_id: str = ""
     builds: Collection[str] = ()
+    cpu_wait_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +113,8 @@ def judge(program: Program, now: float = 0.0, min_uptime_s: float = 0.0) -> Verd
     """Return the worst that holds of the program or one of its containers."""
     verdicts = []
     for container in program.containers:
-        uptime_s = now - max(container.started_at, program.reloaded_at)
+        lost_s = min(container.cpu_wait_s, _MAX_LOST_UPTIMES * min_uptime_s)
+        uptime_s = now - max(container.started_at + lost_s, program.reloaded_at)
         cause, reason = _judge_container(container, uptime_s, min_uptime_s)
         if reason and container.pod:
             reason = f"pod {container.pod}: {reason}"

@@ -8,14 +8,24 @@ from concurrent.futures import Future, wait
 from dataclasses import replace
 from functools import partial
 
-from forge.app.readiness.waits import Awaited, Waits, configured_uptime_s
+from forge.app.readiness.waits import Awaited, Waits, configured_uptime_s, is_uptime_configured
 from forge.errors import ForgeError, Unhealthy
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Progress
 from forge.plan.lifetimes import IF_A_JOB, with_exit_judged
 from forge.plan.listeners import mix_up
 from forge.plan.patience import Decision, Expectation
-from forge.plan.readiness import MAX_RESTARTS, SETTLE_S, Cause, Probe, Program, Verdict, judge, service_state
+from forge.plan.readiness import (
+    MAX_RESTARTS,
+    SETTLE_S,
+    Cause,
+    ContainerState,
+    Probe,
+    Program,
+    Verdict,
+    judge,
+    service_state,
+)
 from forge.plan.resources import HealthCheck, ProbeType, ServiceResource
 from forge.plan.values import Condition, Desired, Key, Observed, Phase
 from forge.probes.result import ProbeResult
@@ -81,7 +91,7 @@ class ServiceTarget:
         if live is None:
             return Program(controller=Verdict(Cause.ENDED, "the service no longer exists"))
         max_restarts = _MAX_COMPOSE_RESTARTS if self._resource.compose_defaults else MAX_RESTARTS
-        state = replace(service_state(live), max_restarts=max_restarts, builds=self._builds)
+        state = replace(_state_of(live, self._host), max_restarts=max_restarts, builds=self._builds)
         if live.phase is not Phase.RUNNING:
             return Program([state])
         if self._condition is Condition.COMPLETED:
@@ -172,6 +182,11 @@ class ServiceTarget:
             return ()
 
 
+def _state_of(live: Observed, host: Host) -> ContainerState:
+    """An uptime that the user has set is taken as it is, however busy the machine."""
+    return replace(service_state(live), cpu_wait_s=0.0 if is_uptime_configured() else host.cpu_wait_s(live))
+
+
 def service_health(host: Host, desired: Desired, live: Observed) -> ProbeResult | None:
     """Judge a running service at a single look, for `status` and the page.
 
@@ -179,7 +194,7 @@ def service_health(host: Host, desired: Desired, live: Observed) -> ProbeResult 
     """
     if why := mix_up(host.listeners(live.key) or ()):
         return ProbeResult(ok=False, detail=why)
-    state = service_state(live)
+    state = _state_of(live, host)
     result = None
     if isinstance(desired.resource, ServiceResource) and desired.resource.health is not None:
         result = host.probe(live, desired.resource, desired.resource.health)

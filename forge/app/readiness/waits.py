@@ -20,9 +20,6 @@ from forge.retry import poll_until
 from forge.threads import parallel_map
 
 _WORKERS = 8
-_LOAD_PER_CORE = 3
-"""The load that MIN_UPTIME_S allows for."""
-_MAX_SLOWDOWN = 8
 _VARIABLE = "FORGE_MIN_UPTIME"
 _LOADING_UPTIMES = 2.5
 """A program without a probe may take this many minimal uptimes until it serves those that need it."""
@@ -170,7 +167,7 @@ def configured_uptime_s() -> float:
     """Return how long a program without a probe must stay up. Raises UsageError FG0408."""
     text = os.environ.get(_VARIABLE)
     if not text:
-        return MIN_UPTIME_S * slowdown(os.getloadavg()[0], os.cpu_count() or 1)
+        return MIN_UPTIME_S
     with suppress(ValueError):
         uptime_s = duration_in("s", text)
         if 0 < uptime_s < math.inf:
@@ -179,9 +176,8 @@ def configured_uptime_s() -> float:
     raise UsageError("FG0408", what, hint=f"unset it, or write for example {MIN_UPTIME_S:g}", changed=False)
 
 
-def slowdown(load: float, cores: int) -> int:
-    """Return how many times longer than allowed for a program takes to crash on an overloaded machine."""
-    return max(1, min(int(load / cores / _LOAD_PER_CORE), _MAX_SLOWDOWN))
+def is_uptime_configured() -> bool:
+    return bool(os.environ.get(_VARIABLE))
 
 
 def _observe(one: Awaited) -> Program:

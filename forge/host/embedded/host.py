@@ -32,7 +32,7 @@ from forge.host import written_files
 from forge.host.embedded import commands, conflicts, processes, subnet_claims
 from forge.host.embedded.disks import EmbeddedDisks
 from forge.host.embedded.listeners import find_listeners
-from forge.host.system import host_network, probe
+from forge.host.system import cpu_waits, host_network, probe
 from forge.plan.interfaces.host import LogLine, NetworkUsage, ServiceCommand
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.listeners import Listener
@@ -253,6 +253,9 @@ class EmbeddedHost:
 
     def listeners(self, service: Key) -> Sequence[Listener] | None:
         return find_listeners(self._client, service.name)
+
+    def cpu_wait_s(self, observed: Observed) -> float:
+        return 0.0 if observed.pid is None else cpu_waits.cpu_wait_s(observed.pid)
 
     def effective_check(self, observed: Observed, check: HealthCheck) -> HealthCheck:  # noqa: ARG002 - part of the interface
         return check

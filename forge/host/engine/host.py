@@ -22,6 +22,7 @@ from forge.host.engine.models import ContainerInfo
 from forge.host.engine.observed import infer_podman_status, match_keys, observe_network, observe_service
 from forge.host.engine.ports import find_holders
 from forge.host.images import pull
+from forge.host.system import cpu_waits
 from forge.plan.interfaces.host import EngineMachine, LogLine, NetworkUsage, ServiceCommand
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, ServiceResource
@@ -190,6 +191,11 @@ class ContainerHost:
 
     def listeners(self, service: Key) -> None:  # noqa: ARG002 - an engine does not know them
         return None
+
+    def cpu_wait_s(self, observed: Observed) -> float:
+        if observed.pid is None or not cpu_waits.is_in_container(observed.pid, observed.id):
+            return 0.0
+        return cpu_waits.cpu_wait_s(observed.pid)
 
     def effective_check(self, observed: Observed, check: HealthCheck) -> HealthCheck:
         return health.with_image_check(self._engine, observed, check)

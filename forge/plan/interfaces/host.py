@@ -194,6 +194,10 @@ class Host(Protocol):
         """Return where a running service listens, by port. None if the runtime cannot tell."""
         ...
 
+    def cpu_wait_s(self, observed: Observed) -> float:
+        """Return how long a running service has waited for a free CPU, or 0 if that is unknown."""
+        ...
+
     def effective_check(self, observed: Observed, check: HealthCheck) -> HealthCheck:
         """Return the check with the command and the times of the service's image, if it asks for those."""
         ...

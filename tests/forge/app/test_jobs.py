@@ -4,13 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from forge.app.readiness.waits import slowdown
 from forge.app.status import status
 from forge.errors import ForgeError
+from forge.host.system.cpu_waits import cpu_wait_s
 from forge.plan.crashes import ServiceRun, crashes, unexplained_exits
 from forge.render.plan import counts
 from forge.render.status import status_lines
 from forge.render.style import Style
+from tests.forge.kit.compose import write_files
 from tests.forge.kit.fake_lab import FakeLab, file
 
 COMPOSE = "composeDefaults: true"
@@ -108,6 +109,20 @@ def test_a_contradiction_is_refused(lab, fields):
     assert any("job" in problem.message for problem in refused.value.problems)
 
 
-@pytest.mark.parametrize(("load", "cores", "times"), [(5, 2, 1), (35, 2, 5), (35, 16, 1), (900, 2, 8)])
-def test_an_overloaded_machine_gives_a_program_longer_to_crash(load, cores, times):
-    assert slowdown(load, cores) == times
+@pytest.mark.parametrize(("age_s", "waited_s", "is_ok"), [(10, 0, True), (10, 27, False), (40, 39, True)])
+def test_waiting_for_a_cpu_is_not_staying_up(lab, monkeypatch, age_s, waited_s, is_ok):
+    lab.write(file("name: a"))
+    lab.up()
+    monkeypatch.delenv("FORGE_MIN_UPTIME")
+    lab.machine.cpu_wait_s = waited_s
+    lab.machine.containers["lab-a"].restarts = 3
+    lab.machine.containers["lab-a"].started_wall -= age_s
+    assert look(lab).ok == is_ok
+
+
+def test_a_masters_wait_adds_to_that_of_its_slowest_worker(tmp_path):
+    for pid, children in ((1, "2 3 4"), (2, ""), (3, "")):
+        write_files(
+            tmp_path / str(pid), {"schedstat": f"9 {pid}000000000 9", f"task/{pid}/children": children}
+        )
+    assert cpu_wait_s(1, tmp_path) == 4

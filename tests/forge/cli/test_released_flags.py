@@ -9,6 +9,7 @@ import sys
 import pytest
 
 from forge.cli.main import app
+from forge.host.embedded.processes import GRACE_S
 from tests.forge.kit.command_tree import commands_of
 from tests.kit import release
 
@@ -68,6 +69,8 @@ def test_released_command_lines_parse_the_same() -> None:
                 continue
             found = json.loads(json.dumps(command.make_context("", list(argv)).params, default=str))
         options = {flag: found.get(p.name) for p in command.params for flag in p.opts}
+        if name == "service stop" and options["--grace"] is None:
+            options["--grace"] = GRACE_S  # now applied after parsing, unless the service has its own
         arguments = (found[p.name] for p in command.params if p.param_type_name == "argument")
         for flag, value in released:
             if flag.startswith("-"):

@@ -88,6 +88,7 @@ class Machine:
     taken: dict[str, str] = field(default_factory=dict)
     ports: dict[int, str] = field(default_factory=dict)
     slow: float = 0.0
+    cpu_wait_s: float = 0.0
     now: Callable[[], float] = time.monotonic
     before: Callable[[str], None] = lambda _: None
     after: Callable[[str], None] = lambda _: None
@@ -246,6 +247,9 @@ class FakeHost:
         with self.machine.lock:
             thing = self.machine.containers.get(container)
             return None if thing is None else replace(self._observe(thing), key=key)
+
+    def cpu_wait_s(self, observed):
+        return self.machine.cpu_wait_s
 
     def listeners(self, service):
         return None

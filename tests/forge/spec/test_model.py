@@ -67,6 +67,7 @@ spec:
     - name: web
       image: "web:${env:TAG}"
       autoStart: true
+      job: false
       network: environment
       dependsOn: [api, {name: init, condition: completed}]
       ports: [{bindAddress: 127.0.0.1, host: 8080, container: 80, protocol: tcp}]

@@ -1,0 +1,27 @@
+"""Measure how long a program has waited for a free CPU, which Linux counts for each process.
+
+On an overloaded machine, a server may need half a minute to reach the import that crashes it. The machine's
+load would not do as a measure, because it would also delay a program that has long been idle.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+
+def cpu_wait_s(pid: int, proc: Path = Path("/proc")) -> float:
+    """Return the wait of a process plus the longest among its children, or 0 if the system does not tell."""
+    try:
+        own_ns = int((proc / f"{pid}/schedstat").read_text().split()[1])
+        children = (proc / f"{pid}/task/{pid}/children").read_text().split()
+    except (OSError, ValueError, IndexError):
+        return 0.0
+    return own_ns / 1e9 + max((cpu_wait_s(int(child), proc) for child in children), default=0.0)
+
+
+def is_in_container(pid: int, container_id: str) -> bool:
+    """Whether a PID that an engine reports is one of this machine, and not of the engine's VM."""
+    try:
+        return container_id in Path(f"/proc/{pid}/cgroup").read_text()
+    except OSError:
+        return False
