@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -204,6 +205,19 @@ def test_what_a_custom_resource_owns_and_reports_is_part_of_the_lab(lab):
     lab.write(step | {"awaitReady": False}, wait=True)
     lab("up")
     lab("status")
+
+
+@pytest.mark.long
+@pytest.mark.needs("kubectl")
+def test_an_operator_that_starts_late_gets_time_to_act(lab):
+    (lab.folder / "db.json").write_text(json.dumps(operands.listed(operands.CRD, operands.database("db"))))
+    stalled = {"status": {"conditions": [{"type": "Stalled", "status": "True", "message": "no licence"}]}}
+    kubectl = f"{shutil.which('kubectl')} --kubeconfig=.forge/clusters/dev/kubeconfig"
+    act = f"{kubectl} patch database/db --type=merge --patch='{json.dumps(stalled)}'"
+    operator = lab.manifest("operator", f"sleep 15; touch up; sleep 3; {act}; {STAY}", probe="test -e up")
+    lab.write({"type": "manifest", "path": "db.json"}, operator)
+    lab.env["FORGE_MIN_UPTIME"] = "12"
+    assert "no licence" in lab("up", check=6).stderr
 
 
 @pytest.mark.needs("kubectl")

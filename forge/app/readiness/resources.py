@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from forge.app.workloads import unless_refused
@@ -26,14 +27,14 @@ class ResourceTarget:
 
     Attributes:
         owner: The step.
-        settled_at: Until this Unix time, its operator may not have noticed the step's write. Its status then
-            counts only if it names the generation that it is about.
+        settled_at: Returns the Unix time until which its operator may not have acted yet. Before that, its
+            status counts only if it names the generation that it is about.
     """
 
     lab: LabAdapters
     owner: Key
     ref: ObjectRef
-    settled_at: float = 0.0
+    settled_at: Callable[[], float] = lambda: 0.0
 
     def __str__(self) -> str:
         return f"{self.ref} in {self.owner.cluster}"
@@ -43,8 +44,8 @@ class ResourceTarget:
         live = unless_refused(lambda: kube.get(*self.ref.address))
         if live is None:
             return Program()
-        if time.time() < self.settled_at and not reports_generation(live):
-            return Program(controller=Verdict(Cause.TOO_NEW, "it has just been applied"))
+        if time.time() < self.settled_at() and not reports_generation(live):
+            return Program(controller=Verdict(Cause.TOO_NEW, "its operator may not have acted yet"))
         return Program(controller=judge_resource(live))
 
     def failure(self, verdict: Verdict) -> Unhealthy:

@@ -64,7 +64,11 @@ Search = Callable[[bool], Sequence[Awaited] | None]
 
 
 class Waits:
-    """Knows when something last came up, and so whether a crash may still pass."""
+    """Knows when something last came up, and so whether a crash may still pass.
+
+    Attributes:
+        workload_ready_at: When a workload that the run has changed last became ready, in Unix seconds.
+    """
 
     def __init__(self, cancel: Cancel) -> None:
         self.min_uptime_s = configured_uptime_s()
@@ -72,6 +76,7 @@ class Waits:
         self._loading_s = _LOADING_UPTIMES * self.min_uptime_s
         self._quiet_at = time.time()
         self._installed_at = 0.0
+        self.workload_ready_at = 0.0
         self._busy: set[object] = set()
 
     @contextmanager
@@ -153,6 +158,8 @@ class Waits:
         one.verdict = judge(replace(program, containers=containers), now, min_uptime_s)
         if one.verdict.cause is not Cause.NONE:
             return
+        if was_waiting and containers and one.is_changed and one.target.owner.kind == "step":
+            self.workload_ready_at = now
         if was_at_work or (was_waiting and containers):  # a Job or a custom resource has no containers
             self._note_progress(now)
         for container in containers:

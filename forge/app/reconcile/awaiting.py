@@ -235,7 +235,7 @@ class RunWaits:
         operands = Operands(
             self._lab, steps, expected, self._planned, faulted_uids(self._journal.state.faults)
         )
-        awaited += operands.resources(reaction_s=self._stay_up_s / 2)
+        awaited += operands.resources(self.waits, reaction_s=self._stay_up_s)
         return operands.new_workloads
 
     def _made_by(self, step: Key, restarts: WorkloadRestarts) -> Collection[ObjectRef]:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import partial
 
 from forge.app.readiness.owned import OwnedWorkloads
 from forge.app.readiness.resources import ResourceTarget, resources_of
-from forge.app.readiness.waits import Awaited
+from forge.app.readiness.waits import Awaited, Waits
 from forge.app.readiness.workloads import WorkloadTarget
 from forge.errors import OperationFailed
 from forge.plan.interfaces.resource_kind import LabAdapters
@@ -48,8 +49,18 @@ class Operands:
         self._workloads: dict[tuple[Key, tuple[str, ...]], WorkloadTarget] = {}
         self._next_search_at = 0.0
 
-    def resources(self, reaction_s: float) -> Iterator[Awaited]:
-        """Yield the applied custom resources. An operator gets *reaction_s* to notice a write."""
+    def resources(self, waits: Waits, reaction_s: float) -> Iterator[Awaited]:
+        """Yield the applied custom resources.
+
+        An operator gets *reaction_s* to act after a write, and again after a changed workload has come up,
+        since that may be the operator. A resource that is unchanged and owns nothing needs no such time.
+        """
+
+        def settled_at(ref: ObjectRef, record: Recorded) -> float:
+            if record.key in self._changed:
+                return max(record.at, waits.workload_ready_at) + reaction_s
+            return waits.workload_ready_at + reaction_s if self._resources[ref.uid].parts else 0.0
+
         for records in self._steps.values():
             last_writer: dict[ObjectRef, Recorded] = {}
             for record in records:
@@ -57,8 +68,8 @@ class Operands:
             for ref, record in last_writer.items():
                 target = ResourceTarget(self._lab, record.key, ref)
                 expected = self._expected(record.key)
-                if record.key in self._changed and expected.may_fail:
-                    target.settled_at = record.at + reaction_s
+                if expected.may_fail:
+                    target.settled_at = partial(settled_at, ref, record)
                 self._resources[ref.uid] = Awaited(target, expected, is_changed=False)
                 yield self._resources[ref.uid]
 
