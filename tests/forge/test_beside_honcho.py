@@ -13,17 +13,21 @@ from tests.kit.eventually import eventually
 pytestmark = pytest.mark.slow
 
 PROGRAM = """
-import os, pathlib, select, signal, sys, time
+import os, pathlib, select, signal, subprocess, sys, time
+if "horse" in sys.argv:  # as an RQ worker, which lets the process of its job finish
+    horse = subprocess.Popen(["cat"], stdin=subprocess.PIPE, start_new_session=True)
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
 stdin = "ended" if select.select([0], [], [], 0)[0] else "open"
 report = pathlib.Path(sys.argv[1] + ".report")
 report.write_text(f"{sys.argv[2:]} {os.environ['PORT']} {os.environ['WORD']} stdin {stdin}")
 signal.sigwait([signal.SIGTERM])
 time.sleep(0.3)  # saving takes longer than its wrapper lives
+assert "horse" not in sys.argv or horse.poll() is None
 report.write_text(report.read_text() + f", signals {1 + len(signal.sigpending())}, saved")
 """
 LINES = {
     "plain": "RUN",
+    "forking": "RUN horse",
     "replaced": "exec RUN",
     "redirected": "RUN >>log 2>&1",
     "piped": "RUN | cat",

@@ -59,26 +59,14 @@ def freeze(leader: int, ticks: int) -> None:
         found = find(leader, ticks)
         if were_stopped and found == before:  # otherwise one of them may have forked meanwhile
             return
-        _signal(found, signal.SIGSTOP)
+        send(found, signal.SIGSTOP)
         before = found
         time.sleep(0.002)
 
 
 def thaw(leader: int, ticks: int) -> None:
     """Continue the children first, so that no parent sees them stopped."""
-    _signal(reversed(find(leader, ticks)), signal.SIGCONT)
-
-
-def signal_all(leader: int, ticks: int, number: int) -> None:
-    """Signal every process once. What their handlers start, such as a last backup, is spared."""
-    outside_group = []
-    for pid in find(leader, ticks):
-        with contextlib.suppress(ProcessLookupError):
-            if os.getpgid(pid) != leader:
-                outside_group.append(pid)
-    with contextlib.suppress(ProcessLookupError, PermissionError):
-        os.killpg(leader, number)
-    _signal(outside_group, number)
+    send(reversed(find(leader, ticks)), signal.SIGCONT)
 
 
 def kill(leader: int, ticks: int) -> bool:
@@ -90,15 +78,15 @@ def kill(leader: int, ticks: int) -> bool:
     while True:
         new = [pid for pid in find(leader, ticks) if pid not in stopped]
         stopped.update(dict.fromkeys(new))
-        if not _signal(new, signal.SIGSTOP):
-            return _signal(reversed(stopped), signal.SIGKILL)
+        if not send(new, signal.SIGSTOP):
+            return send(reversed(stopped), signal.SIGKILL)
 
 
 def _tag(leader: int, ticks: int) -> int:
     return _TAG_BASE + (ticks << _PID_BITS) + leader
 
 
-def _signal(pids: Iterable[int], number: int) -> bool:
+def send(pids: Iterable[int], number: int) -> bool:
     """Return whether the signal reached any of them."""
     has_reached = False
     for pid in pids:

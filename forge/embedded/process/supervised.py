@@ -155,7 +155,7 @@ class SupervisedProcess:
         child = self._child
         self.was_stopped_while_running = True
         if grace_s > 0:
-            self._ask_to_end(child)
+            self._ask_to_end(child, grace_s)
         self._timer = self._loop.call_later(grace_s, child.kill_group)
         try:
             async with asyncio.timeout(grace_s + _KILL_TIMEOUT_S):
@@ -172,12 +172,12 @@ class SupervisedProcess:
                 self._group_stop.close()
                 self._group_stop = None
 
-    def _ask_to_end(self, child: spawn.Child) -> None:
+    def _ask_to_end(self, child: spawn.Child, grace_s: float) -> None:
         conduct = Conduct.of(self.spec.labels)
         if not conduct.signals_all or child.ticks is None:
             child.signal(conduct.stop_signal)
         elif self._group_stop is None:
-            self._group_stop = GroupStop(child.pid, child.ticks, conduct.stop_signal)
+            self._group_stop = GroupStop(child.pid, child.ticks, conduct.stop_signal, grace_s)
 
     def close(self) -> None:
         """Release files and ports. The process must not be running."""
