@@ -80,7 +80,8 @@ def test_a_usage_file_keeps_its_rows_and_counts_towards_the_cap(version, model_u
     dollar_a_token["output_price"] = 500_000
     config.write_text(json.dumps({"listen": listen, "models": [model]}))
     (daily,) = json.loads(output(release.ROOT, "edge", "usage", "--daily", "--json", "-c", config))["usage"]
-    output(release.ROOT, "edge", "reprice", daily["day"], "m", "-c", config)
+    # These releases did not record what their charges rest on, so the total has to be given.
+    output(release.ROOT, "edge", "reprice", daily["day"], "m", "-c", config, "--usd", "1.5")
     assert ask_twice(released) == [200, 200]  # it can still share the file
     assert row(release.ROOT)["usd"] == 2.5
 
