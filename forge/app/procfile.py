@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 
 from forge.app.lab import Lab
 from forge.errors import UsageError
 from forge.host.files import LabFiles
 from forge.spec.init import procfile_starter
-from forge.spec.procfile import DEFAULT_PORT, ENV_FILE, PROCFILE, PROCFILES, procfile_services
+from forge.spec.procfile import DEFAULT_PORT, ENV_FILE, PROCFILE, PROCFILES, order_note, procfile_services
 from forge.stack.service_env import read_env_file, read_text
 
 
@@ -16,7 +17,9 @@ def find_procfile(lab: Lab) -> str | None:
     return next((file for file in PROCFILES if (lab.root / file).is_file()), None)
 
 
-def lab_from_procfile(lab: Lab, name: str, file: str = PROCFILE) -> str:
+def lab_from_procfile(
+    lab: Lab, name: str, file: str = PROCFILE, note: Callable[[str], None] = lambda _: None
+) -> str:
     """Return the text of forge.yaml. Of the values in `.env`, it holds only PORT. Raises ForgeError."""
     files = LabFiles(lab.root, lab.state_dir)
     has_env_file = (lab.root / ENV_FILE).is_file()  # a virtual environment may have that name
@@ -26,4 +29,6 @@ def lab_from_procfile(lab: Lab, name: str, file: str = PROCFILE) -> str:
         hint = f"write a number, such as PORT={DEFAULT_PORT}"
         raise UsageError("FG0104", f"PORT in {ENV_FILE} is not a port", hint=hint, changed=False)
     services = procfile_services(read_text(file, files), file, int(port), has_env_file=has_env_file)
+    if order := order_note(services):
+        note(order)
     return procfile_starter(name, services)

@@ -56,6 +56,20 @@ def procfile_services(text: str, file: str, first_port: int, *, has_env_file: bo
     return services
 
 
+def order_note(services: list[dict[str, Any]]) -> str:
+    """Say which lines start before `release` and how to change that, since the Procfile does not tell."""
+    for service in services:
+        if service["name"] == _RELEASE and "dependsOn" in service:
+            earlier = ", ".join(service["dependsOn"])
+            return (
+                f"these lines start before `release`, which may need them: {earlier}. "
+                f"While `release` fails, it runs up to {_RELEASE_RETRIES} more times. "
+                "If a line needs the release instead, take it out of release's dependsOn, "
+                "and give it `dependsOn: {release: {condition: completed}}`"
+            )
+    return ""
+
+
 def _is_application(name: str) -> bool:
     """Whether it is called like `web`, `web2` or `mail-worker`."""
     return name.rstrip("0123456789-").rpartition("-")[2] in _APPLICATION

@@ -69,7 +69,7 @@ class ServiceReader:
         def probe(live: Observed) -> LiveService:
             wanted = desired.get(live.key)
             record = state.resources[live.key]
-            if wanted is not None and live.phase is Phase.RUNNING:
+            if live.phase is Phase.RUNNING:
                 return LiveService(live, service_health(self._host, wanted, live))
             if wanted is not None:
                 live = with_exit_judged(live, wanted.lifetime, record)

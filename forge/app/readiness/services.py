@@ -187,7 +187,7 @@ def _state_of(live: Observed, host: Host) -> ContainerState:
     return replace(service_state(live), cpu_wait_s=0.0 if is_uptime_configured() else host.cpu_wait_s(live))
 
 
-def service_health(host: Host, desired: Desired, live: Observed) -> ProbeResult | None:
+def service_health(host: Host, desired: Desired | None, live: Observed) -> ProbeResult | None:
     """Judge a running service at a single look, for `status` and the page.
 
     Returns None if it is ready and has no health check. Only one that has exited before must have stayed up.
@@ -196,8 +196,9 @@ def service_health(host: Host, desired: Desired, live: Observed) -> ProbeResult 
         return ProbeResult(ok=False, detail=why)
     state = _state_of(live, host)
     result = None
-    if isinstance(desired.resource, ServiceResource) and desired.resource.health is not None:
-        result = host.probe(live, desired.resource, desired.resource.health)
+    resource = desired.resource if desired is not None else None
+    if isinstance(resource, ServiceResource) and resource.health is not None:
+        result = host.probe(live, resource, resource.health)
         state = replace(state, probe=Probe.PASSED if result.ok else Probe.PENDING, detail=result.detail)
     verdict = judge(Program([state]), time.time(), configured_uptime_s() if live.restarts else 0.0)
     return result if verdict.cause is Cause.NONE else ProbeResult(ok=False, detail=verdict.reason)

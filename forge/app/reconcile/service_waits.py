@@ -21,6 +21,8 @@ from forge.plan.resources import ServiceResource
 from forge.plan.values import Condition, Desired, Key, Phase, Verb
 from forge.spec.services import Lifetime
 
+_PORT_PATIENCE_S = 15.0
+"""The wait for a service to listen, before it is named. Some publish a port that they use only at times."""
 _MAKES_ANEW = (Verb.CREATE, Verb.REPLACE)
 _UNDECLARED = (Lifetime.UNKNOWN, Lifetime.SERVER_OR_SETUP)
 
@@ -78,6 +80,8 @@ class ServiceWaits:
                 ports = PortsTarget(
                     self._host, key, desired.resource, SHORT_PATIENCE_S if is_changed else 0.0
                 )
+                if not require_all:
+                    patience_s = min(patience_s, _PORT_PATIENCE_S)
                 yield Awaited(ports, Expectation(patience_s), is_changed)
 
     def _builds(self, service: Desired) -> Collection[str]:

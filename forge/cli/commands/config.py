@@ -109,7 +109,7 @@ def init(
             if others:
                 summary += f", with {', '.join(sorted(others))}"
         elif procfile is not None:
-            files = {lab.config: lab_from_procfile(lab, name, procfile).encode()}
+            files = {lab.config: lab_from_procfile(lab, name, procfile, console.note).encode()}
             summary += f", with the processes of {procfile}"
         elif compose_file is not None:
             files = {lab.config: compose_starter(name, compose_file).encode()}

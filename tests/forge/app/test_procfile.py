@@ -51,6 +51,13 @@ def test_init_never_overwrites_its_input(tmp_path, monkeypatch, file, flags):
     assert "name: css" in (tmp_path / "forge.yaml").read_text()
 
 
+def test_init_names_the_lines_that_start_before_the_release(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "Procfile").write_text("release: a\nweb: b\ncelery: c\ndb: d\n")
+    assert run(["config", "init"]) == 0
+    assert "before `release`, which may need them: celery, db." in capsys.readouterr().err
+
+
 def test_only_the_port_is_copied_from_the_env_file(tmp_path):
     (tmp_path / ".env").write_text("export PORT=3000\nKEY=hunter2\n")
     text = written(tmp_path, "web: a")

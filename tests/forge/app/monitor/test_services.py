@@ -5,6 +5,10 @@ from contextlib import closing
 import pytest
 
 from forge.api import open_lab
+from forge.app.masker import Masker
+from forge.app.monitor.services import ServiceReader
+from tests.forge.kit.fake_host import FakeHost
+from tests.forge.kit.fake_lab import FakeLab, file
 from tests.forge.kit.praxis_forge import Forge
 from tests.kit.eventually import eventually
 
@@ -21,7 +25,7 @@ spec:
       image: "app:1"
       restart: "no"
       args: [sh, -c, "until [ -e %s ]; do sleep 0.05; done"]
-      ports: [{bindAddress: 127.0.0.1, host: 0, container: 8080}]
+      job: false
 """
 
 
@@ -40,3 +44,13 @@ def test_a_clean_exit_is_a_failure_only_for_a_server(tmp_path):
             )
     finally:
         forge("down")
+
+
+def test_a_service_that_has_just_crashed_is_unhealthy_from_the_first_reading(tmp_path, monkeypatch):
+    lab = FakeLab(tmp_path)
+    lab.write(file("name: a"))
+    lab.up()
+    lab.machine.containers["lab-a"].restarts = 1
+    monkeypatch.setenv("FORGE_MIN_UPTIME", "900")
+    (service,) = ServiceReader(FakeHost(lab.machine), Masker()).services(lab.lab.state(), {}).values()
+    assert "restarted after an exit" in service.probe.detail
