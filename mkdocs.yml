@@ -10,17 +10,20 @@ validation:
   unrecognized_links: warn
   anchors: warn
 hooks: [docs/source_links.py]
-# Released charts and templates name these paths, so each has a link to its topic.
-not_in_nav: |
-  /guides/forge/kind-and-helm.md
-  /guides/gateway/monitoring.md
-  /guides/grid/container-image.md
-  /guides/image.md
-  /guides/install-grid.md
-  /guides/kind-and-helm.md
-  /guides/monitoring.md
-  /image.md
-  /monitoring.md
+plugins:
+  - search
+  - redirects:
+      # Released charts and templates name these paths.
+      redirect_maps:
+        guides/forge/kind-and-helm.md: guides/forge/clusters.md#a-helm-chart-on-kind
+        guides/gateway/monitoring.md: guides/gateway/operations.md#prometheus-alerts-and-the-dashboard
+        guides/grid/container-image.md: guides/grid/install-grid.md#the-container-image
+        guides/image.md: guides/grid/install-grid.md#the-container-image
+        guides/install-grid.md: guides/grid/install-grid.md
+        guides/kind-and-helm.md: guides/forge/clusters.md#a-helm-chart-on-kind
+        guides/monitoring.md: guides/gateway/operations.md#prometheus-alerts-and-the-dashboard
+        image.md: guides/grid/install-grid.md#the-container-image
+        monitoring.md: guides/gateway/operations.md#prometheus-alerts-and-the-dashboard
 exclude_docs: |
   *.py
   __pycache__/

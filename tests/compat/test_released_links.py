@@ -1,8 +1,9 @@
-"""The pages that a release's charts, templates, messages and `explain` name are still there."""
+"""The pages that a release's charts, templates, messages and `explain` name exist, or the site redirects them."""
 
 import re
 
 import pytest
+import yaml
 
 from tests.kit import release
 
@@ -19,10 +20,17 @@ def pages_named_in(folder):
             yield from PAGE.findall(DOCSTRING.sub("", text))
 
 
+def redirects():
+    """Map each former page to its present one, as paths in the repository."""
+    _search, plugin = yaml.load((release.ROOT / "mkdocs.yml").read_text(), yaml.BaseLoader)["plugins"]
+    moves = plugin["redirects"]["redirect_maps"]
+    return {f"docs/{old}": f"docs/{new.partition('#')[0]}" for old, new in moves.items()}
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("version", release.COMMITS)
-def test_a_page_that_a_release_names_exists(version):
-    tree = release.source(version)
+def test_a_page_that_a_release_names_can_be_reached(version):
+    moved = redirects()
     for package in SHIPPED:
-        missing = [page for page in pages_named_in(tree / package) if not (release.ROOT / page).exists()]
-        assert missing == []
+        pages = {moved.get(page, page) for page in pages_named_in(release.source(version) / package)}
+        assert [page for page in pages if not (release.ROOT / page).exists()] == []
