@@ -1,7 +1,8 @@
 """The pytest plugin.
 
 Every pytest run imports this module, and a project may have a test package of its own called `forge`. So
-nothing of that name is imported until a test asks for a lab.
+nothing of that name is imported until a test asks for a lab. That run may also be of an old pytest, so
+this module uses only what pytest 6.2 and pluggy 1.0 have.
 """
 
 from __future__ import annotations
@@ -13,16 +14,18 @@ from typing import TYPE_CHECKING
 import pytest
 
 if TYPE_CHECKING:
+    from pluggy import Result
+
     from forge.api import Lab
     from forge.testing.run import Run
 
-_RUN: pytest.StashKey[Run] = pytest.StashKey()
+_RUNS: dict[pytest.Config, Run] = {}
 
 
 def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
     """pytest recompiles every package of a plugin's distribution to rewrite asserts, which takes seconds."""
     marked: set[str] = getattr(getattr(pluginmanager, "rewrite_hook", None), "_must_rewrite", set())
-    marked -= {"forge", "grid", "edge", "e2e"}
+    marked -= {"forge", "grid", "edge", "e2e", "praxis_shared_names"}
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -50,9 +53,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def _run(config: pytest.Config) -> Run:
     from forge.testing.run import Run
 
-    if _RUN not in config.stash:
-        config.stash[_RUN] = Run(config)
-    return config.stash[_RUN]
+    if config not in _RUNS:
+        _RUNS[config] = Run(config)
+    return _RUNS[config]
 
 
 @pytest.fixture(scope="session")
@@ -88,37 +91,38 @@ def pytest_collection_finish(session: pytest.Session) -> None:
             _run(session.config).reserve(path)
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
+@pytest.hookimpl(trylast=True)  # reached only if the test has passed
+def pytest_runtest_call(item: pytest.Item) -> None:
     __tracebackhide__ = True
-    try:
-        yield
-    except (Exception, pytest.fail.Exception) as failure:
-        if _RUN in item.config.stash:
-            item.config.stash[_RUN].reword_hint(failure)
-        with suppress(Exception):  # the test's own failure matters more
-            if crashes := _crashes(item):
-                failure.add_note(crashes)
-        raise
-    if crashes := _crashes(item):
+    run = _RUNS.get(item.config)
+    crashes = run.crashes(item) if run is not None else ""
+    if crashes:
         pytest.fail(crashes, pytrace=False)
 
 
-def _crashes(item: pytest.Item) -> str:
-    return item.config.stash[_RUN].crashes(item) if _RUN in item.config.stash else ""
-
-
-@pytest.hookimpl(wrapper=True, tryfirst=True)
+@pytest.hookimpl(hookwrapper=True, tryfirst=True)
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
-) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    report = yield
-    if report.failed and _RUN in item.config.stash:
-        item.config.stash[_RUN].report_failure(item, call, report)
-    return report
+) -> Generator[None, Result[pytest.TestReport], None]:
+    run = _RUNS.get(item.config)
+    if run is None:
+        yield
+        return
+    failure = call.excinfo.value if call.excinfo is not None else None
+    if call.when == "call" and isinstance(failure, Exception | pytest.fail.Exception):
+        run.reword_hint(failure)
+        with suppress(Exception):  # the test's own failure matters more
+            crashes = run.crashes(item)
+            if crashes:
+                failure.add_note(crashes)
+    outcome = yield
+    report = outcome.get_result()
+    if report.failed:
+        run.report_failure(item, call, report)
 
 
 @pytest.hookimpl(trylast=True)  # after Ctrl-C, pytest's own hook tears the fixtures down
 def pytest_sessionfinish(session: pytest.Session) -> None:
-    if _RUN in session.config.stash and not session.config.stash[_RUN].finish():
+    run = _RUNS.pop(session.config, None)
+    if run is not None and not run.finish():
         session.exitstatus = session.exitstatus or pytest.ExitCode.TESTS_FAILED

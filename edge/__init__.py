@@ -4,3 +4,7 @@
 overlay that `overlay_reload` watches. `config`, `server`, `clusters`, `admin` and `telemetry` run the
 process. `simulator` is a fake model server.
 """
+
+from praxis_shared_names import share_name
+
+share_name(__name__, __path__)

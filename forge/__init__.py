@@ -7,4 +7,8 @@ describes the packages.
 PYTEST_DONT_REWRITE: because of the plugin, pytest would warn a program that imported Forge before it.
 """
 
+from praxis_shared_names import share_name
+
+share_name(__name__, __path__)
+
 __version__ = "0.7.0.dev0"

@@ -39,6 +39,7 @@ class Checkout:
     def upgrade(self) -> None:
         shutil.rmtree(self.source / "forge")
         shutil.copytree(release.ROOT / "forge", self.source / "forge")
+        shutil.copy(release.ROOT / "praxis_shared_names.py", self.source)
 
     def forge(self, *arguments: str):
         argv = [self.python, "-m", "forge", *arguments, "--output", "json"]

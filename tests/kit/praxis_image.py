@@ -27,6 +27,7 @@ def prepared(engine: Engine, context: Path) -> str:
         "README.md",
         "hatch_build.py",
         "pyproject.toml",
+        "praxis_shared_names.py",
         "pytest_praxis_forge.py",
     ):
         shutil.copy(ROOT / file, context)

@@ -23,6 +23,7 @@ _DEBIAN_PACKAGES = {
     "kubectl": "kubernetes-client",
     "node": "nodejs",
     "promtool": "prometheus",
+    "pytest-3": "python3-pytest",
     "ss": "iproute2",
     "systemctl": "systemd",
     "tc": "iproute2",
