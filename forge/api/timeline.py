@@ -153,7 +153,8 @@ class Timeline:
         met: list[Request] = []
         for traffic in self.traffic:
             met += [request for request in traffic.requests if request.at >= span.in_effect_at]
-        if not met or not all(request.ok for request in met):
+        have_all_succeeded = bool(met) and all(request.ok for request in met)
+        if not have_all_succeeded and checks.failures_are_evidence(self.runner.lab, span.name):
             return ""
         endpoints = endpoints_since(self._sockets_before.get(span.name), read_socket_table())
         connections = OwnConnections(endpoints, dict(self.forwards))

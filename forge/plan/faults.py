@@ -159,6 +159,7 @@ class Fault:
     are those that it filled. The target of a fault with such a name keeps running.
 
     pod: the only pod of the workload that it hits. had_no_pods: none of them was running.
+    unused_volumes: the volumes that it hits, if the service had written to none of them since its start.
     """
 
     name: str
@@ -172,6 +173,7 @@ class Fault:
     volumes: tuple[Key, ...] = ()
     pod: str = ""
     had_no_pods: bool = False
+    unused_volumes: tuple[Key, ...] = ()
 
     @property
     def _is_named_by_mode(self) -> bool:

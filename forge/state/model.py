@@ -266,6 +266,7 @@ def _fault_json(fault: Fault) -> dict[str, Any]:
         **({"volumes": [key.name for key in fault.volumes]} if fault.volumes else {}),
         **({"pod": fault.pod} if fault.pod else {}),
         **({"hadNoPods": True} if fault.had_no_pods else {}),
+        **({"unusedVolumes": [key.name for key in fault.unused_volumes]} if fault.unused_volumes else {}),
     }
 
 
@@ -301,6 +302,7 @@ def _fault(value: Mapping[str, Any]) -> Fault:
         volumes,
         str(value.get("pod", "")),
         bool(value.get("hadNoPods")),
+        tuple(Key("volume", str(volume)) for volume in value.get("unusedVolumes", ())),
     )
 
 

@@ -239,6 +239,35 @@ def test_a_restore_blames_the_disk_while_another_process_holds_it(forge, request
     assert run(forge, f"{GROW}; print(open('synced').read())") == "old"
 
 
+EVIDENCE_TEST = """
+import pytest
+
+@pytest.mark.parametrize("kind", ["disk-full", "power-loss"])
+def test_it(lab, kind):
+    def survives():
+        # As with a real client, calls fail while the service is dead.
+        is_served = lambda: kind == "disk-full" or not lab.fault.active()
+        with lab.traffic(is_served, rate=5, timeout="60s") as calls:
+            with lab.fault.inject(kind, "a"):
+                calls.wait(2)
+            calls.wait(10)
+        calls.assert_no_failures(except_within="100ms", recovers_on_restore=True)
+
+    lab.stop("a")
+    lab.start("a")
+    with pytest.raises(AssertionError, match="undecided: .* written nothing to volume/data"):
+        survives()
+    lab.exec("a", "python3", "-c", "import os; os.chdir('/data'); open('row', 'w').write('1')")
+    survives()
+"""
+
+
+@pytest.mark.parametrize("forge", [ON_EMBEDDED], indirect=True)
+def test_a_fault_on_a_disk_is_evidence_only_if_the_service_wrote_to_it(forge):
+    (forge.folder / "test_it.py").write_text(EVIDENCE_TEST)
+    run_pytest(forge)
+
+
 USERS_TEST = """
 from pathlib import Path
 

@@ -29,6 +29,13 @@ def missing_evidence(lab: Lab, name: str, connections: OwnConnections, request: 
     return ""
 
 
+def failures_are_evidence(lab: Lab, name: str) -> bool:
+    """Whether a failed request shows that the active fault of this name had something to act on."""
+    state = lab.store.read()
+    faults = state.faults if state is not None else ()
+    return all(KINDS[fault.mode].failures_are_evidence for fault in faults if fault.name == name)
+
+
 def _view(lab: Lab, request: RunOptions, connections: OwnConnections | None = None) -> LabView | None:
     state = lab.store.read()
     if state is None or state.is_stopped or state.suspension:

@@ -47,10 +47,15 @@ class RestoreContext:
 class FaultKind(ABC):
     """A kind of fault, such as `kill`. The commands, `lab.fault`, the sweep and the page all ask it.
 
-    mode: its name, as the state stores it. targets: the types of target that it accepts.
-    swept: those on which `fault sweep` tries it. settings: its keyword arguments in `lab.fault.inject`.
-    ends_processes: its targets lose their memory. acts_on_traffic: they keep running, and lose packets or
-    time. acts_on_volumes: it needs a named volume.
+    Attributes:
+        mode: Its name, as the state stores it.
+        targets: The types of target that it accepts.
+        swept: The types of target on which `fault sweep` tries it.
+        settings: Its keyword arguments in `lab.fault.inject`.
+        ends_processes: Its targets lose their memory.
+        acts_on_traffic: Its targets keep running, and lose packets or time.
+        acts_on_volumes: It needs a named volume.
+        failures_are_evidence: A request that fails during it shows that it had something to act on.
     """
 
     mode: ClassVar[FaultMode]
@@ -60,6 +65,7 @@ class FaultKind(ABC):
     ends_processes: ClassVar[bool] = False
     acts_on_traffic: ClassVar[bool] = False
     acts_on_volumes: ClassVar[bool] = False
+    failures_are_evidence: ClassVar[bool] = True
 
     @abstractmethod
     def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+import stat
 import struct
 import subprocess
 import sys
@@ -21,6 +22,7 @@ MOUNT_OPTIONS = "commit=600"
 """ext4 would commit its journal every 5 s, and so hide most missing syncs of a directory."""
 BALLAST = ".forge-disk-full"
 READY = "ready"
+WRITTEN = "written"
 SHUT_DOWN = "shut down"
 
 _BUSY_S = 3.0
@@ -186,7 +188,7 @@ def _devices(image: Path) -> list[str]:
 
 def fill(folder: Path, image: Path) -> None:
     """Allocate every free block to a ballast file. That takes no space in the image."""
-    with open_verified(folder, image) as root:
+    with open_verified(folder, image) as root, _keeping_times(root):
         ballast = os.open(BALLAST, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o644, dir_fd=root)
     try:
         blocks = max(1, os.fstatvfs(ballast).f_bavail)
@@ -206,8 +208,35 @@ def free(folder: Path, image: Path) -> None:
     """Delete the ballast, if there is any."""
     with open_verified(folder, image) as root:
         if BALLAST in os.listdir(root):  # noqa: PTH208 - only the descriptor is verified
-            os.unlink(BALLAST, dir_fd=root)
+            with _keeping_times(root):
+                os.unlink(BALLAST, dir_fd=root)
             os.fsync(root)
+
+
+@contextmanager
+def _keeping_times(folder: int) -> Iterator[None]:
+    """Hide a change of the ballast from `was_written`, which asks about the service's own writes."""
+    before = os.fstat(folder)
+    yield
+    os.utime(folder, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
+def was_written(folder: Path, since: float) -> bool:
+    """Whether a file in any folder was written, created or deleted since a Unix time. Needs no root."""
+    unvisited = [folder]
+    while unvisited:
+        path = unvisited.pop()
+        try:
+            status = path.lstat()
+            if status.st_mtime >= since:
+                return True
+            if stat.S_ISDIR(status.st_mode):
+                unvisited += [child for child in path.iterdir() if child.name != BALLAST]
+        except FileNotFoundError:  # the service has just deleted it
+            return True
+        except PermissionError:
+            continue
+    return False
 
 
 def search_path() -> str:
@@ -250,6 +279,8 @@ def main(arguments: list[str]) -> None:
             fill(folder, image)
         case ["free"]:
             free(folder, image)
+        case ["was-written", since]:
+            sys.stdout.write(WRITTEN if was_written(folder, float(since)) else "")
         case ["shut-down"]:
             _shut_down_on_request(folder, image)
         case _:

@@ -86,6 +86,10 @@ class EmbeddedDisks:
                 return f"{target} contains another mount, so new files reach {volume.key} only later"
         return ""
 
+    def was_written(self, volume: Observed, since: float) -> bool:
+        with _reporting(f"cannot examine {volume.key}"):
+            return loop.was_written(Path(volume.id), since)
+
     def why_no_power_loss(self, volume: Observed) -> str:
         if volume.size:
             return self.why_no_size()

@@ -101,6 +101,13 @@ class EngineDisks:
                 return f"its image declares a volume at {target}, which hides that part of {volume.key}"
         return ""
 
+    def was_written(self, volume: Observed, since: float) -> bool:
+        try:
+            answer = self._engine.run(*self._helper(volume.id, mounted=True), "was-written", str(since))
+        except EngineError as error:
+            raise _failure(f"cannot examine {volume.key}", error.reason) from None
+        return answer.strip() == loop.WRITTEN
+
     def why_no_power_loss(self, volume: Observed) -> str:
         if volume.size:
             return ""

@@ -28,6 +28,10 @@ class Disks(Protocol):
         """Return why some of what the service writes below its mount is stored elsewhere, or ""."""
         ...
 
+    def was_written(self, volume: Observed, since: float) -> bool:
+        """Whether a file changed since a Unix time, on a volume that a running service mounts."""
+        ...
+
     def why_no_power_loss(self, volume: Observed) -> str:
         """Return why the volume cannot lose its unsynced data, or ""."""
         ...

@@ -36,6 +36,7 @@ class PowerLoss(FaultKind):
     targets = (TargetType.SERVICE,)
     settings = ("whole_disk",)
     ends_processes = True
+    failures_are_evidence = False  # the kill fails requests, whatever happens to the disk
     acts_on_volumes = True
 
     def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
@@ -54,7 +55,11 @@ class PowerLoss(FaultKind):
             if fault.key == services[-1].key:
                 _cut_power(context, fault, services, list(volumes.values()))
 
-        return [(Fault(str(service.key), self.mode, now()), act) for service in services]
+        def fault_of(service: Observed) -> Fault:
+            unused = _unused_volumes(context, service, _volumes(context, observed, service, self.mode))
+            return Fault(str(service.key), self.mode, now(), unused_volumes=unused)
+
+        return [(fault, act) for fault in parallel_map(fault_of, services, len(services))]
 
     def _require_a_switch(
         self, context: FaultContext, service: Observed, volume: Observed, *, whole_disk: bool
@@ -76,8 +81,7 @@ class PowerLoss(FaultKind):
         return service_lapse(fault, lab)
 
     def missing_evidence(self, fault: Fault, lab: LabView) -> str:  # noqa: ARG002 - the injection shows it
-        """It is refused unless the service runs on a volume. In a folder, it warns that it proves less."""
-        return ""
+        return _why_unused(fault)
 
 
 def _cut_power(
@@ -134,9 +138,9 @@ class DiskFull(FaultKind):
             if not disks:
                 why = context.host.disks.why_no_size() or "none of its volumes has a size"
                 raise _unsuitable(self.mode, service, why, _NEEDS_A_DISK)
-            injections.append(
-                (Fault(f"{self.mode}:{service.key.name}", self.mode, now(), volumes=disks), act)
-            )
+            unused = _unused_volumes(context, service, [observed[key] for key in disks])
+            name = f"{self.mode}:{service.key.name}"
+            injections.append((Fault(name, self.mode, now(), volumes=disks, unused_volumes=unused), act))
         return injections
 
     def restore(self, fault: Fault, context: RestoreContext) -> None:
@@ -160,8 +164,30 @@ class DiskFull(FaultKind):
         return ""
 
     def missing_evidence(self, fault: Fault, lab: LabView) -> str:  # noqa: ARG002 - the injection shows it
-        """It is refused unless the service writes to a disk, and it fails unless that disk is then full."""
+        return _why_unused(fault)
+
+
+def _unused_volumes(context: FaultContext, service: Observed, volumes: Sequence[Observed]) -> tuple[Key, ...]:
+    """Return the volumes if a running service has written to none. If it left out only some, warn of them."""
+    started_at = service.started_at
+    if service.phase is not Phase.RUNNING or started_at is None:
+        return ()
+    unused = tuple(one.key for one in volumes if not context.host.disks.was_written(one, started_at))
+    if len(unused) == len(volumes):
+        return unused
+    for key in unused:
+        context.note(f"warning: {service.key} has not written to {key}, so the fault proves nothing about it")
+    return ()
+
+
+def _why_unused(fault: Fault) -> str:
+    if not fault.unused_volumes:
         return ""
+    names = ", ".join(map(str, fault.unused_volumes))
+    return (
+        f"service {fault.target.name} had written nothing to {names} since its start; "
+        "mount the volume at its data directory, and write before the fault"
+    )
 
 
 def _observe(context: FaultContext) -> dict[Key, Observed]:
