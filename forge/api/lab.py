@@ -95,10 +95,12 @@ class Lab:
     Progress goes to the logger `forge`.
     """
 
-    def __init__(self, located: labs.Lab, options: up.RunOptions = up.DEFAULTS) -> None:
+    def __init__(
+        self, located: labs.Lab, options: up.RunOptions = up.DEFAULTS, *, timeline: Timeline | None = None
+    ) -> None:
         self._lab = located
         self._runner = Runner(located, options)
-        self._timeline = Timeline(self._runner)
+        self._timeline = timeline or Timeline(self._runner)
         self._lock = threading.RLock()
         self._opened = ExitStack()
         self._sessions: dict[str, ApiSession] = {}

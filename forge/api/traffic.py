@@ -6,8 +6,7 @@ import itertools
 import math
 import threading
 import time
-from collections.abc import AsyncIterable, Awaitable, Callable, Hashable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import AsyncIterable, Awaitable, Callable, Hashable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -115,6 +114,7 @@ class Traffic:
         self._late_successes: list[float] = []
         self._is_open = False
         self._is_paused = False
+        self._sending = threading.Lock()
         self._open: dict[int, Request] = {}  # by number, oldest first
         self._finished: dict[int, Request] = {}
         self._stop = threading.Event()
@@ -300,8 +300,9 @@ class Traffic:
             now = time.monotonic()
             due = max(due + self._pause_s, now - _CATCH_UP_S)
             earliest = now + self._pause_s / 2
-            if not self._is_paused:
-                self._send()
+            with self._sending:
+                if not self._is_paused:
+                    self._send()
 
     def _now(self) -> float:
         """Unix time by a steady clock, because a step must not reorder the calls."""
@@ -394,12 +395,21 @@ def recording_since(traffic: Traffic, began: float) -> Recording:
     return replace(whole, requests=requests, began=began, spans=spans)
 
 
-@contextmanager
-def paused(traffic: Traffic) -> Iterator[None]:
-    """Make no calls during the block. Only `recording_since` a later time has the full rate again."""
-    traffic._is_paused = True
-    try:
-        traffic._await(range(traffic._begun), math.inf)
-        yield
-    finally:
+def requests_since(traffic: Traffic, began: float) -> list[Request]:
+    """Return the requests from a time until now, once they have all ended."""
+    count = traffic._begun
+    traffic._await(range(count), math.inf)
+    return [request for request in traffic.requests[:count] if request.at >= began]
+
+
+def pause(traffic: Traffic) -> None:
+    """Begin no call from now on. Only `recording_since` a later `resume` has the full rate again."""
+    with traffic._sending:
+        traffic._is_paused = True
+
+
+def resume(traffic: Traffic) -> float:
+    """Go on after `pause`. Return a time that lies after each earlier call's start, and before the next."""
+    with traffic._sending:
         traffic._is_paused = False
+        return traffic._now()

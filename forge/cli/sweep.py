@@ -17,19 +17,18 @@ from rich.console import Console as RichConsole
 from typer import Exit
 
 from forge.api import Lab
-from forge.api.rounds import Rounds
 from forge.cli.console import Console
 from forge.cli.progress import ProgressDisplay
 from forge.cli.signals import SignalInterrupt, raise_on_signal
-from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy, UsageError
+from forge.errors import Interrupted, OperationFailed, Unhealthy, UsageError
 from forge.sweep import probes, report
 from forge.sweep.curl_flags import PLAIN_GET, RequestShape
-from forge.sweep.fresh import FreshLab
-from forge.sweep.outcomes import Outcome, Row, sweep_passes
+from forge.sweep.outcomes import Outcome, Row, SweepResult
 from forge.sweep.page import opening_html
+from forge.sweep.rounds import Rounds
 from forge.sweep.run import Sweep, Timing
 from forge.sweep.selection import Experiment, select
-from forge.sweep.targets import foresee_experiments, take_inventory, writable_folders
+from forge.sweep.targets import foresee_experiments, list_experiments, writable_folders
 
 _JSON = "sweep.json"
 
@@ -45,63 +44,39 @@ class SweepOptions:
     skipped: Sequence[str]
     expected: Sequence[str]
     timing: Timing
-    rate: float
     request_timeout_s: float
     report: Path | None
 
 
-def sweep(lab: Lab, console: Console, options: SweepOptions) -> None:
-    """Raises Exit unless the sweep passes."""
+def sweep(rounds: Rounds, console: Console, options: SweepOptions) -> None:
+    """Run the command. Raises Exit unless the sweep passes."""
+    lab = rounds.lab
     open_probe = _probe_opener(lab, options)
     if options.report is not None:
         _clear_report(options.report)
     foreseen = foresee_experiments(lab)
     if foreseen is not None:  # a mistyped target must not cost a running lab its restart
         select(foreseen, options.only, options.skipped, options.expected)
-    rounds = Rounds(lab)
-    experiments: list[Experiment] = []
-    rows: list[Row] = []
+    result = SweepResult()
     try:
         with raise_on_signal(console.note_from_signal), _warnings_shown(console):
             with closing(ProgressDisplay(console)) as progress:
-                rounds.begin(progress)
-            inventory = take_inventory(lab)
-            experiments = select(inventory.experiments, options.only, options.skipped, options.expected)
-            for folder, targets in writable_folders(lab, experiments).items():
-                console.note(f"warning: {', '.join(targets)} can write {folder}, so a fault can damage it")
-            fresh = FreshLab(rounds, inventory.workloads)
-            fresh.renew()  # the pods of a cluster that was running already
+                rounds.begin(progress, console.note)
+            rounds.await_jobs(options.timing.recovery_s)
+            result.survey = rounds.survey
             with open_probe() as probe:
-                _run_rounds(rounds, fresh, console, options, probe, experiments, rows)
+                _run_rounds(rounds, console, options, probe, result)
     except SignalInterrupt as interrupt:
         if rounds.is_halted:
             rounds.start()
-        if not experiments:
+        if not result.rows:
             raise Interrupted("FG0406", "the sweep was interrupted", signal_number=interrupt.number) from None
         lab.fault.restore()  # the signal may have cancelled a round's own restore
-        for experiment in experiments[len(rows) :]:
-            rows.append(Row(experiment, Outcome.NOT_JUDGED, ("the sweep was interrupted",)))
-        _print_result(console, rows, _write_report(rounds, console, options, rows))
+        _print_result(console, result, _write_report(rounds, console, options, result))
         raise Exit(128 + interrupt.number) from None
-    data = _write_report(rounds, console, options, rows)
-    _leave_fresh(rounds, fresh, console)
-    _print_result(console, rows, data)
-    if not sweep_passes(rows):
+    _print_result(console, result, _write_report(rounds, console, options, result))
+    if not result.passes:
         raise Exit(Unhealthy.exit_code)
-
-
-def _leave_fresh(rounds: Rounds, fresh: FreshLab, console: Console) -> None:
-    """To the next sweep, the last round's failover would be older data, which it may not discard."""
-    try:
-        with raise_on_signal(console.note_from_signal):
-            fresh.renew()
-    except SignalInterrupt as interrupt:
-        rounds.start()
-        raise Exit(128 + interrupt.number) from None
-    except ForgeError as error:
-        console.note(
-            f"warning: the lab did not start again after the sweep: {rounds.lab.masker()(str(error))}"
-        )
 
 
 def _probe_opener(lab: Lab, options: SweepOptions) -> Callable[[], AbstractContextManager[probes.Probe]]:
@@ -120,27 +95,40 @@ def _probe_opener(lab: Lab, options: SweepOptions) -> Callable[[], AbstractConte
 
 
 def _run_rounds(
-    rounds: Rounds,
-    fresh: FreshLab,
-    console: Console,
-    options: SweepOptions,
-    probe: probes.Probe,
-    experiments: Sequence[Experiment],
-    rows: list[Row],
+    rounds: Rounds, console: Console, options: SweepOptions, probe: probes.Probe, result: SweepResult
 ) -> None:
-    """Add each row to *rows* as it is printed, so that an interrupt loses none."""
-    table = report.Table(experiments, console.out)
-    traffic = rounds.lab.traffic(probe, rate=options.rate, timeout=options.request_timeout_s, name="requests")
-    with traffic, closing(_StatusLine(console)) as status:
-        run = Sweep(rounds, fresh, traffic, options.timing, status.show)
-        run.check_baseline()
-        status.close()
-        console.line(table.heading())
-        for row in run.rows(experiments):
-            rows.append(row)
+    """Fill *result* as the rows are printed, so that it is whole after an interrupt too."""
+    lab = rounds.lab
+    timing = options.timing
+    traffic = lab.traffic(probe, rate=timing.rate, timeout=options.request_timeout_s, name="requests")
+    status = _StatusLine(console)
+    run = Sweep(rounds, traffic, timing, status.show)
+    try:
+        with traffic, closing(status):
+            run.check_baseline()
             status.close()
-            for line in table.lines(row):
+            experiments = _choose_experiments(lab, console, options)
+            result.rows = [
+                Row(one, Outcome.NOT_JUDGED, ("the sweep was interrupted",)) for one in experiments
+            ]
+            table = report.Table(experiments, console.out)
+            for line in (report.renewal_line(result.survey), "", table.heading()):
                 console.line(line)
+            for index, row in enumerate(run.rows(experiments)):
+                result.rows[index] = row
+                status.close()
+                for line in table.lines(row):
+                    console.line(line)
+            result.final_problem = run.finish()
+    finally:
+        result.intervals = run.intervals()
+
+
+def _choose_experiments(lab: Lab, console: Console, options: SweepOptions) -> list[Experiment]:
+    experiments = select(list_experiments(lab), options.only, options.skipped, options.expected)
+    for folder, targets in writable_folders(lab, experiments).items():
+        console.note(f"warning: {', '.join(targets)} can write {folder}, so a fault can damage it")
+    return experiments
 
 
 class _StatusLine:
@@ -197,26 +185,29 @@ def _clear_report(folder: Path) -> None:
 
 
 def _write_report(
-    rounds: Rounds, console: Console, options: SweepOptions, rows: Sequence[Row]
+    rounds: Rounds, console: Console, options: SweepOptions, result: SweepResult
 ) -> dict[str, Any]:
     """Print the summary and write the files. Returns the result for `--output json`."""
-    for line in ("", *report.summary_lines(rows, options.timing.hold_s)):
+    for line in ("", *report.summary_lines(result, options.timing.hold_s)):
         console.line(line)
     # Not beside forge.yaml by default: that is often a build context, so the next run would build again.
     folder = options.report or Path(tempfile.mkdtemp(prefix="forge-sweep-"))
-    data = report.sweep_json(rows)
+    data = report.sweep_json(result)
     with _writing(folder):
         (folder / _JSON).write_text(json.dumps(data, indent=2) + "\n", encoding="utf-8")
-        (folder / "junit.xml").write_text(report.junit_xml(rows), encoding="utf-8")
-        opening = opening_html(rows, options.timing.hold_s)
+        (folder / "junit.xml").write_text(report.junit_xml(result), encoding="utf-8")
+        opening = opening_html(result, options.timing.hold_s)
         data["timeline"] = str(rounds.save_report(folder, "fault sweep", opening))
     console.line(f"Timeline and logs: {data['timeline']}")
     return data
 
 
-def _print_result(console: Console, rows: Sequence[Row], data: dict[str, Any]) -> None:
-    console.line(console.hint("The lab is still up. Remove it with `praxis-forge down`."))
-    if sweep_passes(rows):
+def _print_result(console: Console, result: SweepResult, data: dict[str, Any]) -> None:
+    if result.final_problem:
+        console.line(console.hint("See what is wrong with `praxis-forge status`."))
+    else:
+        console.line(console.hint("The lab is still up. Remove it with `praxis-forge down`."))
+    if result.passes:
         console.result((), data)
     else:
         console.failure(data)

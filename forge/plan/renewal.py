@@ -1,99 +1,66 @@
-"""Decide what may go when a lab's services start anew, and what may remember an earlier run. No I/O."""
+"""Choose what a sweep does to a lab between its rounds. No I/O.
+
+A server remembers a failover, so each fault should meet a newly started lab. But the parts of a lab belong
+together: a job has configured a server, and a marker in a folder says that a volume is filled. Renewing only
+some of them makes a lab that `up` never makes. So one choice covers the whole lab.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
+from enum import StrEnum
 
 from forge.plan.data import is_named_volume
-from forge.plan.folders import writable_sources
-from forge.plan.values import Key, Observed, Phase
+from forge.plan.values import Key
 from forge.spec.services import Service
 
-_HAS_ENDED = (Phase.COMPLETED, Phase.FAILED)
+
+class Renewal(StrEnum):
+    """What happens to the whole lab between two rounds of a sweep."""
+
+    DISCARD = "discard"  # its data is deleted, and everything runs again
+    RESTART = "restart"  # its data stays, and everything runs again
+    NONE = "none"  # nothing is restarted
 
 
 @dataclass(frozen=True, slots=True)
-class OlderData:
-    """What a lab held before a sweep, which no renewal may discard. A service is known by its id.
+class LabSurvey:
+    """What a sweep found in a lab before its first fault, as phrases for the user.
 
-    with_files: the services that had written outside their mounts. in_memory: those that ran with data in a
-    tmpfs. finished: the jobs that had completed. clusters: those that existed.
-    missing: the named volumes that did not exist. Any other is older, even if forge.yaml names it only later.
+    Attributes:
+        other_data: The data that the sweep did not make, and so may not discard.
+        obstacles: Why a restart could lose data, or would leave out a part of what `up` did.
     """
 
-    volumes: frozenset[Key] = frozenset()
-    with_files: frozenset[str] = frozenset()
-    in_memory: frozenset[str] = frozenset()
-    finished: frozenset[str] = frozenset()
-    clusters: frozenset[str] = frozenset()
-    missing: frozenset[Key] = frozenset()
+    other_data: tuple[str, ...] = ()
+    obstacles: tuple[str, ...] = ()
+
+    @property
+    def renewal(self) -> Renewal:
+        """The most thorough renewal that is safe."""
+        if self.obstacles:
+            return Renewal.NONE
+        return Renewal.RESTART if self.other_data else Renewal.DISCARD
+
+    @property
+    def carried_data(self) -> tuple[str, ...]:
+        """What outlives a round, and may carry its failover into the next."""
+        return ("the whole lab, which is not restarted",) if self.obstacles else self.other_data
 
 
-@dataclass(frozen=True, slots=True)
-class Renewal:
-    """What happens to the services and volumes before `up` starts them again.
-
-    stopped: shut down, and started with their files. removed: created anew. killed: those of the latter that
-    write nothing that stays, and so need no time to shut down. remaining: the data that stays, as phrases.
-    """
-
-    stopped: tuple[Observed, ...]
-    removed: tuple[Observed, ...]
-    killed: frozenset[Key]
-    volumes: tuple[Observed, ...]
-    remaining: tuple[str, ...]
-
-
-def plan_renewal(
-    services: Collection[Service], observed: Mapping[Key, Observed], older: OlderData
-) -> Renewal:
-    """*observed* has the lab's own services and volumes."""
-    present = {one.name: one for one in services if Key("service", one.name) in observed}
-    live = {name: observed[Key("service", name)] for name in present}
-    has_folders = any(map(writable_sources, services))
-    has_older_data = bool(older.volumes or older.with_files or older.in_memory or has_folders)
-    remaining = []
-    stopped = []
-    removed = []
-    for name, service in live.items():
-        if service.id in older.in_memory:
-            remaining.append(f"service {name}, which is not restarted because it has data in a tmpfs")
-        elif service.id in older.finished and has_older_data:
-            continue  # a job that runs again might reset that data
-        elif service.id in older.with_files:
-            stopped.append(service)
-            if service.phase not in _HAS_ENDED:
-                remaining.append(f"the files that service {name} wrote outside its volumes")
+def written_volumes(services: Sequence[Service], existing: Collection[Key]) -> list[Key]:
+    """Return the existing volumes that these services mount for writing, or that their images declare."""
+    mounted: set[str | None] = set()
+    for service in services:
+        mounted.update(mount.name for mount in service.volumes if not mount.read_only)
+    service_names = {service.name for service in services}
+    found = []
+    for key in sorted(existing):
+        if is_named_volume(key):
+            is_written = key.name in mounted
         else:
-            removed.append(service)
-
-    kept = set(older.volumes)
-    kept.update(key for key in observed if is_named_volume(key) and key not in older.missing)
-    for name, service in live.items():
-        if service not in removed:
-            kept.update(_volumes_of(present[name], observed))
-    written: dict[str, set[Key]] = {}
-    for name, declared in present.items():
-        written[name] = _volumes_of(declared, observed, only_written=True)
-    all_written: set[Key] = set().union(*written.values())
-    remaining += [f"volume {key.name}" for key in sorted(all_written & kept)]
-    discarded = [observed[key] for key in sorted(all_written - kept)]
-    killed = set()
-    for service in removed:
-        name = service.key.name
-        if written[name].isdisjoint(kept) and not writable_sources(present[name]):
-            killed.add(service.key)
-    return Renewal(tuple(stopped), tuple(removed), frozenset(killed), tuple(discarded), tuple(remaining))
-
-
-def _volumes_of(service: Service, observed: Collection[Key], *, only_written: bool = False) -> set[Key]:
-    """Return the named volumes that a service mounts, and those that its image declares."""
-    named = {mount.name for mount in service.volumes if not (only_written and mount.read_only)}
-    found = set()
-    for key in observed:
-        if (is_named_volume(key) and key.name in named) or (
-            key.traits.is_storage and key.name.startswith(f"{service.name}/")
-        ):
-            found.add(key)
+            is_written = key.traits.is_storage and key.name.partition("/")[0] in service_names
+        if is_written:
+            found.append(key)
     return found

@@ -3,8 +3,9 @@
 targets, workloads   the faults that a lab has, and the data that they would delete
 selection            the faults that the user asked for
 probes, curl_flags   the request: a URL or a command
-fresh                a newly started lab for each round
+rounds               the lab, and its renewal between rounds
 run                  the baseline, and one round for each fault
 outcomes             a round's row, from the verdicts of forge.api
+intervals            the requests that belong to no row
 report, page         the table, JSON and JUnit, and the opening of the HTML report
 """

@@ -5,16 +5,20 @@ from __future__ import annotations
 import math
 import statistics
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from forge.api import verdicts
 from forge.api.evidence import Recording, missed_rate, missing_evidence
 from forge.api.observations import FaultSpan, Request
+from forge.plan.renewal import LabSurvey, Renewal
+from forge.sweep.intervals import Interval
 from forge.sweep.selection import Experiment
 
 
 class Outcome(StrEnum):
+    """What a fault did to the requests, as `sweep.json` spells it."""
+
     UNAFFECTED = "unaffected"
     RECOVERED = "recovered"
     DOWN = "down"
@@ -27,8 +31,10 @@ class Outcome(StrEnum):
 class Row:
     """The result of one experiment. Its texts are masked.
 
-    errors: the failures, counted by cause. The latencies are those of the requests that succeeded.
-    carried_data: what outlived the earlier rounds, and may have carried a failover into this one.
+    Attributes:
+        errors: The failures, counted by cause.
+        median_s: The median latency of the requests that succeeded during the fault.
+        carried_data: What outlived the earlier rounds, and may have carried a failover into this one.
     """
 
     experiment: Experiment
@@ -66,8 +72,35 @@ class Row:
 
 
 def sweep_passes(rows: Sequence[Row]) -> bool:
-    """A sweep that skipped every fault proves nothing."""
+    """Whether every row passes. A sweep that skipped every fault proves nothing, and fails."""
     return all(row.passes for row in rows) and any(row.outcome is not Outcome.SKIPPED for row in rows)
+
+
+@dataclass(slots=True)
+class SweepResult:
+    """All that a sweep reports. It grows as the sweep runs, so that an interrupt loses nothing.
+
+    Attributes:
+        survey: What decided the renewal between rounds.
+        intervals: The requests outside the rows.
+        final_problem: Why the lab did not work after the last round, if so.
+    """
+
+    rows: list[Row] = field(default_factory=list)
+    survey: LabSurvey = field(default_factory=LabSurvey)
+    intervals: Sequence[Interval] = ()
+    final_problem: str = ""
+
+    @property
+    def late_failures(self) -> list[Interval]:
+        """The intervals after the baseline with failures that no restart explains."""
+        if self.survey.renewal is not Renewal.NONE:
+            return []
+        return [interval for interval in self.intervals[1:] if interval.failed]
+
+    @property
+    def passes(self) -> bool:
+        return sweep_passes(self.rows) and not self.final_problem
 
 
 def judge(
@@ -88,7 +121,7 @@ def judge(
     if damage:
         return replace(row, outcome=Outcome.BROKEN).with_notes(damage)
     if span.idle and not failed:
-        return Row(experiment, Outcome.SKIPPED, (f"it had nothing to act on: {span.idle}",))
+        return replace(row, outcome=Outcome.SKIPPED).with_notes(f"it had nothing to act on: {span.idle}")
     missing = missing_evidence(recording) or missed_rate(recording)
     if missing:
         return row.with_notes(missing)
@@ -107,6 +140,8 @@ def of_both_tries(first: Row, second: Row, head_start_s: float) -> Row:
     counts += f"{second.failed}/{second.requests} in the second"
     both = replace(
         first,
+        requests=first.requests + second.requests,
+        failed=first.failed + second.failed,
         notes=tuple(dict.fromkeys((*first.notes, *second.notes))),
         carried_data=second.carried_data or first.carried_data,
     )

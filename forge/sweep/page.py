@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from html import escape
 
-from forge.sweep.outcomes import Outcome, Row
-from forge.sweep.report import failed_text, findings, latency_text, result_text
+from forge.sweep.outcomes import Outcome, Row, SweepResult
+from forge.sweep.report import failed_text, findings, latency_text, renewal_line, result_text
 
 _HEADING = "<tr><th>Fault<th>Result<th>Failed<th>Median<th>Slowest<th>Notes</tr>"
 
 
-def opening_html(rows: Sequence[Row], hold_s: float) -> str:
-    summary = "".join(f"<p><b>{escape(line)}</b></p>" for line in findings(rows, hold_s))
-    return f"{summary}<table>{_HEADING}{''.join(map(_row, rows))}</table><h2>Timeline</h2>"
+def opening_html(result: SweepResult, hold_s: float) -> str:
+    """Format what the report shows above its timeline."""
+    parts = [f"<p><b>{escape(line)}</b></p>" for line in findings(result, hold_s)]
+    parts.append(f"<table>{_HEADING}{''.join(map(_row, result.rows))}</table>")
+    parts.append(f"<p>{escape(renewal_line(result.survey))}</p>")
+    parts.append("<details><summary>Requests outside the rows</summary><table><tr><th>When<th>Failed</tr>")
+    for one in result.intervals:
+        parts.append(f'<tr><td>{escape(one.name)}<td class="n">{one.failed}/{one.requests}</tr>')
+    parts.append("</table></details><h2>Timeline</h2>")
+    return "".join(parts)
 
 
 def _row(row: Row) -> str:
@@ -26,6 +32,6 @@ def _row(row: Row) -> str:
     ]
     for figure in (failed_text(row), latency_text(row.median_s), latency_text(row.slowest_s)):
         cells.append(f'<td class="n">{figure}')
-    notes = filter(None, (*row.all_notes, row.errors))
+    notes = filter(None, (*row.notes, row.errors))
     cells.append(f'<td class="dim">{"<br>".join(map(escape, notes))}')
     return f"<tr>{''.join(cells)}</tr>"

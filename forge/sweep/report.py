@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import asdict
 from typing import Any
 
 from forge import api
+from forge.plan.renewal import LabSurvey, Renewal
 from forge.render.style import Style
-from forge.sweep.outcomes import Outcome, Row, sweep_passes
+from forge.sweep.outcomes import Outcome, Row, SweepResult
 from forge.sweep.selection import Experiment
 
 _RESULTS = {
@@ -18,7 +20,7 @@ _RESULTS = {
     Outcome.NOT_JUDGED: "not judged",
 }
 _EXPECTED = "down until restored, expected"
-_CARRIED = "older data"
+_REASONS_SHOWN = 3
 _RESULT_WIDTH = max(map(len, _RESULTS.values()))
 
 
@@ -37,8 +39,7 @@ class Table:
         """A row that was not even tried does not repeat the reason of the row above it."""
         result = self._style.paint(result_text(row).ljust(_RESULT_WIDTH), _colour(row))
         figures = (failed_text(row), latency_text(row.median_s), latency_text(row.slowest_s))
-        line = self._line(str(row.experiment), result, *figures)
-        yield f"{line}  ({_CARRIED})" if row.carried_data else line
+        yield self._line(str(row.experiment), result, *figures)
         is_repeat = row.outcome is Outcome.NOT_JUDGED and not row.requests and row.notes == self._last_notes
         self._last_notes = row.notes
         for note in () if is_repeat else row.notes:
@@ -61,10 +62,39 @@ def failed_text(row: Row) -> str:
 
 
 def single_points_of_failure(rows: Sequence[Row]) -> list[str]:
-    return list(dict.fromkeys(row.experiment.label for row in rows if row.outcome is Outcome.DOWN))
+    """Name the targets whose fault caused an outage, whether or not the restore ended it."""
+    outages = [row for row in rows if row.outcome in (Outcome.DOWN, Outcome.BROKEN)]
+    # A row can be broken without a failed request, if a replica does not come back.
+    labels = [row.experiment.label for row in outages if row.outcome is Outcome.DOWN or row.failed]
+    return list(dict.fromkeys(labels))
 
 
-def findings(rows: Sequence[Row], hold_s: float) -> Iterator[str]:
+def renewal_line(survey: LabSurvey) -> str:
+    """Say what happens to the lab between rounds, and why."""
+    if survey.renewal is Renewal.DISCARD:
+        return (
+            "Between rounds, everything is discarded and runs again: this sweep made all of the lab's data."
+        )
+    if survey.renewal is Renewal.RESTART:
+        return (
+            "Between rounds, everything stops and starts, jobs included, and all data stays: "
+            f"{_first_few(survey.other_data)}. If it records a failover, rows may depend on their order."
+        )
+    return (
+        f"Nothing is restarted, because {_first_few(survey.obstacles)}. So rows may depend on their order, "
+        "and programs do not reread edited files. For independent rows, sweep each fault on a new lab."
+    )
+
+
+def _first_few(reasons: Sequence[str]) -> str:
+    shown = "; ".join(reasons[:_REASONS_SHOWN])
+    others = len(reasons) - _REASONS_SHOWN
+    return f"{shown}; and {others} more" if others > 0 else shown
+
+
+def findings(result: SweepResult, hold_s: float) -> Iterator[str]:
+    """Yield the sentences that sum a sweep up."""
+    rows = result.rows
     judged = [row for row in rows if row.outcome not in (Outcome.SKIPPED, Outcome.NOT_JUDGED)]
     points = single_points_of_failure(rows)
     if points:
@@ -74,7 +104,11 @@ def findings(rows: Sequence[Row], hold_s: float) -> Iterator[str]:
             yield f"The lab never recovered from {row.experiment}."
     if len(judged) < len(rows) or not rows:
         yield f"{len(judged)} of {len(rows)} faults were judged."
-    if any(row.outcome is Outcome.NOT_JUDGED for row in rows):
+    if result.final_problem:
+        yield f"The lab worked before the sweep, and does not work now: {_printable(result.final_problem)}"
+    for late in result.late_failures:
+        yield f"{late.failed} of {late.requests} requests failed {late.name}, without a fault; raise --rest."
+    if result.final_problem or result.late_failures or any(row.outcome is Outcome.NOT_JUDGED for row in rows):
         return  # nothing can be said of all faults
     if judged and all(row.outcome is Outcome.UNAFFECTED for row in judged):
         yield "No fault failed a request. Check that the request depends on these targets."
@@ -82,24 +116,24 @@ def findings(rows: Sequence[Row], hold_s: float) -> Iterator[str]:
         yield "No fault caused an outage."
 
 
-def summary_lines(rows: Sequence[Row], hold_s: float) -> Iterator[str]:
-    yield from findings(rows, hold_s)
-    carried: dict[str, None] = {}
-    for row in rows:
-        carried.update(dict.fromkeys(row.carried_data))
-    if carried:
-        places = "; ".join(carried)
-        yield f"A row marked ({_CARRIED}) may reflect an earlier round's failover, kept in: {places}"
-    new = single_points_of_failure([row for row in rows if not row.passes])
-    if new:
-        yield "To accept these outages, add: " + " ".join(f"--expect {label}" for label in new)
+def summary_lines(result: SweepResult, hold_s: float) -> Iterator[str]:
+    """Yield what the terminal shows below the table."""
+    yield from findings(result, hold_s)
+    unexpected = [row for row in result.rows if row.outcome is Outcome.DOWN and not row.passes]
+    if unexpected:
+        flags = [f"--expect {label}" for label in single_points_of_failure(unexpected)]
+        yield f"To accept these outages, add: {' '.join(flags)}"
 
 
-def sweep_json(rows: Sequence[Row]) -> dict[str, Any]:
+def sweep_json(result: SweepResult) -> dict[str, Any]:
+    """Return the content of `sweep.json`."""
     return {
-        "passed": sweep_passes(rows),
-        "singlePointsOfFailure": single_points_of_failure(rows),
-        "faults": [_row_json(row) for row in rows],
+        "passed": result.passes,
+        "singlePointsOfFailure": single_points_of_failure(result.rows),
+        "faults": [_row_json(row) for row in result.rows],
+        "betweenRounds": {"action": result.survey.renewal.value, "reason": renewal_line(result.survey)},
+        "intervals": [asdict(interval) for interval in result.intervals],
+        "problemAfterSweep": result.final_problem or None,
     }
 
 
@@ -122,8 +156,12 @@ def _row_json(row: Row) -> dict[str, Any]:
     }
 
 
-def junit_xml(rows: Sequence[Row]) -> str:
-    return api.junit_xml("fault sweep", [api.JUnitSuite("fault sweep", [_junit_case(row) for row in rows])])
+def junit_xml(result: SweepResult) -> str:
+    """Format a test case for each row, and a failed one if the sweep left the lab broken."""
+    cases = [_junit_case(row) for row in result.rows]
+    if result.final_problem:
+        cases.append(api.JUnitCase("the lab works after the sweep", failure=result.final_problem))
+    return api.junit_xml("fault sweep", [api.JUnitSuite("fault sweep", cases)])
 
 
 def _junit_case(row: Row) -> api.JUnitCase:

@@ -1,4 +1,9 @@
-"""Run one round for each fault: start the lab anew, check a baseline, and inject, hold and restore."""
+"""Run a sweep: the baseline, one round for each fault, and a last check that the lab still works.
+
+A round renews the lab and waits until it works. It then injects the fault, holds it, restores it, and waits
+until the lab works again. Each wait ends by pausing the traffic and letting the open requests finish, so a
+verdict has seen every request that was sent.
+"""
 
 from __future__ import annotations
 
@@ -9,10 +14,10 @@ from concurrent.futures import Future
 from dataclasses import dataclass, replace
 
 from forge.api import Traffic, verdicts
-from forge.api.evidence import Recording
-from forge.api.observations import NOTE
-from forge.api.rounds import Rounds
-from forge.api.traffic import paused, recording_since
+from forge.api.observations import NOTE, Request
+from forge.api.traffic import pause, recording_since, requests_since, resume
+from forge.app.faults.kinds import KINDS
+from forge.app.readiness.waits import configured_uptime_s
 from forge.errors import (
     ForgeError,
     Interrupted,
@@ -22,10 +27,15 @@ from forge.errors import (
     Unhealthy,
     UsageError,
 )
+from forge.plan import readiness
 from forge.plan.crashes import ServiceRun
+from forge.plan.faults import FaultMode
+from forge.plan.renewal import Renewal
 from forge.plan.reports.status import Health
-from forge.sweep.fresh import FreshLab
+from forge.plan.values import Phase
+from forge.sweep.intervals import Interval, Period, count_intervals
 from forge.sweep.outcomes import Outcome, Row, judge, of_both_tries
+from forge.sweep.rounds import Rounds
 from forge.sweep.selection import Experiment
 from forge.threads import in_background
 
@@ -39,14 +49,19 @@ _LAST_REQUEST_S = 0.1
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """hold_s: the length of a fault. rest_s: how long all requests must succeed before and after a fault.
+    """The pace of a sweep's rounds.
 
-    recovery_s: how long the lab may take until they begin to.
+    Attributes:
+        hold_s: The length of a fault.
+        rest_s: How long all requests must succeed before and after a fault.
+        recovery_s: How long the lab may take until they begin to succeed.
+        rate: Requests a second.
     """
 
     hold_s: float
     rest_s: float
     recovery_s: float
+    rate: float
 
     @property
     def baseline_s(self) -> float:
@@ -59,48 +74,59 @@ class Timing:
         return 2 * (self.rest_s + self.baseline_s)
 
 
-class _NoFreshLab(Exception):
-    """The lab did not work after it was started anew."""
+class _LabDoesNotWork(Exception):
+    """The lab fails before a round's fault, so nothing further can be judged."""
 
 
 class Sweep:
     """The rounds of a sweep, on a lab that is up and under traffic."""
 
     def __init__(
-        self,
-        rounds: Rounds,
-        fresh: FreshLab,
-        traffic: Traffic,
-        timing: Timing,
-        progress: Callable[[str], None],
+        self, rounds: Rounds, traffic: Traffic, timing: Timing, progress: Callable[[str], None]
     ) -> None:
         self._lab = rounds.lab
         self._rounds = rounds
-        self._fresh = fresh
         self._traffic = traffic
         self._timing = timing
         self._progress = progress
         self._mask = self._lab.masker()
+        self._may_renew = rounds.survey.renewal is not Renewal.NONE
+        self._min_uptime_s = configured_uptime_s()
+        self._periods = [Period("the baseline", 0.0)]
+        self._tries: list[Period] = []  # those of the row that is being made
+        self._carried_data: tuple[str, ...] = ()
+        self._has_met_a_fault = False  # since the lab was last prepared
         self._least_quiet_s = 0.0  # raised for good once a new lab has failed on requests that came too early
 
+    def intervals(self) -> list[Interval]:
+        """Count the requests that no row has."""
+        return count_intervals(self._periods, self._traffic.requests)
+
     def check_baseline(self) -> None:
-        """Raises Unhealthy FG0940 unless the lab is healthy, and answers every request."""
+        """Require a healthy lab that answers every request. Raises Unhealthy FG0940."""
         self._progress("checking the baseline")
-        recording, problem = self._await_recovery(time.time())
+        problem = self._await_working()
         if not problem:
-            time.sleep(self._timing.baseline_s)
-            baseline = recording_since(self._traffic, recording.ended)
+            began = resume(self._traffic)
+            _hold(self._timing.baseline_s)
+            pause(self._traffic)
+            baseline = recording_since(self._traffic, began)
             problem = verdicts.failures(baseline, None, lambda: self._mask) if baseline.requests else ""
         if problem:
             hint = "try the request by hand; a slow lab needs a longer --recovery or --request-timeout"
             if "CERTIFICATE_VERIFY_FAILED" in problem:
                 hint = "to accept a certificate that this machine does not trust, pass -k"
+            elif self._rounds.has_halted:
+                hint += ". The sweep has restarted the lab: if the request worked before, it needs "
+                hint += "something that was set up by hand, which belongs in a job"
             what = "the lab does not work without faults, so the sweep did not begin"
             raise Unhealthy("FG0940", what, why=problem, hint=hint)
+        self._rounds.jobs = self._rounds.services_in(Phase.COMPLETED)
         # A service that exits because its dependency is gone is a result of that fault.
         self._lab.expect_crash(*(service.name for service in self._lab.spec().services))
 
     def rows(self, experiments: Sequence[Experiment]) -> Iterator[Row]:
+        """Run the experiments in turn, and yield a row for each."""
         failure = ""
         confirmed: set[str] = set()
         for number, experiment in enumerate(experiments, 1):
@@ -112,113 +138,157 @@ class Sweep:
                 self._progress(f"{number} of {len(experiments)}: {experiment}")
                 try:
                     row = self._try(experiment)
-                    if _deserves_second_try(row) and experiment.label not in confirmed:
+                    if self._may_renew and _deserves_second_try(row) and experiment.label not in confirmed:
                         row = self._with_second_try(row)
                         if row.outcome is Outcome.DOWN:
                             confirmed.add(experiment.label)
-                except _NoFreshLab as error:
-                    failure = f"the lab did not work after a new start: {error}"
+                except _LabDoesNotWork as error:
+                    failure = f"the lab did not work before {experiment}: {error}"
+            while self._tries:
+                self._tries.pop().is_in_a_row = True
             yield row or Row(experiment, Outcome.NOT_JUDGED, (failure,))
 
+    def finish(self) -> str:
+        """Renew the lab once more, so that no failover stays behind. Return why it does not work, or ""."""
+        self._progress("checking that the lab still works")
+        return self._prepare("after the last round", 0.0)
+
     def _with_second_try(self, first: Row) -> Row:
-        """Requests that succeed do not show that a replica has joined yet, so try an older lab too."""
+        """Try an outage again on an older lab. Successful requests do not show that a replica has joined."""
         self._progress(f"confirming the outage under {first.experiment}")
         head_start_s = self._timing.head_start_s
         return of_both_tries(first, self._try(first.experiment, head_start_s), head_start_s)
 
     def _try(self, experiment: Experiment, head_start_s: float = 0.0) -> Row:
-        """Raises _NoFreshLab. head_start_s: how much longer than usual the new lab runs first."""
-        if self._fresh.is_used:
-            self._start_anew(head_start_s + (self._timing.baseline_s if experiment.has_twin else 0.0))
-        carried = self._fresh.carried_data()
+        """Run one round on a lab that has run *head_start_s* longer than usual. Raises _LabDoesNotWork."""
+        name = f"{experiment} again" if head_start_s else str(experiment)
+        quiet_s = head_start_s + (self._timing.baseline_s if experiment.has_twin else 0.0)
+        problem = self._prepare(f"before {name}", quiet_s)
+        if problem:
+            raise _LabDoesNotWork(problem)
         row = self._round(experiment)
-        if row.requests:
-            row = replace(row, carried_data=carried)
-        if row.requests and row.outcome is not Outcome.UNAFFECTED:
-            self._rounds.keep_logs(f"{experiment}{' again' if head_start_s else ''}", experiment.target)
+        if self._has_met_a_fault:
+            row = replace(row, carried_data=self._carried_data)
+            self._carried_data = self._rounds.survey.carried_data
+            if row.outcome is not Outcome.UNAFFECTED:
+                self._rounds.keep_logs(name, experiment.target)
         return row
 
-    def _start_anew(self, quiet_s: float) -> None:
-        """quiet_s: how long the new lab runs without requests. A proxy may remember a late server."""
+    def _prepare(self, interval: str, quiet_s: float) -> str:
+        """Renew a lab that has met a fault. Return why it does not work, or "".
+
+        Args:
+            interval: The name under which the requests are counted.
+            quiet_s: How long the new lab first runs without requests. A proxy may remember a late server.
+        """
+        if not self._has_met_a_fault:
+            return ""
+        quiet_s = max(quiet_s, self._least_quiet_s)
         try:
-            problem = self._renew(max(quiet_s, self._least_quiet_s))
-            if problem and self._fresh.try_commands():
-                problem = self._await_recovery(time.time())[1]
-            if problem and max(quiet_s, self._least_quiet_s) < self._timing.head_start_s:
+            problem = self._renew(interval, quiet_s)
+            if problem and self._may_renew and quiet_s < self._timing.head_start_s:
                 self._least_quiet_s = self._timing.head_start_s
-                self._fresh.is_used = True
-                problem = self._renew(self._least_quiet_s)
+                problem = self._renew(f"{interval}, after another restart", self._least_quiet_s)
         except (Interrupted, LockHeld):
             raise
         except ForgeError as error:
+            pause(self._traffic)
             problem = self._mask(str(error))
-        if problem:
-            raise _NoFreshLab(problem)
+        self._has_met_a_fault = bool(problem)
+        return problem
 
-    def _renew(self, quiet_s: float) -> str:
-        """Return what is wrong with the new lab."""
-        with paused(self._traffic):
-            self._fresh.renew()
-            time.sleep(quiet_s)
-        return self._await_recovery(time.time())[1]
+    def _renew(self, interval: str, quiet_s: float) -> str:
+        if self._may_renew:
+            self._rounds.renew()
+            unfinished = self._rounds.await_jobs(self._timing.recovery_s + self._timing.head_start_s)
+            if unfinished:
+                return f"the job {min(unfinished)} has not completed again; raise --recovery"
+            _hold(quiet_s)
+        self._begin_period(interval)
+        return self._await_working()
+
+    def _begin_period(self, name: str) -> Period:
+        self._periods.append(Period(name, resume(self._traffic)))
+        return self._periods[-1]
 
     def _round(self, experiment: Experiment) -> Row:
-        began = time.time()
+        period = self._begin_period(f"in the unfinished round of {experiment}")
         self._rounds.name_next_fault(str(experiment))
         settings = {"pod": experiment.pod} if experiment.pod else {}
         try:
             injection = self._lab.fault.inject(experiment.fault, experiment.target, duration=None, **settings)
         except (UsageError, ToolMissing) as refusal:
-            outcome = Outcome.SKIPPED if refusal.code == _DOES_NOT_APPLY else Outcome.NOT_JUDGED
-            return Row(experiment, outcome, (self._mask(refusal.why or refusal.what),))
-        self._fresh.note_fault(began)
+            pause(self._traffic)
+            return self._refused(experiment, refusal)
+        self._has_met_a_fault = True
         lapse = ""
-        failed_restore = ""
+        damage = ""
         try:
             with injection:
                 _hold(self._timing.hold_s)
         except AssertionError as error:
             lapse = str(error)
         except (Unhealthy, OperationFailed) as error:
-            failed_restore = self._mask(str(error))
-        if failed_restore:
-            recording = recording_since(self._traffic, began)
-            damage = failed_restore
-        else:
-            recording, damage = self._await_recovery(began)
-        if lapse and not damage:
-            return Row(experiment, Outcome.NOT_JUDGED, (lapse,))
-        remarks = [event.text for event in recording.events if event.lane == NOTE and event.at >= began]
+            damage = self._mask(str(error))
+        if not damage:
+            has_restarted = KINDS[FaultMode(experiment.fault)].ends_processes
+            damage = self._await_working(self._min_uptime_s if has_restarted else 0.0)
+        pause(self._traffic)
+        recording = recording_since(self._traffic, period.began)
+        self._tries.append(period)
         row = judge(experiment, recording, self._timing.hold_s, damage, self._mask)
+        if lapse and not damage:
+            return replace(row, outcome=Outcome.NOT_JUDGED, notes=(lapse,), recovered_after_s=None)
+        remarks = [one.text for one in recording.events if one.lane == NOTE and one.at >= period.began]
         return row.with_notes(*dict.fromkeys(text.removesuffix(" without a fault") for text in remarks))
 
-    def _await_recovery(self, began: float) -> tuple[Recording, str]:
-        """Wait for a healthy lab. Return the requests since *began*, and what is still wrong."""
-        restored_at = time.time()
-        deadline = restored_at + self._timing.recovery_s
-        time.sleep(self._timing.rest_s / 2)
-        # A look at the lab takes a while, so the first one shares the second half of the rest.
+    def _refused(self, experiment: Experiment, refusal: ForgeError) -> Row:
+        """Return the row of a fault that could not be injected."""
+        has_completed = experiment.target.removeprefix("service/") in self._rounds.services_in(
+            Phase.COMPLETED
+        )
+        outcome = Outcome.SKIPPED if has_completed or refusal.code == _DOES_NOT_APPLY else Outcome.NOT_JUDGED
+        return Row(experiment, outcome, (self._mask(refusal.why or refusal.what),))
+
+    def _await_working(self, min_uptime_s: float = 0.0) -> str:
+        """Wait until the lab is healthy and its last requests have succeeded, and pause the traffic.
+
+        Args:
+            min_uptime_s: How long a program that has just started must first stay up, as for `up`.
+
+        Returns:
+            What is still wrong when the time for a recovery has run out, or "".
+        """
+        timing = self._timing
+        began = time.time()
+        deadline = began + timing.recovery_s
+        needed = max(_MIN_SUCCESSES, math.ceil(timing.rest_s * timing.rate))
+        # The status takes a while, so the first one shares the second half of the rest.
+        _hold(max(timing.rest_s / 2, min_uptime_s))
         health: Future[str] | None = in_background(self._unhealthy)
-        time.sleep(self._timing.rest_s / 2 + _LAST_REQUEST_S)
+        _hold(began + timing.rest_s + _LAST_REQUEST_S - time.time())
         while True:
-            recording = recording_since(self._traffic, began)
-            needed = max(_MIN_SUCCESSES, math.ceil(self._timing.rest_s * recording.rate))
-            latest = [request for request in recording.requests if request.at >= restored_at][-needed:]
-            failed = [request for request in latest if not request.ok]
-            if failed and failed[-1].at > deadline:
-                cause = verdicts.cause(failed[-1], self._mask)
-                waited = f"after {self._timing.recovery_s:g} s"
-                return recording, f"{len(failed)} of the last {len(latest)} requests fail {waited}: {cause}"
-            if not failed and len(latest) == needed:
+            latest = requests_since(self._traffic, began)[-needed:]
+            if len(latest) == needed and not _failures(latest):
                 unhealthy = health.result() if health else self._unhealthy()
                 if not unhealthy or time.time() > deadline:
-                    return recording, unhealthy
+                    pause(self._traffic)
+                    latest = requests_since(self._traffic, began)[-needed:]
+                    if not _failures(latest):
+                        return unhealthy
+                    resume(self._traffic)
+            failed = _failures(latest)
+            if failed and failed[-1].at > deadline:
+                pause(self._traffic)
+                count = f"{len(failed)} of the last {len(latest)} requests"
+                return f"{count} fail after {timing.recovery_s:g} s: {verdicts.cause(failed[-1], self._mask)}"
             if failed or len(latest) == needed:
-                health = None  # that look is out of date by the next one
+                health = None  # that status is out of date by the next poll
             time.sleep(_POLL_S)
 
     def _unhealthy(self) -> str:
         """Name a part that is down although requests succeed. The next fault would be blamed for it."""
+        asked_at = time.time()
         for row in self._lab.status().rows:
             if row.health is Health.UNHEALTHY:
                 return self._mask(f"{row.key} is unhealthy: {row.health_detail}")
@@ -226,7 +296,16 @@ class Sweep:
                 continue
             if ServiceRun(row.live).is_dead:
                 return f"{row.key} is not running"
+            if row.live.restarts:
+                program = readiness.Program([readiness.service_state(row.live)])
+                verdict = readiness.judge(program, asked_at, self._min_uptime_s)
+                if verdict.cause is readiness.Cause.TOO_NEW:
+                    return f"{row.key}: {verdict.reason}"
         return ""
+
+
+def _failures(requests: Sequence[Request]) -> list[Request]:
+    return [request for request in requests if not request.ok]
 
 
 def _deserves_second_try(row: Row) -> bool:

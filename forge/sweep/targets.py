@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import closing
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from forge.api import Lab, fault_kinds
 from forge.app.faults.kind import FaultKind
@@ -17,20 +16,20 @@ from forge.plan.values import Phase
 from forge.spec.model import Cluster
 from forge.spec.services import Service
 from forge.sweep.selection import Experiment
-from forge.sweep.workloads import Workload, loss_with_memory, loss_with_pod, loss_with_pods, running_workloads
+from forge.sweep.workloads import (
+    Workload,
+    list_items,
+    loss_with_memory,
+    loss_with_pod,
+    loss_with_pods,
+    running_workloads,
+)
 
-_READ_S = 60.0
 _SHARED_CLUSTER = "Forge did not create its cluster, which others may use"
 
 
-@dataclass(frozen=True, slots=True)
-class Inventory:
-    experiments: list[Experiment]
-    workloads: list[Workload]
-
-
-def take_inventory(lab: Lab) -> Inventory:
-    """Leave out what does not run, Forge's own services, and the parts of Kubernetes."""
+def list_experiments(lab: Lab) -> list[Experiment]:
+    """Return the faults of what runs now, except jobs, Forge's own services and the parts of Kubernetes."""
     spec = lab.spec()
     services = {service.name: service for service in spec.services}
     ambiguous = services.keys() & {cluster.name for cluster in spec.clusters}
@@ -48,10 +47,9 @@ def take_inventory(lab: Lab) -> Inventory:
         label = f"service/{service.name}" if service.name in ambiguous else service.name
         experiments += _of_service(service, label, has_twin=images[service.image] > 1)
     if not spec.clusters:
-        return Inventory(experiments, [])
+        return experiments
 
-    with closing(lab.monitor()) as monitor:
-        items = monitor.snapshot(_READ_S).items
+    items = list_items(lab)
     workloads = running_workloads(lab, items)
     for cluster in items:
         if cluster.kind != "cluster":
@@ -63,7 +61,7 @@ def take_inventory(lab: Lab) -> Inventory:
             experiments += _of_cluster(
                 cluster.id, cluster.id if cluster.name in ambiguous else cluster.name, own
             )
-    return Inventory(experiments, workloads)
+    return experiments
 
 
 def foresee_experiments(lab: Lab) -> list[Experiment] | None:

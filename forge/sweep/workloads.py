@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 
 from forge.api import Item, ItemHealth, Lab
@@ -10,21 +11,35 @@ from forge.errors import Unhealthy
 from forge.host.written_files import is_scratch
 from forge.plan.faults import KINDS, FaultTarget, TargetType
 from forge.plan.objects import Object
+from forge.plan.values import Recorded
+from forge.stack.helm.storage import hook_programs, last_revisions
 
 _WITH_PODS = (*KINDS, "DaemonSet")
+_ALWAYS_READ_ONLY = ("configMap", "secret", "projected", "downwardAPI", "image")
+_READ_S = 60.0
 
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """is_in_own_cluster: Forge created its cluster."""
+    """A Deployment, StatefulSet, ReplicaSet or DaemonSet that a sweep found running.
+
+    Attributes:
+        is_in_own_cluster: Forge created its cluster.
+    """
 
     target: FaultTarget
     manifest: Object
     is_in_own_cluster: bool
 
 
+def list_items(lab: Lab) -> Sequence[Item]:
+    """Return the lab's clusters, workloads and services, as its page shows them now."""
+    with closing(lab.monitor()) as monitor:
+        return monitor.snapshot(_READ_S).items
+
+
 def running_workloads(lab: Lab, items: Sequence[Item]) -> list[Workload]:
-    """Leave out the parts of Kubernetes. Raises Unhealthy FG0940 if a cluster does not answer."""
+    """List the workloads, without Kubernetes' own. Raises Unhealthy FG0940 if a cluster does not answer."""
     found = []
     for cluster in items:
         if cluster.kind != "cluster":
@@ -70,11 +85,38 @@ def loss_with_memory(workload: Object) -> str:
     return ""
 
 
-def lasting_volumes(workload: Object) -> list[str]:
-    """Return the names of the writable volumes that outlive a workload's pods."""
+def restart_obstacles(
+    lab: Lab, items: Sequence[Item], workloads: Sequence[Workload], records: Iterable[Recorded]
+) -> Iterator[str]:
+    """Say why new pods for these workloads could lose data, or would leave out a part of what `up` did."""
+    for workload in workloads:
+        for volume in _data_volume_names(workload.manifest):  # pods have no order of shutdown
+            yield f"{workload.target} keeps data in its volume {volume}"
+    own_clusters = set()
+    for item in items:
+        if item.kind == "cluster" and item.attached:
+            own_clusters.add(item.name)
+        elif item.kind == "cluster":
+            yield f"Forge did not create cluster {item.name}"
+    for record in records:
+        if record.key.cluster is not None and record.key.cluster in own_clusters:
+            for name in _not_restarted(lab, record.key.cluster, record):
+                yield f"{name} in cluster {record.key.cluster} would not run again"
+
+
+def _not_restarted(lab: Lab, cluster: str, step: Recorded) -> Iterator[str]:
+    """Name a step's Jobs, bare pods and Helm hooks."""
+    yield from (str(ref) for ref in step.objects if ref.kind in ("Job", "Pod"))
+    for release, (stored, *_) in last_revisions(step.objects).items():
+        for secret in lab.objects(cluster, f"secret/{stored.name}", namespace=stored.namespace):
+            if hook_programs(secret["data"]["release"], ("-install", "-upgrade")):
+                yield f"a hook of the Helm release {release.name}"
+
+
+def _data_volume_names(workload: Object) -> list[str]:
     names = [claim["metadata"]["name"] for claim in workload["spec"].get("volumeClaimTemplates") or ()]
     for volume in _data_volumes(workload):
-        if volume.keys() & {"persistentVolumeClaim", "hostPath", "nfs"}:
+        if volume.keys().isdisjoint(_ALWAYS_READ_ONLY):
             names.append(volume["name"])
     return names
 

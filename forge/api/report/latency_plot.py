@@ -16,7 +16,7 @@ PLOT_STYLE = """
 .plot .band{fill:var(--band);opacity:.09}.plot .held{fill:var(--band)}
 .plot .changing{fill:var(--band);opacity:.3}
 .plot .lapsed{fill:var(--bad)}.plot .is-ok{stroke:var(--fine);stroke-width:4}
-.plot .is-failed{stroke:var(--dim);stroke-width:1.3}.plot .is-unknown{stroke:var(--unsure);stroke-width:1.3}
+.plot .is-failed{stroke:var(--bad);stroke-width:1.3}.plot .is-unknown{stroke:var(--unsure);stroke-width:1.3}
 .plot .is-wrong{stroke:var(--bad);stroke-width:1.6}
 """
 

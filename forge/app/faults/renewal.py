@@ -1,38 +1,37 @@
-"""Start a lab's services and pods anew, so that no round of a sweep sees what an earlier one did.
+"""Survey a lab for a sweep, and end all of its programs between two rounds.
 
-`halt` ends them, `up` starts the services, and their controllers replace the pods.
+`up` then starts the services, and controllers replace the pods. forge/plan/renewal.py has the reasons.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
 from forge import delete
 from forge.app.faults import workloads
 from forge.app.faults.inject import locked_context
-from forge.app.faults.targets import FaultContext
 from forge.app.lab import Lab
-from forge.app.up import RunListener, RunOptions, plan, up
+from forge.app.reconcile.prepare import PreparedPlan
+from forge.app.shutdown import Shutdown, service_dependencies
+from forge.app.up import RunListener, RunOptions, plan
 from forge.app.user_folders import folder_in_use
 from forge.host.written_files import is_scratch
-from forge.plan.data import is_named_volume
 from forge.plan.deletion_policy import SWEEP, DeletionPolicy
 from forge.plan.faults import API_VERSION, FaultTarget
+from forge.plan.folders import LAB_FOLDER, writable_sources
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext
-from forge.plan.renewal import OlderData, Renewal, plan_renewal
-from forge.plan.reports.run import RunOutcome
+from forge.plan.renewal import LabSurvey, Renewal, written_volumes
 from forge.plan.step_traits import runs_a_command
-from forge.plan.values import PAUSED, Key, Observed, Phase, Plan
+from forge.plan.values import Key, Phase
 from forge.retry import Deadline
 from forge.spec.services import Service
 from forge.threads import parallel_map
 
 _COMMAND = "praxis-forge fault sweep"
-_POD_GRACE_S = 1
-"""For a pod without a volume claim. A program that ignores SIGTERM would take 30 s in each round."""
+_DISCARDED_POD_GRACE_S = 1
 
 
 def data_in_memory(service: Service) -> str:
@@ -41,101 +40,84 @@ def data_in_memory(service: Service) -> str:
     return next((path for path in paths if not is_scratch(path)), "")
 
 
-def find_older_data(lab: Lab, request: RunOptions) -> OlderData:
-    """List what the lab holds now. Raises what would keep `start` from bringing its services back."""
+def survey(lab: Lab, request: RunOptions) -> LabSurvey:
+    """Find the lab's data, and what forbids a restart. Raises what would keep it from starting again."""
     prepared = plan(lab, lambda _: None, request)
     DeletionPolicy("fault sweep").admit(prepared.plan)
     refusal = folder_in_use(prepared, restarts_all=True)
     if refusal is not None:
         raise refusal
-    observed = prepared.observed
-    with_files = set()
-    in_memory = set()
-    finished = set()
+    data = tuple(dict.fromkeys(_data(prepared)))
+    return LabSurvey(data, tuple(_obstacles(prepared, keeps_data=bool(data))))
+
+
+def _data(prepared: PreparedPlan) -> Iterator[str]:
+    services = prepared.desired_state.spec.spec.services
+    yield from (f"volume {key.name}" for key in written_volumes(services, prepared.observed))
+    yield from (f"cluster {key.name}" for key in prepared.observed if key.traits.is_cluster)
+    for service in services:
+        for source in writable_sources(service):
+            yield "the lab's folder" if source == LAB_FOLDER else f"the mounted path {source}"
+        live = prepared.observed.get(Key("service", service.name))
+        if live is not None and prepared.host.written_files(live, with_temporary=True):
+            yield f"the files in service {service.name}"
+
+
+def _obstacles(prepared: PreparedPlan, *, keeps_data: bool) -> Iterator[str]:
     for service in prepared.desired_state.spec.spec.services:
-        live = observed.get(Key("service", service.name))
-        if live is None:
-            continue
-        if prepared.host.written_files(live, with_temporary=True):
-            with_files.add(live.id)
-        if data_in_memory(service) and (live.phase is Phase.RUNNING or live.detail == PAUSED):
-            in_memory.add(live.id)
-        if live.phase is Phase.COMPLETED:
-            finished.add(live.id)
-    return OlderData(
-        volumes=frozenset(key for key in observed if key.traits.is_storage),
-        with_files=frozenset(with_files),
-        in_memory=frozenset(in_memory),
-        finished=frozenset(finished),
-        clusters=frozenset(key.name for key in observed if key.traits.is_cluster),
-        missing=frozenset(filter(is_named_volume, prepared.desired_state.resources.keys() - observed.keys())),
-    )
+        live = prepared.observed.get(Key("service", service.name))
+        is_active = live is not None and live.is_active
+        if data_in_memory(service) and (is_active or keeps_data):
+            yield f"service {service.name} would lose its tmpfs at {data_in_memory(service)}"
+        if live is not None and live.phase is Phase.COMPLETED and not service.auto_start:
+            yield f"the job {service.name}, which was started by hand, would not run again"
+    for key, desired in prepared.desired_state.resources.items():
+        if runs_a_command(desired):
+            yield f"the command of {key} would not run again"
 
 
 def halt(
     lab: Lab,
-    older: OlderData,
+    renewal: Renewal,
+    services: Sequence[Service],
     restarted: Collection[FaultTarget],
     listener: RunListener,
     cancel: Cancel,
     request: RunOptions,
-) -> Renewal:
-    """End the services and the pods of these workloads, and discard the data that is not *older*."""
-    services = lab.load().environment.spec.services
+) -> None:
+    """End the services and the pods of the *restarted* workloads. The next `up` runs the jobs again too.
+
+    *services* are those that were surveyed. forge.yaml may since have got others, with older volumes.
+    """
     with locked_context(lab, _COMMAND, listener, cancel, 0.0, request) as context:
-        renewal = plan_renewal(services, dict(_own_services_and_volumes(context)), older)
+        state = context.state
         applying = replace(context.apply_context("sweep"), deletions=DeletionPolicy(SWEEP))
-        ending = (*renewal.stopped, *renewal.removed)
-        for service in ending:
-            context.journal.mark_stopped(service.key)
-        # All at once, or those that live longer would fail over and write that into data that stays.
-        jobs = [partial(_end_service, service, renewal, applying) for service in ending]
-        jobs += [partial(_delete_pods, workload, applying) for workload in restarted]
-        parallel_map(lambda job: job(), jobs, len(jobs) or 1)
-        for volume in renewal.volumes:
-            delete.volume(volume, applying)
-        return renewal
+        names = {key: one.name for key, one in state.resources.items() if key.kind in ("service", "volume")}
+        observed = context.host.observe(state.owner, names)
+        own = {key: live for key, live in observed.items() if live.owner == state.owner}
+        declared = {Key("service", service.name): service for service in services}
+        ending = [key for key in declared if key in own]
+        resuming = [key for key in ending if own[key].is_active or declared[key].auto_start]
+        context.journal.mark_lab_stopped(ending, resuming)
+
+        if renewal is Renewal.DISCARD:  # nothing that they could save would stay
+            parallel_map(lambda key: delete.service_at_once(own[key], applying), ending, len(ending))
+            for key in written_volumes(services, own):
+                delete.volume(own[key], applying)
+        else:
+            active = [key for key in ending if own[key].is_active]
+            dependencies = service_dependencies(lab, state, ending)
+            Shutdown(active, dependencies, lambda key: context.host.stop_service(own[key])).stop_all()
+        grace_s = _DISCARDED_POD_GRACE_S if renewal is Renewal.DISCARD else None
+        parallel_map(partial(_delete_pods, applying, grace_s), list(restarted), len(restarted))
 
 
-def _own_services_and_volumes(context: FaultContext) -> Iterator[tuple[Key, Observed]]:
-    state = context.state
-    names = {key: one.name for key, one in state.resources.items() if key.kind in ("service", "volume")}
-    for key, live in context.host.observe(state.owner, names).items():
-        is_adopted = key.kind == "volume" and key in names  # it has the labels of the lab that kept it
-        if key.kind in ("service", "volume") and (live.owner == state.owner or is_adopted):
-            yield key, live
-
-
-def _end_service(service: Observed, renewal: Renewal, context: ApplyContext) -> None:
-    if service.key in renewal.killed:
-        delete.service_at_once(service, context)
-    elif service in renewal.removed:
-        delete.service(service, context)
-    else:
-        context.host.stop_service(service)
-
-
-def _delete_pods(target: FaultTarget, context: ApplyContext) -> None:
+def _delete_pods(context: ApplyContext, grace_s: int | None, target: FaultTarget) -> None:
     kube = context.kube(target.cluster)
     workload = kube.get(API_VERSION, target.kind, target.namespace or "", target.name)
-    pods = workloads.pods_of(workload, kube) if workload is not None else ()
-    keeps_data = False
-    for pod in pods:
-        for volume in pod["spec"].get("volumes") or ():
-            keeps_data |= "persistentVolumeClaim" in volume or "hostPath" in volume
-    refs = [workloads.pod_ref(pod) for pod in pods]
-    delete.pods(refs, kube, context, grace_s=None if keeps_data else _POD_GRACE_S)
-
-
-def rerun_commands(
-    lab: Lab, clusters: Collection[str], listener: RunListener, cancel: Cancel, request: RunOptions
-) -> tuple[Plan, RunOutcome] | None:
-    """Run the steps of these clusters that run a command again, if there are any."""
-    desired = plan(lab, lambda _: None, request).desired_state.resources
-    steps = [str(key) for key, one in desired.items() if key.cluster in clusters and runs_a_command(one)]
-    if not steps:
-        return None
-    return up(lab, listener, cancel, replace(request, replace=tuple(steps)), "fault sweep")
+    if workload is not None:
+        pods = [workloads.pod_ref(pod) for pod in workloads.pods_of(workload, kube)]
+        delete.pods(pods, kube, context, grace_s)
 
 
 def await_workloads(

@@ -14,7 +14,7 @@ from forge.host.clusters.input_digests import InputDigests
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import ObjectRef
 from forge.plan.values import Recorded
-from forge.stack.helm.storage import last_revisions, upgrade_hooks
+from forge.stack.helm.storage import hook_programs, last_revisions
 from forge.stack.pod_inputs import IMAGE, pod_inputs
 
 _KINDS = {("batch/v1", "Job"), ("v1", "Pod"), ("apps/v1", "ReplicaSet"), ("v1", "ReplicationController")}
@@ -69,7 +69,7 @@ class UnrestartedObjects:
         live = unless_refused(partial(kube.get, *ref.address))
         if live is None:
             return {}
-        objects = upgrade_hooks(live["data"]["release"]) if ref.kind == "Secret" else [live]
+        objects = hook_programs(live["data"]["release"]) if ref.kind == "Secret" else [live]
         digests = {}
         for one in chain.from_iterable(map(pod_inputs, objects)):
             image_id = self._image_id(one.name) if one.kind == IMAGE else None

@@ -78,7 +78,7 @@ def sweep(
     """Find single points of failure, without writing a test.
 
     Pauses, partitions and kills each service, workload and cluster in turn while it sends requests, and
-    restarts the lab's services and pods before each fault. Exits with 6 after an outage that is not
+    restarts the lab before each fault if that is safe. Exits with 6 after an outage that is not
     expected, or if the lab does not recover.
 
     \b
@@ -87,13 +87,13 @@ def sweep(
       praxis-forge fault sweep --url https://web/cart -k -H @headers.txt -d item=1
       praxis-forge fault sweep --command ./check.sh --hold 30s --expect proxy
     """
-    from forge.api import Lab
     from forge.app.up import RunOptions
     from forge.cli import sweep as use_case
     from forge.sweep.curl_flags import request_shape
+    from forge.sweep.rounds import Rounds
     from forge.sweep.run import Timing
 
-    with session(flags) as (located, console), Lab(located, RunOptions(timeout_s=timeout)) as lab:
+    with session(flags) as (located, console):
         options = use_case.SweepOptions(
             url=url,
             command=command,
@@ -101,9 +101,10 @@ def sweep(
             only=names or (),
             skipped=skip or (),
             expected=expect or (),
-            timing=Timing(hold, rest, recovery),
-            rate=rate or (4 if command else 10),
+            timing=Timing(hold, rest, recovery, rate or (4 if command else 10)),
             request_timeout_s=request_timeout,
             report=report,
         )
-        use_case.sweep(lab, console, options)
+        rounds = Rounds(located, RunOptions(timeout_s=timeout))
+        with rounds.lab:
+            use_case.sweep(rounds, console, options)

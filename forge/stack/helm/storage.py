@@ -72,12 +72,12 @@ def decode(record: str) -> Object:
     return dict(json.loads(gzip.decompress(b64decode(b64decode(record)))))
 
 
-def upgrade_hooks(record: str) -> list[Object]:
-    """Return the Jobs and Pods that each upgrade runs, from the Secret's `release` entry."""
+def hook_programs(record: str, events: tuple[str, ...] = ("-upgrade",)) -> list[Object]:
+    """Return the Jobs and Pods that run at events with these endings, from the Secret's `release` entry."""
     objects: list[Object] = []
     for hook in decode(record).get("hooks") or ():
-        is_upgrade = any(event.endswith("-upgrade") for event in hook.get("events") or ())
-        if is_upgrade and hook.get("kind") in ("Job", "Pod"):
+        runs_then = any(event.endswith(events) for event in hook.get("events") or ())
+        if runs_then and hook.get("kind") in ("Job", "Pod"):
             objects.extend(chart_objects(hook["manifest"]))
     return objects
 

@@ -62,6 +62,8 @@ def sweep_rows(forge, *arguments):
     print(done.stdout)  # noqa: T201 - shown with -s and on failure
     assert (forge.folder / "report/sweep.json").exists(), done.stderr
     report = json.loads((forge.folder / "report/sweep.json").read_text())
+    sent = (forge.folder / "report/history-1.json").read_text().count('"invoke"')
+    assert sum(part["requests"] for part in (*report["faults"], *report["intervals"])) == sent
     return {row["name"]: row for row in report["faults"]}, done
 
 

@@ -1,16 +1,14 @@
-"""Each round starts from newly started services, and discards only what the sweep itself has created."""
+"""A sweep restarts all of a lab or none of it, and discards only what it has created."""
 
 import json
-import time
 
 import httpx
 import pytest
 
 from forge.api import open_lab
-from forge.plan.renewal import OlderData, plan_renewal
-from forge.plan.values import Key, Observed, Phase
+from forge.plan.renewal import written_volumes
+from forge.plan.values import Key
 from forge.spec.services import Service
-from forge.sweep.fresh import may_have_changed
 from tests.forge.kit.sweeps import embedded_lab, service, sweep_rows
 
 QUICK = ("--hold=500ms", "--rest=200ms", "--rate=10", "--request-timeout=20s", "--url=http://proxy/")
@@ -67,7 +65,7 @@ def test_a_failover_reaches_no_later_round_unless_older_data_carries_it(tmp_path
         assert rows_file.read_text() == "200"
         assert [row["olderData"] for row in rows.values()] == [[], ["volume data"]]
         assert rows["kill:b"]["failed"]
-        assert "(older data)" in done.stdout
+        assert done.stdout.count("all data stays: volume data") == 1
         assert "==> proxy <==" in (tmp_path / "report/logs/rounds/kill_b.log").read_text()
 
 
@@ -103,47 +101,47 @@ def test_a_partition_that_only_spares_the_requests_is_no_evidence(tmp_path):
             assert_survives("proxy", "proxy")  # it answers 502, but only because the fault cut its traffic
 
 
-def live(name, phase=Phase.RUNNING):
-    key = Key.parse(name)
-    return Observed(key, None, None, phase, id=f"id-{key.name}")
+def test_only_the_volumes_that_services_write_are_theirs():
+    db = Service.model_validate({"name": "db", "image": "x", "volumes": ["data:/data", "seed:/seed:ro"]})
+    existing = [Key("volume", name) for name in ("data", "seed", "db", "db/var/lib", "other/var/lib")]
+    found = written_volumes([db], [*existing, Key("service", "db")])
+    assert [key.name for key in found] == ["data", "db/var/lib"]
 
 
-DATA = Key("volume", "data")
-NEW = OlderData(missing=frozenset({DATA}))
-IMAGES_VOLUME = Key("volume", "db/var/lib")
+def add_services(folder, *services):
+    config = json.loads((folder / "forge.yaml").read_text())
+    config["spec"]["services"] += services
+    (folder / "forge.yaml").write_text(json.dumps(config))
 
 
-@pytest.mark.parametrize(
-    ("older", "stopped", "removed", "killed", "volumes"),
-    [
-        pytest.param(NEW, [], ["db", "seed"], ["db", "seed"], ["data", "db/var/lib"], id="all is the sweep's own"),
-        pytest.param(OlderData(), [], ["db", "seed"], ["seed"], ["db/var/lib"], id="a volume named only later"),
-        pytest.param(OlderData(frozenset({DATA, IMAGES_VOLUME}), finished=frozenset({"id-seed"})), [], ["db"], [], [], id="older volumes, and the job that filled them"),
-        pytest.param(OlderData(with_files=frozenset({"id-db"}), missing=NEW.missing), ["db"], ["seed"], ["seed"], [], id="files in the container"),
-        pytest.param(OlderData(in_memory=frozenset({"id-db"}), missing=NEW.missing), [], ["seed"], ["seed"], [], id="data in a tmpfs"),
-    ],
-)  # fmt: skip
-def test_what_a_renewal_may_discard(older, stopped, removed, killed, volumes):
-    services = [
-        Service.model_validate({"name": "db", "image": "x", "volumes": ["data:/data"]}),
-        Service.model_validate({"name": "seed", "image": "x"}),
-    ]
-    found = [live("service/db"), live("service/seed", Phase.COMPLETED)]
-    found += [live(str(key), Phase.PRESENT) for key in (DATA, IMAGES_VOLUME, Key("volume", "unused"))]
-    renewal = plan_renewal(services, {one.key: one for one in found}, older)
-    assert [one.key.name for one in renewal.stopped] == stopped
-    assert [one.key.name for one in renewal.removed] == removed
-    assert sorted(key.name for key in renewal.killed) == killed
-    assert [one.key.name for one in renewal.volumes] == volumes
-    assert bool(renewal.remaining) == (older is not NEW)
+@pytest.mark.slow
+def test_a_restart_with_data_is_graceful_and_runs_the_jobs_again(tmp_path):
+    hand_back = "trap 'echo returned >>log; exit' TERM; echo taken >>log; while :; do sleep 0.1; done"
+    with proxy_lab(tmp_path) as forge:
+        setup = {"name": "setup", "command": ["sh", "-c", "echo ran >>runs"], "dependsOn": ["proxy"]}
+        add_services(tmp_path, setup, {"name": "worker", "command": ["sh", "-c", hand_back]})
+        forge("up")
+        _, done = sweep_rows(forge, *QUICK, "pause:b")
+        assert done.returncode == 0
+        assert (tmp_path / "runs").read_text().split() == ["ran"] * 3
+        assert (tmp_path / "log").read_text().split() == ["taken", "returned"] * 2 + ["taken"]
 
 
-def test_a_folder_has_changed_if_anything_below_it_has_or_if_that_is_unknown(tmp_path):
-    (tmp_path / "below").mkdir()
-    (tmp_path / "below/file").touch()
-    assert may_have_changed(tmp_path, (tmp_path / "below/file").stat().st_ctime)
-    assert not may_have_changed(tmp_path, time.time() + 60)
-    assert may_have_changed(tmp_path / "on-another-machine", time.time() + 60)
+@pytest.mark.slow
+def test_a_row_has_the_harm_that_a_restored_service_does_before_it_is_healthy(tmp_path):
+    """The status waits for the health check, which breaks the lab and passes once requests have failed."""
+    check = """[ "$(wc -l <starts)" -lt 2 ] && exit; [ -e checked ] || exec touch checked
+    touch broken; until [ -e seen ]; do sleep 0.1; done"""
+    member = {
+        "name": "member",
+        "command": ["sh", "-c", "echo >>starts; exec sleep 600"],
+        "healthCheck": {"type": "exec", "command": ["sh", "-c", check], "timeout": "60s"},
+    }
+    request = "--command=[ ! -e broken ] || { touch seen; exit 1; }"
+    with embedded_lab(tmp_path, {"services": [member]}, {"starts": ""}) as forge:
+        rows, done = sweep_rows(forge, *QUICK[:-1], request, "--recovery=100ms", "kill:member")
+    assert (rows["kill:member"]["outcome"], done.returncode) == ("broken", 6)
+    assert "does not work now" in done.stdout
 
 
 @pytest.mark.long
@@ -160,7 +158,7 @@ def test_a_proxy_that_remembers_a_late_server_gets_a_start_without_requests(tmp_
 
 
 @pytest.mark.long
-def test_a_service_with_older_data_in_a_tmpfs_is_not_restarted(tmp_path):
+def test_a_lab_with_older_data_in_a_tmpfs_is_not_restarted(tmp_path):
     with proxy_lab(tmp_path) as forge:
         config = json.loads((tmp_path / "forge.yaml").read_text())
         config["spec"]["services"][0]["tmpfs"] = ["/rows"]
@@ -168,6 +166,6 @@ def test_a_service_with_older_data_in_a_tmpfs_is_not_restarted(tmp_path):
         forge("up")
         with open_lab(tmp_path, runtime="embedded") as lab:
             lab.mark_services()
-            rows, _ = sweep_rows(forge, *QUICK, "pause:b", "kill:b")
-            assert {change.service for change in lab.changed_services()} == {"b", "proxy"}
-    assert "service a, which is not restarted" in rows["kill:b"]["notes"][-1]
+            _, done = sweep_rows(forge, *QUICK, "pause:b", "kill:b")
+            assert {change.service for change in lab.changed_services()} == {"b"}
+    assert "Nothing is restarted, because service a would lose its tmpfs" in done.stdout

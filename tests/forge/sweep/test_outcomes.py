@@ -1,16 +1,20 @@
 """A round's requests give its row, and patterns choose the rounds."""
 
+from dataclasses import replace
 from xml.etree import ElementTree as ET
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from forge.api import FaultSpan, Request
 from forge.api.evidence import Recording
 from forge.errors import UsageError
 from forge.render.style import Style
-from forge.sweep.outcomes import Outcome, Row, judge, of_both_tries, sweep_passes
+from forge.sweep.intervals import Period, count_intervals
+from forge.sweep.outcomes import Outcome, Row, SweepResult, judge, of_both_tries, sweep_passes
 from forge.sweep.page import opening_html
-from forge.sweep.report import Table, junit_xml, result_text, summary_lines
+from forge.sweep.report import Table, junit_xml, result_text, summary_lines, sweep_json
 from forge.sweep.selection import Experiment, select
 from forge.sweep.workloads import loss_with_memory, loss_with_pods
 
@@ -71,8 +75,9 @@ def test_two_tries_that_disagree_are_not_judged_and_keep_both_counts():
     unaffected = judge(KILL, recording("........"), 2, "", str)
     row = of_both_tries(down, unaffected, 10)
     assert (row.outcome, row.passes) == (Outcome.NOT_JUDGED, False)
+    assert (row.failed, row.requests) == (8, 32)
     assert "8/16 requests failed in the first try, and 0/16 in the second" in row.notes[0]
-    assert list(summary_lines([unaffected, row], 2)) == ["1 of 2 faults were judged."]
+    assert list(summary_lines(SweepResult([unaffected, row]), 2)) == ["1 of 2 faults were judged."]
     assert of_both_tries(down, down, 10).outcome is Outcome.DOWN
 
 
@@ -83,9 +88,41 @@ def test_the_reason_why_no_further_round_ran_is_printed_once():
 
 
 def test_the_page_shows_what_a_command_printed_as_text():
-    page = opening_html([Row(KILL, Outcome.DOWN, ("<script>",), errors="<img>")], 5)
+    page = opening_html(SweepResult([Row(KILL, Outcome.DOWN, ("<script>",), errors="<img>")]), 5)
     assert "Single points of failure (no failover within 5 s): db" in page
     assert "&lt;script&gt;<br>&lt;img&gt;" in page
+
+
+@given(
+    st.lists(st.tuples(st.booleans(), st.text(".x", max_size=20)), min_size=1),
+    st.sampled_from(["", "damage"]),
+)
+def test_the_rows_and_the_intervals_add_up_to_the_history(stretches, damage):
+    periods, history, rows = [], [], []
+    for number, (is_round, letters) in enumerate(stretches):
+        recorded = recording(letters, after="")
+        periods.append(Period(str(number), 100 * number, is_round))
+        history += [replace(request, at=request.at + 100 * number) for request in recorded.requests]
+        if is_round:
+            rows.append(judge(KILL, recorded, 4, damage, str))
+    parts = [*rows, *count_intervals(periods, history)]
+    assert sum(part.requests for part in parts) == len(history)
+    assert sum(part.failed for part in parts) == sum(not request.ok for request in history)
+
+
+@pytest.mark.parametrize(("requests", "points"), [("xxxx", ["db"]), ("....", [])])
+def test_a_broken_row_is_a_single_point_of_failure_if_requests_failed(requests, points):
+    row = judge(KILL, recording(requests, requests), 1, "it is not running", str)
+    assert sweep_json(SweepResult([row]))["singlePointsOfFailure"] == points
+
+
+def test_a_sweep_that_leaves_the_lab_broken_fails_whatever_its_rows_say():
+    result = SweepResult([Row(KILL, Outcome.UNAFFECTED)], final_problem="status 404")
+    assert not sweep_json(result)["passed"]
+    assert ET.fromstring(junit_xml(result)).find(".//failure").get("message") == "status 404"
+    assert list(summary_lines(result, 5)) == [
+        "The lab worked before the sweep, and does not work now: status 404"
+    ]
 
 
 def test_a_sweep_that_judged_nothing_does_not_pass():
@@ -95,7 +132,7 @@ def test_a_sweep_that_judged_nothing_does_not_pass():
 
 def test_junit_has_a_case_for_each_row_whatever_a_command_printed():
     rows = [Row(KILL, outcome, ("\x1b[31m<b>\0",), recovered_after_s=1) for outcome in Outcome]
-    (suite,) = ET.fromstring(junit_xml(rows))
+    (suite,) = ET.fromstring(junit_xml(SweepResult(rows)))
     assert [suite.get(name) for name in ("tests", "failures", "errors", "skipped")] == ["6", "2", "1", "1"]
     assert "<b>" in suite.find("testcase/failure").get("message")
 

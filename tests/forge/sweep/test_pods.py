@@ -77,7 +77,7 @@ def test_replicas_are_no_single_point_of_failure_and_each_round_has_new_pods(for
 
 
 @pytest.mark.long
-def test_what_a_step_set_up_in_a_pod_is_set_up_again_for_each_round(tmp_path):
+def test_a_lab_that_a_command_has_set_up_is_not_restarted(tmp_path):
     """The pod deletes the file as it starts, and only the step writes it."""
     page = tmp_path / "site/page"
     serve = ["sh", "-c", f'cd {page.parent}; rm -f page; exec python3 -m http.server 8000 --bind "$POD_IP"']
@@ -94,5 +94,6 @@ def test_what_a_step_set_up_in_a_pod_is_set_up_again_for_each_round(tmp_path):
     }
     files = {"web.yaml": replicated("web", "app:1", serve, replicas=1), "site/other": ""}
     with embedded_lab(tmp_path, spec, files) as forge:
-        rows, _ = sweep_rows(forge, "--url=http://web/page", "--hold=2s", "--recovery=3s", "web")
+        rows, done = sweep_rows(forge, "--url=http://web/page", "--hold=2s", "--recovery=3s", "web")
     assert [row["outcome"] for row in rows.values()] == ["down", "broken"]
+    assert "Nothing is restarted, because the command of step/" in done.stdout

@@ -1,0 +1,44 @@
+"""Account for the requests that a sweep sends outside its rows. No I/O.
+
+The traffic runs only during a *period*: a round, or a named interval such as the baseline. A request belongs
+to the last period that began before it, so the rows and the intervals add up to the history.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from forge.api.observations import Request
+
+
+@dataclass(slots=True)
+class Period:
+    """A stretch of a sweep's traffic, from the Unix time `began` until the next period begins."""
+
+    name: str
+    began: float
+    is_in_a_row: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Interval:
+    """The request counts of a period that is not part of a row."""
+
+    name: str
+    requests: int
+    failed: int
+
+
+def count_intervals(periods: Sequence[Period], requests: Sequence[Request]) -> list[Interval]:
+    """Count the requests of each period that no row has counted. The periods are in order."""
+    later_starts = [period.began for period in periods[1:]]
+    groups: list[list[Request]] = [[] for _ in periods]
+    for request in requests:
+        groups[bisect_right(later_starts, request.at)].append(request)
+    intervals = []
+    for period, own in zip(periods, groups, strict=True):
+        if own and not period.is_in_a_row:
+            intervals.append(Interval(period.name, len(own), sum(not request.ok for request in own)))
+    return intervals
