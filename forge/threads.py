@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from collections import deque
 from collections.abc import Callable, Hashable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from typing import Generic, TypeVar
@@ -81,3 +82,36 @@ class SharedCalls(Generic[R]):
                 call = in_background(lambda: self._function(*arguments))
                 self._running[arguments] = call
         return call.result()
+
+
+class BatchedCalls(Generic[T, R]):
+    """A lookup of many items in one call, for threads that each want one.
+
+    Threads that ask while a call runs share the next call. So no answer is older than its question.
+    """
+
+    def __init__(self, look_up: Callable[[list[T]], R]) -> None:
+        self._look_up = look_up
+        self._waiting: deque[tuple[T, Future[R]]] = deque()
+        self._turn = threading.Lock()
+
+    def __call__(self, item: T) -> R:
+        """Return the result of a call that covers this item, and perhaps others."""
+        answer: Future[R] = Future()
+        self._waiting.append((item, answer))
+        in_background(self._answer_waiting)
+        return answer.result()
+
+    def _answer_waiting(self) -> None:
+        with self._turn:
+            batch = [self._waiting.popleft() for _ in range(len(self._waiting))]
+            if not batch:
+                return
+            try:
+                result = self._look_up([item for item, _ in batch])
+            except Exception as error:  # noqa: BLE001 - raised in each caller
+                for _, answer in batch:
+                    answer.set_exception(error)
+            else:
+                for _, answer in batch:
+                    answer.set_result(result)

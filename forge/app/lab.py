@@ -11,17 +11,14 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 from forge.errors import OperationFailed, ToolMissing, UsageError
 from forge.host.files import LabFiles
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import Key
-from forge.spec.compose.project import ComposeRequest, Project
 from forge.spec.files import FolderFiles
-from forge.spec.load import Loaded, load
-from forge.spec.model import EnvironmentSpec
 from forge.spec.suggestions import did_you_mean
 from forge.state import location
 from forge.state.lock import locked
@@ -30,6 +27,11 @@ from forge.state.overrides import OVERRIDES_FILE, Overrides, read_overrides
 from forge.state.store import FILE as STATE_FILE
 from forge.state.store import StateStore
 from forge.threads import IMPORT_LOCK
+
+if TYPE_CHECKING:
+    from forge.spec.compose.project import ComposeRequest, Project
+    from forge.spec.load import Loaded
+    from forge.spec.model import EnvironmentSpec
 
 FILE = "forge.yaml"
 DIRECTORY = ".forge"
@@ -75,6 +77,9 @@ class Lab:
 
     def load(self) -> Loaded:
         """Load forge.yaml with the overrides. Raises ConfigErrors, or UsageError for an unknown input."""
+        with IMPORT_LOCK:
+            from forge.spec.load import load
+
         overrides = self.overrides()
         files = FolderFiles(self.root, self.on_read)
         environ = {**os.environ, **overrides.inputs}

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import functools
 import os
-import shutil
 import sys
-import time
 from collections.abc import Callable
 from dataclasses import replace
 from typing import NoReturn
@@ -24,11 +22,11 @@ from forge.cli.lab_output import LabOutput
 from forge.cli.runner import run_plan
 from forge.cli.saves import WATCHING, SaveReport
 from forge.cli.signals import SignalCancel, cancel_on_signal
+from forge.cli.status import print_status
 from forge.errors import ForgeError
 from forge.plan.reports.run import RunOutcome
-from forge.plan.reports.status import LabStatus
 from forge.plan.values import Plan
-from forge.render.status import status_json, status_lines
+from forge.render.status import status_json
 
 _STATUS_INTERVAL_S = 2.0
 
@@ -89,12 +87,3 @@ def watch_status(lab: Lab, console: Console) -> NoReturn:
                 previous = status_json(found)
             stop.wait(_STATUS_INTERVAL_S)
     raise Exit(128 + stop.signal_number if stop.signal_number else 0)
-
-
-def print_status(found: LabStatus, console: Console) -> None:
-    if found.config_error is not None and not console.is_json:
-        console.text_error(found.config_error)
-    width = shutil.get_terminal_size().columns
-    console.result(
-        map(console.hint, status_lines(found, time.time(), console.out, width)), status_json(found)
-    )

@@ -12,10 +12,9 @@ import hashlib
 import posixpath
 from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from forge.errors import OperationFailed, UsageError
-from forge.plan.build_file import BuildFile, read_build_file
 from forge.plan.fingerprint import LENGTH, fingerprint, keyed_hash
 from forge.plan.ignore import DockerIgnore
 from forge.plan.interfaces.files import Files
@@ -26,6 +25,10 @@ from forge.plan.resources import BuildRecipe, ImageResource, LiveRule, LiveSourc
 from forge.plan.values import Change, Desired, Key, Need, Observed
 from forge.spec.images import Build, Image, LiveUpdateRule, declared_name, qualify
 from forge.spec.model import Environment
+from forge.threads import IMPORT_LOCK
+
+if TYPE_CHECKING:
+    from forge.plan.build_file import BuildFile
 
 KIND: Final = "image"
 _DEFAULT_FILES = ("Containerfile", "Dockerfile")
@@ -103,6 +106,9 @@ def _recipe(reference: str, build: Build, context: PlanContext) -> BuildRecipe:
 
 
 def _build_file(build: Build, files: Files) -> BuildFile:
+    with IMPORT_LOCK:
+        from forge.plan.build_file import BuildFile, read_build_file
+
     defaults = [posixpath.join(build.context, name) for name in _DEFAULT_FILES]
     for path in [build.file] if build.file else defaults:
         if files.exists(path):

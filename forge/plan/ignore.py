@@ -11,8 +11,12 @@ import re
 import warnings
 from dataclasses import dataclass
 from functools import cache, lru_cache
+from typing import TYPE_CHECKING
 
-from pathspec.patterns.gitignore.spec import GitIgnoreSpecPattern
+from forge.threads import IMPORT_LOCK
+
+if TYPE_CHECKING:
+    from pathspec.patterns.gitignore.spec import GitIgnoreSpecPattern
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +70,9 @@ _matches_folder = lru_cache(4096)(_matches)  # asked again for every file in the
 
 @cache
 def _compile(pattern: str) -> GitIgnoreSpecPattern:
+    with IMPORT_LOCK:
+        from pathspec.patterns.gitignore.spec import GitIgnoreSpecPattern
+
     try:
         with warnings.catch_warnings(action="ignore", category=FutureWarning):  # re warns about `[[`
             return GitIgnoreSpecPattern(f"/{pattern}")

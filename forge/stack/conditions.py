@@ -15,13 +15,16 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from forge.jsonpath import InvalidJsonPath, JsonPath, parse
 from forge.plan.objects import Object
 from forge.plan.readiness import Cause, Program, State, judge
 from forge.stack import in_place, rollout
 from forge.stack.pod_states import pod_states
+from forge.threads import IMPORT_LOCK
+
+if TYPE_CHECKING:
+    from forge.jsonpath import JsonPath
 
 
 class InvalidCondition(ValueError):
@@ -79,6 +82,9 @@ def parse_condition(text: str) -> WaitCondition:
 
 def _jsonpath(text: str) -> WaitCondition:
     """Parse `{...}=value`, stripping quotes as a shell would."""
+    with IMPORT_LOCK:
+        from forge.jsonpath import InvalidJsonPath, parse
+
     end = text.rfind("}") + 1 if "{" in text else text.rfind("]") + 1
     sign = text.find("=", end)
     path, value = (text, None) if sign < 0 else (text[:sign], text[sign + 1 :])

@@ -267,10 +267,12 @@ def status(
     with 2 if forge.yaml is invalid.
     """
     from forge.app.status import status as use_case
-    from forge.cli.watch import print_status, watch_status
+    from forge.cli.status import print_status
 
     with session(replace(flags, output="json") if as_json else flags, search=()) as (lab, console):
         if watch:
+            from forge.cli.watch import watch_status
+
             watch_status(lab, console)
         found = use_case(lab, console.note)
         print_status(found, console)

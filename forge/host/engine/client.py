@@ -32,11 +32,13 @@ from forge.host.engine.errors import EngineError
 from forge.host.engine.models import ContainerInfo, NetworkInfo, normalize_image_id
 from forge.plan.interfaces.progress import Cancel
 from forge.spec.images import DEFAULT_PLATFORM_VARIABLE
+from forge.threads import BatchedCalls, parallel_map
 
 _RESTART_S = 10.0
 """How long to wait for an engine that has responded before; a restart takes a few seconds."""
 
 _POLL_S = 0.2
+_WORKERS = 8
 _TIMEOUT_S = 120.0
 _PING_S = 10.0
 _OWN_ID = re.compile(r"containers/([0-9a-f]{64})/(?:userdata/)?hostname /etc/hostname ")
@@ -51,6 +53,8 @@ class Engine:
         self.runtime: Literal["docker", "podman"] = "podman" if self.is_podman else "docker"
         self._host = f"unix://{socket}" if socket else None
         self._has_responded = False
+        self._inspect_together = BatchedCalls(self.inspect_containers)
+        self._exit_events_together = BatchedCalls(self._exit_events)
 
     @cached_property
     def client(self) -> DockerClient:
@@ -229,7 +233,7 @@ class Engine:
 
     def container(self, reference: str) -> ContainerInfo | None:
         """Inspect a container by its full id or exact name; engines also match id prefixes."""
-        return next((c for c in self.inspect_containers([reference]) if reference in (c.id, c.name)), None)
+        return next((c for c in self._inspect_together(reference) if reference in (c.id, c.name)), None)
 
     def networks(self) -> list[NetworkInfo]:
         listed = self.query("list networks", "network", "ls", "--quiet", "--no-trunc")
@@ -239,8 +243,9 @@ class Engine:
         """Return the labels of the volumes that have *label* or one of the *names*, by name."""
         listed = self.query("list volumes", "volume", "ls", "--quiet", f"--filter=label={label}").split()
         # One by one: Podman prints nothing if any of several is missing.
-        found = {name: self.volume(name) for name in {*listed, *names}}
-        return {name: labels for name, labels in found.items() if labels is not None}
+        wanted = sorted({*listed, *names})
+        found = zip(wanted, parallel_map(self.volume, wanted, _WORKERS), strict=True)
+        return {name: labels for name, labels in found if labels is not None}
 
     def volume(self, name: str) -> Mapping[str, str] | None:
         """Return a volume's labels, or None if it is missing. Podman also matches name prefixes."""
@@ -306,13 +311,19 @@ class Engine:
 
         Only events keep these across restarts. Docker remembers its last 256 events in all.
         """
+        exits = []
+        for event in self._exit_events_together(container_id):
+            if self.is_podman and event["ID"] == container_id:
+                exits.append((event.get("timeNano", 0), event.get("ContainerExitCode", 0)))
+            elif not self.is_podman and event["Actor"]["ID"] == container_id:
+                exits.append((event["timeNano"], int(event["Actor"]["Attributes"]["exitCode"])))
+        return sorted(exits)
+
+    def _exit_events(self, container_ids: Sequence[str]) -> list[dict[str, Any]]:
         bounds = ["--stream=false"] if self.is_podman else ["--since=0", f"--until={time.time():.6f}"]
-        filters = [f"--filter=container={container_id}", "--filter=event=die"]
+        filters = ["--filter=event=die", *(f"--filter=container={one}" for one in container_ids)]
         listed = self.query("read events", "events", "--format={{json .}}", *bounds, *filters)
-        events = map(json.loads, listed.splitlines())
-        if self.is_podman:
-            return sorted((e.get("timeNano", 0), e.get("ContainerExitCode", 0)) for e in events)
-        return sorted((e["timeNano"], int(e["Actor"]["Attributes"]["exitCode"])) for e in events)
+        return [json.loads(line) for line in listed.splitlines()]
 
     def exec(
         self,

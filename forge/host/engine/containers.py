@@ -174,7 +174,7 @@ def remove(engine: Engine, observed: Observed, grace_s: float | None) -> None:
     volumes.keep_data(engine, container)
     try:
         with suppress(EngineError):  # the forced removal handles a container that cannot be stopped
-            if grace_s != 0:  # and it sends SIGKILL itself
+            if grace_s != 0 and container.status != "exited":  # and it sends SIGKILL itself
                 _terminate(engine, container, grace_s)
         force_remove(engine, container.id, with_volumes=False)
     except EngineError as error:

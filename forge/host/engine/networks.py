@@ -34,17 +34,20 @@ def create(engine: Engine, key: Key, network: NetworkResource, owner: Owner, fin
 
     Raises NotOurs if the name is taken, and OperationFailed FG0305 if the subnet is.
     """
-    for existing in _find_by_name(engine, network.name):
+    before = engine.networks()
+    others = [one for one in before if one.name != network.name]
+    for existing in (one for one in before if one.name == network.name):
         if not belongs_to(existing.labels, key, owner):
             raise _name_conflict(engine, existing)
         if existing.labels.get(SPEC_HASH) == fingerprint:
             return existing.id
         _remove(engine, existing, network.name, owner)
     # Docker does not check host routes, and shadowing one (a VPN's) cuts this machine off from it.
-    routes = {cidr: holder for cidr, holder in used_subnets(engine).items() if ", br-" not in holder}
+    routes = {cidr: holder for cidr, holder in _subnets_with(others).items() if ", br-" not in holder}
     if conflict := _find_overlap(routes, network.subnet):
         raise _subnet_taken(network, conflict)
-    bridge = None if engine.is_podman else next(iter(_find_by_name(engine, "bridge")), NetworkInfo("", ""))
+    bridges = (one for one in others if one.name == "bridge")
+    bridge = None if engine.is_podman else next(bridges, NetworkInfo("", ""))
     args = network_args(network, resource_labels(key, owner, fingerprint), bridge)
     try:
         # Docker prints the id, Podman the name.
@@ -84,11 +87,15 @@ def missing_ipv6_error(engine: Engine, resource: object) -> UsageError | None:
 
 def used_subnets(engine: Engine) -> dict[str, str]:
     """Map each CIDR in use to a description of its host route or engine network."""
+    return _subnets_with(engine.networks())
+
+
+def _subnets_with(networks: list[NetworkInfo]) -> dict[str, str]:
     # A full-tunnel VPN overrides the default route with two /1 routes, which contain every subnet.
     used = {
         cidr: holder for cidr, holder in host_network.host_routes().items() if ip_network(cidr).prefixlen > 1
     }
-    for network in engine.networks():
+    for network in networks:
         owner = owner_of(network.labels)
         suffix = f" of environment {owner.environment!r}" if owner else ""
         used |= dict.fromkeys(network.subnets, f"network {network.name!r}{suffix}")

@@ -10,7 +10,6 @@ from pydantic import Field
 
 from forge.durations import seconds
 from forge.errors import OperationFailed, Unhealthy
-from forge.jsonpath import InvalidJsonPath, parse
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import Object, ObjectRef
 from forge.spec.fields import Duration, Flag, Label, NonBlank
@@ -24,6 +23,7 @@ from forge.stack.inputs import StepInput
 from forge.stack.polling import WaitingStep, poll
 from forge.stack.step import ObjectLookup
 from forge.stack.task import StepResult, StepTask
+from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
     from forge.spec.model import Environment
@@ -54,6 +54,9 @@ class CaptureStep(WaitingStep):
 
     def run(self, task: StepTask) -> StepResult:
         """Capture a JSONPath value from an object. Raises Unhealthy FG0742 on timeout."""
+        with IMPORT_LOCK:
+            from forge.jsonpath import InvalidJsonPath, parse
+
         try:
             path = parse(self.jsonpath)
         except InvalidJsonPath as error:

@@ -1,0 +1,102 @@
+"""Forge's daily commands on six Compose services, beside Docker Compose and the last release.
+
+It starts an engine of its own, so run it as root after `make real-tools`:
+
+    tests/real/isolated .venv/bin/python -m tests.bench beside_compose
+
+The three programs take turns, and each ratio is the median of the rounds' ratios.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections import defaultdict
+from pathlib import Path
+
+from tests.forge.kit.compose import box_image, compose_environ
+from tests.kit import docker_engine, release
+
+ROUNDS = 5
+IMAGE = "praxis.test/bench:1"
+DEPENDENCIES = {
+    "db": [],
+    "cache": [],
+    "queue": [],
+    "api": ["db", "cache"],
+    "worker": ["db", "queue"],
+    "proxy": ["api"],
+}
+COMMANDS = {  # Forge's arguments, and Compose's
+    "up": ("up", "up -d --wait"),
+    "no-op up": ("up", "up -d --wait"),
+    "status": ("status", "ps"),
+    "service logs": ("service logs", "logs"),
+    "down": ("down", "down"),
+}
+
+
+def main() -> None:
+    if reason := docker_engine.missing():
+        print(f"not measured: {reason}")
+        return
+    home = docker_engine.start(current=True)
+    try:
+        box_image(home.engine, IMAGE)
+        with tempfile.TemporaryDirectory() as folder:
+            times = measure(Path(folder), home.engine.environ())
+    finally:
+        docker_engine.end(home)
+    print(f"{'command':14} {'time':>8} {'Compose':>8} {release.NEWEST:>8}")
+    for command in COMMANDS:
+        ours = times[command, "current"]
+        ratios = [median_ratio(ours, times[command, peer]) for peer in ("Compose", "release")]
+        print(f"{command:14} {statistics.median(ours):6.2f} s {ratios[0]:7.2f}x {ratios[1]:7.2f}x")
+
+
+def measure(folder: Path, engine_env: dict[str, str]) -> dict[tuple[str, str], list[float]]:
+    project = folder / "shop"
+    project.mkdir()
+    (project / "compose.yaml").write_text(json.dumps({"services": services()}))
+    env = os.environ | engine_env | compose_environ(folder)
+    env |= {"XDG_STATE_HOME": str(folder / "state"), "FORGE_RUNTIME": "docker"}
+    env.pop("PYTHONDONTWRITEBYTECODE", None)
+    trees = {"release": release.source(release.NEWEST), "current": release.ROOT}
+
+    def timed(program: str, arguments: str) -> float:
+        argv = [sys.executable, "-m", "forge"] if program in trees else ["docker", "compose"]
+        own_env = env | {"PYTHONPATH": str(trees.get(program, ""))}
+        began = time.perf_counter()
+        subprocess.run([*argv, *arguments.split()], cwd=project, env=own_env, check=True, capture_output=True)
+        return time.perf_counter() - began
+
+    for tree in trees.values():
+        subprocess.run([sys.executable, "-m", "compileall", "-q", tree / "forge"], check=True)
+    timed("release", "config init")
+    times = defaultdict(list)
+    for _ in range(ROUNDS):
+        for program in ("Compose", *trees):
+            for command, (of_forge, of_compose) in COMMANDS.items():
+                times[command, program].append(timed(program, of_forge if program in trees else of_compose))
+    return times
+
+
+def services() -> dict[str, object]:
+    found = {}
+    for name, needed in DEPENDENCIES.items():
+        found[name] = {
+            "image": IMAGE,
+            "command": ["busybox", "sh", "-c", "echo started; trap exit TERM; busybox sleep 900 & wait"],
+            "healthcheck": {"test": ["CMD", "busybox", "true"], "interval": "1s"},
+            "depends_on": {other: {"condition": "service_healthy"} for other in needed},
+        }
+    return found
+
+
+def median_ratio(ours: list[float], theirs: list[float]) -> float:
+    return statistics.median(mine / other for mine, other in zip(ours, theirs, strict=True))
