@@ -21,7 +21,7 @@ unexport PYTHONDONTWRITEBYTECODE
 unexport PYTHONUNBUFFERED
 
 .DEFAULT_GOAL := help
-.PHONY: no-python help lab lab-down image lock compiled test-tools real-tools test test-slow test-real test-readme test-floors test-compiled test-long test-real-long lint docs site format bench bench-edge oracle clean
+.PHONY: no-python help lab lab-down image lock compiled test-tools real-tools test test-slow test-real test-readme test-floors test-compiled test-long test-real-long coverage lint docs site format bench bench-edge oracle clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
@@ -116,8 +116,8 @@ test-real: real-tools ## run the tests on real Docker, kube-apiserver, helm, lla
 	$(ISOLATED) -n 2 --dist loadfile --modules-marked=kind -m 'kind and not long' --ignore=$(GRID_LAB)
 	$(ISOLATED) -m 'not long' $(GRID_LAB)
 
-test-readme: real-tools ## follow the README as another user, on the newest and the oldest versions that we declare (as root)
-	$(UV_ENV) $(PYTEST) -n 2 tests/real/walk_readme.py
+test-readme: real-tools ## follow the README as another user, on the newest versions that we declare (as root)
+	$(UV_ENV) $(PYTEST) -m 'not long' tests/real/walk_readme.py
 
 FLOORS := $(VENV)/floors
 
@@ -136,6 +136,12 @@ test-real-long: real-tools ## run the real-component tests that CI has no time f
 	$(BIN)/python -m tests.real.stock_kernel
 	$(ISOLATED) --modules-marked=docker,kind,apiserver,llama -m 'long and ($(REAL))' $(addprefix --ignore=,$(MODELS))
 	$(ISOLATED) -n $(JOBS) -m 'long and ($(REAL))' $(MODELS)
+	$(UV_ENV) $(PYTEST) -m long tests/real/walk_readme.py
+
+coverage: $(TOOLS) ## run test and test-slow, and report the lines that they and their child processes cover
+	$(BIN)/coverage erase
+	$(BIN)/coverage run -m tests.run $(ARGS) $(PARALLEL) -m 'not (long or $(REAL))'; passed=$$?; \
+	  $(BIN)/coverage combine --quiet && $(BIN)/coverage report && exit $$passed
 
 lint: $(TOOLS) site ## formatting, lint, types, import contracts, the manual's links
 	$(BIN)/ruff format --check .
@@ -163,4 +169,4 @@ oracle: $(TOOLS) ## replay recorded Kubernetes API responses and print the match
 	$(BIN)/python -m tests.forge.embedded.oracle
 
 clean: ## remove the virtual environment and the caches
-	rm -rf $(VENV) .native .site .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache
+	rm -rf $(VENV) .native .site .coverage .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache

@@ -38,6 +38,7 @@ def forge(docker, source, tmp_path):
     command("down")
 
 
+@pytest.mark.long
 @pytest.mark.docker
 def test_up_pulls_a_pinned_node_image_and_plan_does_not(forge, docker, source):
     pinned = f"{source.reference}@{next(name for name in source.manifests if name != 'v1')}"
@@ -57,6 +58,7 @@ def test_a_failed_pull_falls_back_with_the_reason(forge, source):
     assert "cannot be pulled" in line
 
 
+@pytest.mark.long
 @pytest.mark.docker
 def test_a_slow_pull_shows_progress_and_an_interrupt_does_not_fall_back(forge, source):
     source.hold.set()

@@ -159,6 +159,7 @@ def test_a_foreign_container_is_refused(lab: Forge, docker: DockerApi) -> None:
         docker.delete(f"/containers/{made['Id']}")
 
 
+@pytest.mark.long
 def test_a_port_that_is_taken_names_its_holder_and_leaves_no_container(lab: Forge) -> None:
     with socket.create_server(("127.0.0.1", port_of(lab))):
         done = lab("up", check=1)
@@ -168,6 +169,7 @@ def test_a_port_that_is_taken_names_its_holder_and_leaves_no_container(lab: Forg
     assert fetch(lab).startswith("visitor")
 
 
+@pytest.mark.long
 def test_an_image_that_is_missing_says_what_to_do(lab: Forge) -> None:
     edit(
         lab,
@@ -192,6 +194,7 @@ def test_a_service_that_exits_at_once_shows_why(lab: Forge) -> None:
     assert "no such table" in done.stderr
 
 
+@pytest.mark.long
 def test_a_subnet_that_is_taken_is_refused(lab: Forge, docker: DockerApi) -> None:
     made = docker.post(
         "/networks/create",
@@ -206,6 +209,7 @@ def test_a_subnet_that_is_taken_is_refused(lab: Forge, docker: DockerApi) -> Non
         docker.delete(f"/networks/{made['Id']}")
 
 
+@pytest.mark.long
 def test_two_labs_run_side_by_side(lab: Forge, docker: DockerApi, tmp_path: Path) -> None:
     other = copy_of_minimal(tmp_path / "other", docker, tmp_path / "xdg")
     lab("up")
@@ -221,6 +225,7 @@ def test_two_labs_run_side_by_side(lab: Forge, docker: DockerApi, tmp_path: Path
     assert fetch(lab).startswith("visitor")
 
 
+@pytest.mark.long
 def test_logs_follow_over_restart_and_recreation(lab: Forge) -> None:
     lab("up")
     with lab.running("service", "logs", "web", "--follow", "-o", "json") as follower:
@@ -236,6 +241,7 @@ def test_logs_follow_over_restart_and_recreation(lab: Forge) -> None:
     assert {line["text"].partition(",")[0].partition(" on ")[0] for line in lines} == {"web listens"}
 
 
+@pytest.mark.long
 def test_exec_gives_the_exit_code(lab: Forge) -> None:
     lab("up")
     lab("service", "exec", "store", "sh", "-c", "exit 9", check=9)

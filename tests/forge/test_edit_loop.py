@@ -149,6 +149,7 @@ def app(docker, tmp_path):
     app("down")
 
 
+@pytest.mark.long
 @pytest.mark.docker
 @pytest.mark.parametrize(
     ("seed", "main", "service", "edits"),

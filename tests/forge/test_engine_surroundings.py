@@ -14,7 +14,7 @@ from tests.kit.docker_engine import USER, new_name
 from tests.kit.guides import ROOT
 from tests.kit.images import python_image
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, pytest.mark.long]
 
 
 def write_lab(folder, **spec):
@@ -52,7 +52,6 @@ print(os.getuid(), os.environ["http_proxy"], os.environ["NO_PROXY"].split(",")[0
         lab("down")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("network", "fields", "is_same_path", "code", "words"),
     [

@@ -65,6 +65,7 @@ def test_the_network_has_the_engines_mtu_and_keeps_the_ipv6_that_a_cluster_neede
     assert engine.get("/networks/shop-net")["Id"] == network["Id"]
 
 
+@pytest.mark.long
 def test_a_network_is_not_replaced_to_add_ipv6(lab, engine):
     lab.fail_to_create("ipv4")
     network = engine.get("/networks/shop-net")
@@ -72,6 +73,7 @@ def test_a_network_is_not_replaced_to_add_ipv6(lab, engine):
     assert (engine.get("/networks/shop-net")["Id"], network["EnableIPv6"]) == (network["Id"], False)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("version", [pytest.param("0.1.0", marks=pytest.mark.long), "0.2.0"])
 def test_a_released_network_without_the_mtu_is_kept(lab, engine, version):
     lab.write({"runtime": {"provider": "docker"}, "network": {"crossCluster": True}})

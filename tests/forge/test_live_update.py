@@ -89,6 +89,7 @@ def lab(request, tmp_path):
     assert [c.name for c in engine.containers() if lab.folder.name in str(c.labels)] == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "lab", ["docker", pytest.param("installed_docker", marks=pytest.mark.long)], indirect=True
 )

@@ -10,7 +10,7 @@ from tests.kit.docker_engine import new_name
 from tests.kit.eventually import eventually
 from tests.kit.images import python_image
 
-pytestmark = pytest.mark.kind
+pytestmark = [pytest.mark.kind, pytest.mark.long]
 
 CLIENT = "praxis.test/client:dev"
 COMPOSE = f"""
@@ -78,7 +78,6 @@ def test_a_pod_reaches_and_trusts_the_server_of_a_kubeconfig_step(forge):
     assert "gitVersion" in answer.stdout
 
 
-@pytest.mark.long
 def test_the_names_resolve_after_a_restart(forge):
     forge("stop")
     forge("start")

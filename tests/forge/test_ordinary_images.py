@@ -88,6 +88,7 @@ def test_postgresql_and_nginx_survive_edits_and_keep_their_rows(lab, docker):
     lab("plan", "--detailed-exitcode")
 
 
+@pytest.mark.long
 def test_a_template_comes_up_under_a_strict_umask(lab, docker):
     redis_image(docker, "redis:7.2")
     lab.folder.mkdir()
@@ -97,6 +98,7 @@ def test_a_template_comes_up_under_a_strict_umask(lab, docker):
     assert (lab.folder / "forge.yaml").stat().st_mode & 0o777 == 0o640
 
 
+@pytest.mark.long
 def test_only_a_build_with_new_content_replaces_a_service(lab, docker, tmp_path):
     shell_image(docker)
     (plugins := tmp_path / "client/cli-plugins").mkdir(parents=True)

@@ -90,6 +90,7 @@ def test_docker_desktop(docker, make_lab, tmp_path):
         forge("down")
 
 
+@pytest.mark.long
 @pytest.mark.docker
 def test_a_remote_engine_runs_services(remote, make_lab, free_port):
     public = WEB | {
@@ -118,6 +119,7 @@ def test_a_remote_engine_refuses_unsupported_features_before_any_change(remote, 
     assert {network.id for network in engine.networks()} == before
 
 
+@pytest.mark.long
 @pytest.mark.docker
 def test_a_volume_that_the_engine_cannot_see_is_named(remote, make_lab, tmp_path):
     forge = make_lab(

@@ -53,6 +53,7 @@ def log_in(lab, reference):
     write_files(lab.folder.parent, {"client/config.json": json.dumps({"auths": auths})})
 
 
+@pytest.mark.long
 def test_up_follows_the_clients_login_and_default_platform(lab, nginx, cache):
     own = lab.docker("version", "--format={{.Server.Arch}}")
     other = "arm64" if own == "amd64" else "amd64"

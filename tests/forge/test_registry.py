@@ -68,6 +68,7 @@ def await_stored(docker, blobs):
     return data
 
 
+@pytest.mark.long
 @pytest.mark.docker
 def test_a_cache_outlives_down_and_serves_offline(forge, docker, gateway, tmp_path):
     upstream = tmp_path / "upstream"
@@ -142,6 +143,7 @@ def test_a_login_reaches_the_upstream_and_nothing_else(forge, docker, gateway):
     assert f"127.0.0.1:{published['PublicPort']}" in forge("service", "port", "local-registry").stdout
 
 
+@pytest.mark.long
 @pytest.mark.docker
 def test_a_push_leaves_no_tag_and_reports_a_failure(docker, tmp_path):
     with distribution(tmp_path) as port:

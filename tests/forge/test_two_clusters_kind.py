@@ -25,7 +25,7 @@ from tests.kit.docker_api import DockerApi
 from tests.kit.eventually import eventually
 from tests.kit.images import python_image
 
-pytestmark = pytest.mark.kind
+pytestmark = [pytest.mark.kind, pytest.mark.long]
 
 WHOLE = "door > west > east"
 BASE = "praxis.test/echo-base:dev"
@@ -94,7 +94,6 @@ def test_a_live_update_serves_as_soon_as_up_returns(lab: Two) -> None:
     assert said(lab.port) == WHOLE
 
 
-@pytest.mark.long
 def test_a_live_update_that_crashes_is_reported_and_the_next_one_mends_it(lab: Two) -> None:
     program = lab.forge.folder / "app/echo.py"
     working = program.read_text()
@@ -118,7 +117,6 @@ def test_a_resumed_lab_serves_at_once_and_has_restarted_nothing(lab: Two) -> Non
     assert lab.forge.data("evidence", "diff")["differences"] == []
 
 
-@pytest.mark.long
 def test_addresses_are_disjoint_and_inside_the_lab_network(lab: Two) -> None:
     shown = lab.forge.data("cluster", "list")
     assert [c["name"] for c in shown["clusters"]] == ["east", "west"]
@@ -140,7 +138,6 @@ def forward_east(lab: Two, forge: Forge) -> int:
     return port
 
 
-@pytest.mark.long
 def test_a_forward_needs_neither_linux_nor_a_route_and_outlives_pods(lab: Two, tmp_path: Path) -> None:
     desktop = Forge(lab.forge.folder, {**lab.forge.env, **without_linux_calls(tmp_path)}, timeout_s=500)
     subnet = json.loads((lab.forge.folder / ".forge/state.json").read_text())["network"]["subnet"]
@@ -162,7 +159,6 @@ def running(lab: Two) -> dict[str, str | None]:
     return {c.name: c.address for c in lab.engine.containers() if c.is_up and c.name.startswith("two-")}
 
 
-@pytest.mark.long
 def test_a_stopped_lab_survives_an_engine_restart_and_answers_as_soon_as_start_returns(lab: Two) -> None:
     port, before = forward_east(lab, lab.forge), running(lab)
     lab.forge("stop")
@@ -175,7 +171,6 @@ def test_a_stopped_lab_survives_an_engine_restart_and_answers_as_soon_as_start_r
     assert planned(lab) == []
 
 
-@pytest.mark.long
 def test_after_an_engine_restart_the_lab_answers_as_soon_as_up_returns(lab: Two) -> None:
     restart_engine(lab)
     assert {"start cluster/east", "start cluster/west"} <= set(planned(lab))
@@ -184,7 +179,6 @@ def test_after_an_engine_restart_the_lab_answers_as_soon_as_up_returns(lab: Two)
     assert planned(lab) == []
 
 
-@pytest.mark.long
 def test_up_restores_a_faulted_workload(lab: Two) -> None:
     lab.forge("fault", "stop", "east/echo/deployment/echo")
     lab.forge("up")
@@ -199,7 +193,6 @@ def response(port: int) -> str | None:
         return None
 
 
-@pytest.mark.long
 def test_a_partition_separates_only_its_sides_and_its_direction(lab: Two, docker) -> None:
     east, west = (f"two-{name}-control-plane" for name in two_clusters.CLUSTERS)
 

@@ -257,6 +257,7 @@ def test_only_up_replaces_a_service_with_files_of_its_own(lab):
     eventually(lambda: lab("service", "exec", "db", "--", "cat", "rows").stdout == "a\na\n")
 
 
+@pytest.mark.long
 @on_docker
 def test_the_fields_that_compose_files_need(lab, docker, tmp_path):
     image, outside = "praxis.test/checked:dev", tmp_path / "outside"

@@ -101,6 +101,7 @@ def lab(engine, tmp_path):
     assert not (lab.folder / ".forge").exists()
 
 
+@pytest.mark.long
 @pytest.mark.docker
 def test_a_reloading_service_keeps_its_container_and_a_worker_restarts(lab):
     lab.put("app/src/old.txt", "")
@@ -121,6 +122,7 @@ def test_a_reloading_service_keeps_its_container_and_a_worker_restarts(lab):
     lab.engine.run("kill", lab.container("worker").id)  # `down` would wait for it
 
 
+@pytest.mark.long
 @pytest.mark.docker
 def test_a_save_ends_the_wait_for_a_version_that_never_gets_healthy(lab):
     check = {"type": "tcp", "port": 8000, "startPeriod": "1h"}

@@ -13,7 +13,11 @@ from tests.kit.eventually import eventually
 from tests.kit.guides import ROOT
 from tests.real.charts import of_kind, pod_environment, rendered
 
-pytestmark = [pytest.mark.apiserver, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
+pytestmark = [
+    pytest.mark.apiserver,
+    pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
+    pytest.mark.long,
+]
 
 POD, NEIGHBOUR = "2000::7", "2000::8"
 FILTERS = [

@@ -151,6 +151,7 @@ def test_a_gate_that_the_clusters_older_crds_would_drop_stops_the_install(cluste
     cluster.run(*install)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("helm", [3, 4])
 def test_the_autoscaler_starts_from_the_running_replicas_and_upgrades_keep_its_count(cluster, helm):
     cluster = replace(cluster, helm=helm)

@@ -42,6 +42,7 @@ def crd(*fields):
     return CRD % json.dumps({name: {"type": "string"} for name in fields})
 
 
+@pytest.mark.long
 @BOTH_HELMS
 def test_dependencies_are_built_outside_the_chart_and_follow_its_lock(lab, web):
     repository, chart = lab.forge.folder / "repository", lab.forge.folder / "chart"
@@ -166,6 +167,7 @@ def test_the_crds_of_others_are_not_overwritten(lab):
     assert fields() == {"c"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("helm", [pytest.param(4, marks=pytest.mark.long), 3])
 def test_a_preview_has_removed_fields_and_the_clusters_capabilities(lab):
     lab.write(

@@ -91,6 +91,7 @@ def test_what_a_controller_fills_in_is_not_drift(lab, step, path):
     assert not is_drifted(lab)
 
 
+@pytest.mark.long
 @WRITERS
 def test_ignored_fields_are_not_drift_but_their_neighbours_are(lab, step, path):
     pointers = "[/spec/replicas, /spec/template/spec/containers/0/image]"
@@ -188,6 +189,7 @@ def test_down_spares_a_namespace_in_which_another_copy_has_objects(lab):
     assert lab.get("cm/a", ".metadata.name") == "a"
 
 
+@pytest.mark.long
 def test_progress_tells_an_update_from_a_step_that_had_nothing_to_do(lab):
     lab.write("m.yaml", MAP % ("a", "one"))
     lab.up("type: exec, command: [echo, one]", MANIFEST)

@@ -16,6 +16,7 @@ def test_an_object_that_leaves_a_chart_keeps_its_ignored_field(lab):
     assert lab.get("cm/a") == "manifest"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("helm", [3, pytest.param(4, marks=pytest.mark.long)])
 def test_a_service_moves_into_a_chart_that_changes_its_port(lab):
     lab.write("m.yaml", SERVICE % 80)
@@ -27,6 +28,7 @@ def test_a_service_moves_into_a_chart_that_changes_its_port(lab):
     lab.forge("plan", "--detailed-exitcode")
 
 
+@pytest.mark.long
 def test_the_preview_warns_when_an_object_loses_one_of_two_writers(lab):
     lab.write("chart/templates/a.yaml", MAP % ("a", "same") + "  old: field\n")
     lab.write("m.yaml", MAP % ("a", "same"))

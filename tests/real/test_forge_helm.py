@@ -109,6 +109,7 @@ def release(control_plane, tmp_path, helm):
     forge("down")
 
 
+@pytest.mark.long
 @BOTH_HELMS
 @pytest.mark.parametrize("how", ["stop", "kill"])
 def test_helm_changes_replicas_after_a_fault(release, how):
@@ -118,6 +119,7 @@ def test_helm_changes_replicas_after_a_fault(release, how):
     assert release.spec()["replicas"] == 2
 
 
+@pytest.mark.long
 def test_a_fault_drops_the_claim_that_an_older_forge_left(release):
     release.kubectl(
         "patch", "deployment/web", "--field-manager=praxis-forge", "-p", '{"spec":{"replicas":3}}'
@@ -128,6 +130,7 @@ def test_a_fault_drops_the_claim_that_an_older_forge_left(release):
     assert release.spec()["replicas"] == 2
 
 
+@pytest.mark.long
 def test_a_wait_that_times_out_names_the_crash(release):
     config = release.forge.folder / "forge.yaml"
     release.configure(replicas=2)
@@ -147,6 +150,7 @@ def test_status_reports_the_rollout_of_a_release(release):
     assert f"unhealthy: Deployment {release.namespace}/web" in release.forge("status", check=6).stdout
 
 
+@pytest.mark.long
 @BOTH_HELMS
 def test_a_release_rolls_only_when_its_environment_changes_and_up_awaits_that(release):
     template = release.spec()["template"]

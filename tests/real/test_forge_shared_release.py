@@ -4,7 +4,7 @@ import pytest
 
 from tests.real.stack_lab import HELM, MAP, new_lab
 
-pytestmark = pytest.mark.apiserver
+pytestmark = [pytest.mark.apiserver, pytest.mark.long]
 
 CLAIM = """apiVersion: v1
 kind: PersistentVolumeClaim
@@ -41,7 +41,6 @@ def test_it_settles_and_an_edit_or_drift_runs_only_the_last_step(lab):
     assert "east/app/01-helm" in planned(lab)
 
 
-@pytest.mark.long
 def test_it_settles_within_a_for_each(lab):
     lab.configure(f"type: for-each, property: seeds, steps: [{{{step('{{ item }}')}}}]")
     text = (lab.forge.folder / "forge.yaml").read_text()
@@ -50,7 +49,6 @@ def test_it_settles_within_a_for_each(lab):
     assert planned(lab) == []
 
 
-@pytest.mark.long
 def test_an_earlier_step_does_not_silently_delete_the_claim_of_a_later_one(lab):
     lab.write("chart/templates/c.yaml", '{{ if eq .Values.seeds "west" }}\n' + CLAIM + "{{ end }}")
     lab.up(step("none"), step("west"))

@@ -91,6 +91,7 @@ def test_helm_drift_is_repaired(lab):
     lab.forge("plan", "--detailed-exitcode")
 
 
+@pytest.mark.long
 @BOTH_HELMS
 def test_a_killed_install_or_upgrade_recovers(lab):
     hook = "metadata: {name: '{{ .Values.hook }}', annotations: {helm.sh/hook: 'pre-install,pre-upgrade'}}"
@@ -123,6 +124,7 @@ def test_objects_move_from_a_chart_to_a_manifest(lab):
     assert lab.get("cm/a cm/b", "..uid") == ""
 
 
+@pytest.mark.long
 @BOTH_HELMS
 def test_a_repository_chart_gets_typed_values_and_values_files(lab, web):
     repository = lab.forge.folder / "repository"
@@ -136,6 +138,7 @@ def test_a_repository_chart_gets_typed_values_and_values_files(lab, web):
     assert json.loads(lab.get("cm/a")) == {"file": 1, **values}
 
 
+@pytest.mark.long
 @BOTH_HELMS
 def test_an_object_moves_into_a_chart_and_follows_a_renamed_release(lab):
     lab.write("m.yaml", MAP % ("a", "manifest") + "  old: field\n")
@@ -149,6 +152,7 @@ def test_an_object_moves_into_a_chart_and_follows_a_renamed_release(lab):
     assert lab.run("helm list -q").split() == ["renamed"]
 
 
+@pytest.mark.long
 @BOTH_HELMS
 def test_a_chart_comes_from_an_oci_registry(lab):
     folder = lab.forge.folder
@@ -181,6 +185,7 @@ def test_plan_announces_a_foreign_object_in_a_downloaded_manifest(lab, web):
     assert f"ConfigMap {lab.namespace}/a in cluster east is not this lab's" in lab.forge("plan").stderr
 
 
+@pytest.mark.long
 def test_new_objects_follow_the_context_namespace_and_recorded_ones_stay(lab):
     lab.run(f"kubectl create namespace {lab.namespace}-new")
     steps = (
@@ -198,6 +203,7 @@ def test_new_objects_follow_the_context_namespace_and_recorded_ones_stay(lab):
     assert (lab.get("cm/new cm/old", "..metadata.name"), lab.get("secrets", "..uid")) == ("new", "")
 
 
+@pytest.mark.long
 @BOTH_HELMS
 def test_rights_to_one_namespace_are_enough(lab):
     lab.run("kubectl create role dev --verb=* --resource=configmaps,secrets")
@@ -258,6 +264,7 @@ spec:
 """
 
 
+@pytest.mark.long
 def test_diff_does_not_reject_a_field_that_the_same_edit_adds_to_a_crd(lab):
     gadgets = GADGETS.replace("GROUP", lab.namespace)
     lab.write("m.yaml", gadgets % ("size", "size"))
@@ -311,6 +318,7 @@ OBJECT = "apiVersion: a.test/v1\nkind: A\nmetadata: {name: a, namespace: ''}\nsp
 JSON = '{"apiVersion": "a.test/v1", "kind": "A", "metadata": {"name": "%s"}, "spec": 1}\n'
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "data",
     [

@@ -125,6 +125,7 @@ def test_kill_gives_no_warning_and_no_restart(lab, name):
     assert lab.forge.data("plan")["changes"] == []
 
 
+@pytest.mark.long
 def test_stop_runs_the_hook_and_sends_sigterm(lab):
     before = len(lab.trace("deployment"))
     lab.forge("fault", "stop", "east/deployment/deployment")
@@ -209,6 +210,7 @@ def test_a_changed_secret_reaches_pods(lab):
     assert planned_causes(lab) == ""
 
 
+@pytest.mark.long
 def test_a_rebuild_with_the_same_image_id_restarts_nothing(lab):
     before = lab.pids("statefulset"), lab.forge.data("service", "list")
     lab.write("image/unused", "not copied into the image")

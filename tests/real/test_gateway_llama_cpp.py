@@ -30,6 +30,7 @@ async def client(grid):
         yield sdk
 
 
+@pytest.mark.long
 async def test_chat_survives_the_loss_of_a_provider_gateway(grid, client):
     assert [model.id async for model in client.models.list()] == ["shared-model"]
     whole = await client.chat.completions.create(**CHAT)

@@ -101,7 +101,7 @@ def walk_the_gateway(user):
     assert re.search(r"(?m)^alice .* llama +2 ", output), output
 
 
-@pytest.mark.parametrize("end", ENDS)
+@pytest.mark.parametrize("end", ["newest", pytest.param("oldest", marks=pytest.mark.long)])
 def test_the_readme(end):
     if reason := fetch.unsupported():
         pytest.skip(reason)

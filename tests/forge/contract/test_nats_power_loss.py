@@ -17,7 +17,7 @@ from tests.kind import fetch
 from tests.kit.docker_engine import USER
 from tests.kit.images import import_tree, library_files, tar
 
-pytestmark = pytest.mark.docker  # the stage that installs nats-server
+pytestmark = [pytest.mark.docker, pytest.mark.long]
 
 PARTIAL = "overwrites, renames and deletions survive"
 REPEATS = [pytest.param(number, marks=pytest.mark.long) for number in range(5)]

@@ -47,6 +47,7 @@ def test_postgres_sees_the_address_of_its_standby(postgres):
     assert seen == (live(postgres, "standby").address,)
 
 
+@pytest.mark.long
 def test_a_paused_postgres_answers_an_open_session_only_afterwards(postgres):
     with session(postgres) as db:
         with postgres.fault.pause("primary"):
@@ -55,6 +56,7 @@ def test_a_paused_postgres_answers_an_open_session_only_afterwards(postgres):
         assert db.pgconn.get_result().get_value(0, 0) == b"1"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_crash", [False, True], ids=["killed", "the postmaster crashes"])
 def test_a_busy_backend_ends_with_its_service_which_can_start_again(postgres, is_crash):
     with session(postgres) as db, session(postgres) as watcher:
@@ -85,6 +87,7 @@ def redis_node(name, port):
     }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("runtime", RUNTIMES)
 def test_redis_cluster_knows_its_peers_and_notices_a_partition(request, tmp_path, runtime):
     ports = dict(zip(NODES, (6391, 6392, 6393), strict=True))

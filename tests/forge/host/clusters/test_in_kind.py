@@ -137,6 +137,7 @@ def load(images: Images, cluster: Made, reference: str, told: list[str] | None =
     return images.load(reference, (cluster.resource,), tell, threading.Event())
 
 
+@pytest.mark.long
 @pytest.mark.kind
 class TestLoad:
     def test_an_image_is_loaded_onto_every_node_and_stays(
@@ -275,6 +276,7 @@ class TestLoad:
         assert {path.name for path in (cluster.state_dir / "cache").iterdir()} <= records
 
 
+@pytest.mark.long
 @pytest.mark.kind
 class TestMetalLB:
     def test_a_service_gets_an_address_of_the_pool(

@@ -15,7 +15,7 @@ from forge.plan.values import Key, Owner
 from tests.forge.kit.clusters_contract import FINGERPRINT, silent
 from tests.kit.docker_api import DockerApi
 
-pytestmark = pytest.mark.kind
+pytestmark = [pytest.mark.kind, pytest.mark.long]
 
 
 def test_an_orphaned_cluster_is_removed_with_its_network(

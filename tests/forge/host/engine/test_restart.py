@@ -24,7 +24,7 @@ from tests.kit.images import python_image
 
 __all__ = ["lab", "make_service", "other_owner", "owner", "program"]
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, pytest.mark.long]
 
 
 @pytest.fixture(scope="module")

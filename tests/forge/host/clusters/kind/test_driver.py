@@ -113,6 +113,7 @@ class TestKindClusters(ClustersContract):
     def test_concurrently_created_clusters_are_distinct(self, create, look, make):
         super().test_concurrently_created_clusters_are_distinct(create, look, make)
 
+    @pytest.mark.long
     def test_a_creation_cancelled_midway_leaves_nothing(
         self, create: Any, look: Any, make: Make, docker: DockerApi, tmp_path: Path
     ) -> None:
@@ -175,6 +176,7 @@ class TestKindClusters(ClustersContract):
         assert failed.value.code == "FG0702"
         assert look(make("east")) == {}
 
+    @pytest.mark.long
     def test_the_next_command_recognizes_a_killed_creation(
         self, create: Any, look: Any, make: Make, docker: DockerApi, tmp_path: Path, owner: Owner
     ) -> None:

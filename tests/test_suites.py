@@ -1,0 +1,62 @@
+"""Every test belongs to a suite of the Makefile, whatever its markers and its file."""
+
+import itertools
+import re
+import shlex
+import subprocess
+import tomllib
+
+import pytest
+
+from tests.kit.guides import ROOT
+
+pytestmark = pytest.mark.needs("make")
+
+IN_CI = ("test", "test-slow", "test-real")
+LONG = ("test-long", "test-real-long")
+
+
+def pytest_runs(*targets):
+    """Return the arguments of each pytest that these targets start."""
+    argv = ["make", "--dry-run", "ARGS=", *targets]
+    recipes = subprocess.check_output(argv, cwd=ROOT, text=True)
+    return [shlex.split(arguments) for arguments in re.findall(r"-m tests\.run (.*)", recipes)]
+
+
+def paths_of(run):
+    return tuple(argument for argument in run if argument.startswith("tests/"))
+
+
+def values_of(flag, run):
+    return tuple(argument.partition("=")[2] for argument in run if argument.startswith(f"{flag}="))
+
+
+def selects(run, path, has_marker):
+    if not path.startswith(paths_of(run) or "tests/") or path.startswith(values_of("--ignore", run)):
+        return False
+    for markers in values_of("--modules-marked", run):
+        if not any(has_marker[name] for name in markers.split(",")):
+            return False
+    return eval(run[run.index("-m") + 1], {}, has_marker)  # a marker expression is also Python
+
+
+def test_every_test_belongs_to_a_suite():
+    options = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pytest"]["ini_options"]
+    markers = [line.partition(":")[0] for line in options["markers"]]
+    in_ci, long = pytest_runs(*IN_CI), pytest_runs(*LONG)
+    paths = {"tests/test_any.py"}
+    for run in (*in_ci, *long):
+        paths.update(paths_of(run), values_of("--ignore", run))
+    for path, *values in itertools.product(paths, *[(False, True)] * len(markers)):
+        has_marker = dict(zip(markers, values, strict=True))
+        runs = long if has_marker["long"] else in_ci
+        assert any(selects(run, path, has_marker) for run in runs), (path, has_marker)
+
+
+def test_a_file_of_tests_that_pytest_would_not_collect_is_named_by_a_suite():
+    named = {path for run in pytest_runs("test-readme") for path in paths_of(run)}
+    uncollected = set()
+    for file in (ROOT / "tests").rglob("*.py"):
+        if not file.match("test_*.py") and re.search(r"(?m)^(async )?def test_", file.read_text("utf-8")):
+            uncollected.add(str(file.relative_to(ROOT)))
+    assert uncollected == named
