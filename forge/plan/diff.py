@@ -220,6 +220,8 @@ def _running(desired: Desired, found: Observed, recorded: Recorded | None) -> Ch
     match found.phase:
         case Phase.PRESENT:
             return Change(Verb.KEEP, key, "present")
+        case Phase.COMPLETED if recorded is not None and recorded.resume:
+            return Change(Verb.START, key, "the lab is being restarted")
         case Phase.COMPLETED:
             return Change(Verb.KEEP, key, EXITED if found.detail == EXITED else "completed")
         case Phase.STOPPED | Phase.FAILED if not desired.start:

@@ -14,7 +14,7 @@ from forge.app.user_folders import user_folders
 from forge.plan.faults import KINDS, TargetType
 from forge.plan.values import Phase
 from forge.spec.model import Cluster
-from forge.spec.services import Service
+from forge.spec.services import Lifetime, Service
 from forge.sweep.selection import Experiment
 from forge.sweep.workloads import (
     Workload,
@@ -31,8 +31,8 @@ _SHARED_CLUSTER = "Forge did not create its cluster, which others may use"
 def list_experiments(lab: Lab) -> list[Experiment]:
     """Return the faults of what runs now, except jobs, Forge's own services and the parts of Kubernetes."""
     spec = lab.spec()
-    services = {service.name: service for service in spec.services}
-    ambiguous = services.keys() & {cluster.name for cluster in spec.clusters}
+    services = {one.name: one for one in spec.services if spec.lifetimes[one.name] is not Lifetime.JOB}
+    ambiguous = {service.name for service in spec.services} & {cluster.name for cluster in spec.clusters}
     running = []
     for row in lab.status().rows:
         is_running = row.live is not None and row.live.phase is Phase.RUNNING
