@@ -27,9 +27,11 @@ from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.interfaces.tools import Tools
 from forge.plan.resources import Driver
 from forge.plan.values import Owner
-from forge.spec.model import Environment
 from forge.state.model import State
 from forge.threads import IMPORT_LOCK
+
+if TYPE_CHECKING:
+    from forge.spec.model import Environment
 
 if TYPE_CHECKING:
     from forge.host.kube.client import KubernetesClient

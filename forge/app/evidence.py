@@ -11,7 +11,7 @@ from pathlib import Path
 from forge import atomic
 from forge.app import lab as labs
 from forge.app.lab import Lab, now
-from forge.app.services import observe_services
+from forge.app.live_services import observe_services
 from forge.errors import OperationFailed, UsageError
 from forge.plan.values import Observed
 

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 
 from forge.app import lab as labs
 from forge.app.journal import Journal
 from forge.app.lab import Lab, now
+from forge.app.live_services import LiveServices, observe_services, select_services
 from forge.app.shutdown import Shutdown, service_dependencies
 from forge.app.up import RunListener, RunOptions, plan, up
 from forge.errors import ForgeError, LockHeld, UsageError
@@ -25,7 +26,6 @@ from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import PortBinding
 from forge.plan.values import Key, Observed, Phase, Plan, Recorded, RecordPhase
 from forge.spec.services import Lifetime
-from forge.state.model import State
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,31 +35,6 @@ class ServiceSummary:
     name: str
     recorded: Recorded | None
     live: Observed | None
-
-
-@dataclass(frozen=True, slots=True)
-class LiveServices:
-    """A lab's existing services, by name."""
-
-    state: State
-    host: Host
-    live: Mapping[str, Observed]
-
-
-def observe_services(
-    lab: Lab, open_host: labs.HostFactory = labs.open_host, *, is_quick: bool = False
-) -> LiveServices:
-    """Observe the lab's services. Raises UsageError FG0401 if the lab is not up.
-
-    is_quick: do not check whether their network is intact.
-    """
-    state = lab.state()
-    host = open_host(state.runtime, lab.state_dir)
-    names = {key: record.name for key, record in state.resources.items() if key.kind == "service"}
-    observe = host.observe_services if is_quick else host.observe
-    observed = observe(state.owner, names)
-    live = {k.name: o for k, o in observed.items() if k.kind == "service" and o.owner == state.owner}
-    return LiveServices(state, host, live)
 
 
 def services(lab: Lab, open_host: labs.HostFactory = labs.open_host) -> tuple[ServiceSummary, ...]:
@@ -108,20 +83,6 @@ def _unpublished_ports(
     host = labs.open_host(lab.state().runtime, lab.state_dir)
     own = [port for owner, port in published if owner == name]
     return unpublished(own, host.listeners(Key("service", name)) or ())
-
-
-def select_services(found: LiveServices, names: Sequence[str]) -> tuple[Observed, ...]:
-    """Return the named services, or all. Raises UsageError FG0408 for an unknown name."""
-    unknown = [name for name in names if name not in found.live]
-    if unknown:
-        there = ", ".join(sorted(found.live)) or "none"
-        raise UsageError(
-            "FG0408",
-            f"this lab has no service called {', '.join(map(repr, unknown))}",
-            hint=f"available services: {there}",
-            changed=False,
-        )
-    return tuple(found.live[name] for name in dict.fromkeys(names or sorted(found.live)))
 
 
 def stop(

@@ -17,8 +17,8 @@ from forge.api.timeline import Timeline
 from forge.app import lab as labs
 from forge.app import stop
 from forge.app.faults import renewal
+from forge.app.live_services import observe_services
 from forge.app.logs.bundle import workload_logs
-from forge.app.services import observe_services
 from forge.app.up import RunOptions
 from forge.errors import ForgeError
 from forge.plan.faults import FaultTarget
@@ -88,7 +88,7 @@ class Rounds:
 
     def services_in(self, *phases: Phase) -> set[str]:
         """Return the names of the services that are in one of these phases now."""
-        observed = observe_services(self._located).live
+        observed = observe_services(self._located, is_quick=True).live
         return {name for name, live in observed.items() if live.phase in phases}
 
     def await_jobs(self, timeout_s: float) -> set[str]:

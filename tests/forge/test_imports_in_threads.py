@@ -67,3 +67,17 @@ def test_every_import_on_first_use_holds_the_lock():
     ]
     found = [f"{file}:{line}" for file in files for line in _unlocked_imports(ast.parse(file.read_bytes()))]
     assert found == []
+
+
+@pytest.mark.parametrize(
+    ("module", "unused"),
+    [
+        ("forge.app.logs.follow", {"forge.spec.model", "forge.plan.diff", "forge.catalog"}),
+        ("forge.app.status", {"jsonpath", "e2b_dockerfile_utils", "pathspec", "kubernetes", "rich"}),
+    ],
+)
+def test_a_command_does_not_import_what_it_may_not_need(module, unused):
+    loaded = subprocess.check_output(
+        [sys.executable, "-c", f"import sys, {module}; print(*sys.modules)"], text=True
+    )
+    assert unused.intersection(loaded.split()) == set()

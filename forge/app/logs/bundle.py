@@ -15,8 +15,8 @@ from pathlib import Path
 
 from forge.app.adapters import Adapters, namespaces
 from forge.app.lab import Lab, require_running
+from forge.app.live_services import observe_services
 from forge.app.secrets import add_cluster_secrets, add_service_values, local_secrets
-from forge.app.services import observe_services
 from forge.app.status import status
 from forge.errors import ForgeError, OperationFailed, UsageError
 from forge.plan.faults import parse

@@ -15,9 +15,9 @@ from itertools import chain
 from forge.app import lab as labs
 from forge.app.adapters import Adapters, namespaces
 from forge.app.lab import Lab
+from forge.app.live_services import observe_services, select_services
 from forge.app.logs.pod_logs import ContainerFollower, stored_lines
 from forge.app.logs.pods import POLL_S, running_clusters, start_thread, states, watch_pods
-from forge.app.services import observe_services, select_services
 from forge.errors import ForgeError, UsageError
 from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.kube import Kube
@@ -75,7 +75,7 @@ class LabLogs:
     def stored(self) -> list[LogLine]:
         """Return the lines so far in the order of time. Raises UsageError FG0401 or FG0408."""
         request = self._request
-        found = observe_services(self._lab, self._open_host)
+        found = observe_services(self._lab, self._open_host, is_quick=True)
         adapters = Adapters(self._lab, found.state.runtime, found.state.owner)
         clusters = [key.name for key in found.state.resources if key.traits.is_cluster]
         if request.only_services:

@@ -86,6 +86,14 @@ class ServiceTarget:
         return str(self.owner)
 
     def observe(self) -> Program:
+        """Return the service's state. The first call also waits a moment for its health check."""
+        is_first = self._live is None
+        program = self._observe_now()
+        if is_first and self._probing is not None and wait([self._probing], _REINSPECT_S).done:
+            return self._observe_now()
+        return program
+
+    def _observe_now(self) -> Program:
         self._take_result()
         live = self._inspect()
         if live is None:
