@@ -6,10 +6,12 @@ import posixpath
 from collections.abc import Mapping
 from copy import deepcopy
 from pathlib import PurePosixPath
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from forge.spec.flat_network import RANGE_FIELDS, networking
-from forge.spec.model import Cluster
+
+if TYPE_CHECKING:
+    from forge.spec.model import Cluster
 
 
 def kind_config(cluster: Cluster) -> dict[str, Any]:

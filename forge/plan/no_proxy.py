@@ -5,10 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Address
+from typing import TYPE_CHECKING
 
 from forge.plan.values import Allocation
 from forge.spec.fields import DEFAULT_ZONE
-from forge.spec.model import Environment
+
+if TYPE_CHECKING:
+    from forge.spec.model import Environment
 
 _PROXIES = ("http_proxy", "https_proxy", "all_proxy")
 _LOOPBACK = ("localhost", "127.0.0.1")

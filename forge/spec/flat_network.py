@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 from ipaddress import IPv4Network
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from forge.spec.model import Cluster
+if TYPE_CHECKING:
+    from forge.spec.model import Cluster
 
 RANGE_FIELDS = ("podSubnet", "serviceSubnet")
 

@@ -72,7 +72,10 @@ def test_every_import_on_first_use_holds_the_lock():
 @pytest.mark.parametrize(
     ("module", "unused"),
     [
-        ("forge.app.logs.follow", {"forge.spec.model", "forge.plan.diff", "forge.catalog"}),
+        (
+            "forge.app.logs.follow, forge.host.engine.host, forge.host.embedded.host",
+            {"forge.spec.model", "forge.plan.diff", "forge.catalog"},
+        ),
         ("forge.app.status", {"jsonpath", "e2b_dockerfile_utils", "pathspec", "kubernetes", "rich"}),
     ],
 )

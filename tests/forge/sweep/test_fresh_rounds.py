@@ -86,7 +86,7 @@ def test_a_sweep_reads_the_files_on_disk_and_names_the_users_folders(tmp_path):
 def test_a_partition_that_only_spares_the_requests_is_no_evidence(tmp_path):
     def assert_survives(entrance, target):
         url = f"http://{lab.address(entrance)}/"
-        traffic = lab.traffic(lambda: httpx.get(url, timeout=20, trust_env=False), timeout=20)
+        traffic = lab.traffic(lambda: httpx.get(url, timeout=20, trust_env=False, verify=False), timeout=20)
         with traffic, lab.fault.partition(target):
             traffic.wait(2)
         traffic.assert_no_failures()
