@@ -40,13 +40,12 @@ def judge_resource(resource: Object) -> Verdict:
         return behind
     conditions = _conditions(resource)
     for condition in conditions:
-        match condition.get("type"), condition.get("status"):
-            case "Reconciling", "True":
-                return Verdict(Cause.STARTING, _describe(condition))
-            case "Stalled", "True":
-                return (
-                    behind if _is_behind(condition, resource) else Verdict(Cause.ENDED, _describe(condition))
-                )
+        if condition.get("status") != "True":
+            continue
+        if condition.get("type") == "Reconciling":
+            return Verdict(Cause.STARTING, _describe(condition))
+        if condition.get("type") == "Stalled":
+            return behind if _is_behind(condition, resource) else Verdict(Cause.ENDED, _describe(condition))
     if (resource.get("apiVersion"), resource.get("kind")) == _GRID_SITE:
         return Verdict()
     for condition in conditions:
