@@ -119,8 +119,3 @@ def test_a_partition_cuts_both_ip_families_although_a_client_came_too_early(lab,
     with lab.fault.partition("client"):
         assert lab.exec("client", *python(EVERY_WAY, port, 0.2)).stdout.split() == ["TimeoutError"] * 6
     assert lab.exec("client", *python(EVERY_WAY, port, 30)).stdout.split() == ["ok"] * 6
-
-
-def test_another_seccomp_listener_is_named(lab):
-    script = "from forge.embedded.process.socket_calls import why_unsupported; print(why_unsupported())"
-    assert "WSL2's mirrored networking" in lab.exec("client", sys.executable, "-c", script).stdout

@@ -11,6 +11,7 @@ import pytest
 
 from tests.forge.compose.lifecycle import Side, generate, needed_by
 from tests.forge.kit.compose import BOX, DockerLab, box_files, write_files
+from tests.forge.kit.released_forge import run_released
 from tests.kit.images import import_tree, tar
 
 pytestmark = pytest.mark.docker
@@ -102,12 +103,15 @@ def test_a_project_lives_as_it_does_under_compose(lab, seed, length):
         twin.docker("compose", "down", "--volumes", "--timeout=0")
 
 
-def test_down_keeps_the_images_volume_below_a_folder_and_no_anonymous_one(lab, docker):
+@pytest.mark.parametrize("version", [None, pytest.param("0.6.0", marks=pytest.mark.long)])
+def test_down_keeps_the_images_volume_below_a_folder_and_no_anonymous_one(lab, docker, version):
     image = f"{BOX}-nested"
     if docker.image_id(image) is None:
         import_tree(docker, image, tar(box_files()), 'CMD ["serve"]', "VOLUME /db/data")
     project = f"services:\n  db: {{image: '{image}', volumes: ['./db:/db', /db/cache]}}\n"
     write_files(lab.folder, {"compose.yaml": project, "db/data/hidden": ""})
+    if version:
+        run_released(lab, version, "up")
     lab("up")
     lab.shell("db", "touch /db/data/row /db/cache/row")
     assert "keeping volume/db/db/data" in lab("down").stderr

@@ -89,7 +89,7 @@ def test_a_resolver_that_goes_around_the_lab(tmp_path, file, text, why):
 
 @pytest.mark.slow
 def test_plan_warns_where_the_kernel_refuses_the_filter(tmp_path):
-    """A process can have only one filter that notifies, so one that nobody serves stands for a strict container."""
+    """A process can have only one filter that notifies, so one that nobody serves stands for WSL2's."""
     write_lab(
         tmp_path, services=[{"name": "db", "command": "true"}, {"name": "web", "command": "psql -h db"}]
     )
@@ -100,5 +100,6 @@ def test_plan_warns_where_the_kernel_refuses_the_filter(tmp_path):
     argv = [sys.executable, "-c", script, "--runtime", "embedded", "plan"]
     env = {**os.environ, "XDG_STATE_HOME": str(tmp_path)}
     said = subprocess.check_output(argv, cwd=tmp_path, env=env, stderr=subprocess.STDOUT, text=True)
-    assert "the name 'db' will not resolve in service web: the kernel refuses" in said
+    assert "the name 'db' will not resolve in service web: another program's seccomp listener" in said
+    assert "WSL2's mirrored networking" in said
     assert "listen on $POD_IP" in said
