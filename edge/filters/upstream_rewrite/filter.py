@@ -63,6 +63,6 @@ class UpstreamRewrite:
                 return refuse(exchange, 400, "invalid_body", "The body is not a valid JSON object.")
         if not self._allows_background and asks_for_background(request):
             why = "This gateway cannot retrieve a background response. Remove 'background'."
-            return refuse(exchange, 400, "unsupported_parameter", why, param="background")
+            return refuse(exchange, 400, "invalid_body", why, param="background")
         model = rule.models.get(exchange.model or "")
         return None if model is None else replace_model_or_refuse(exchange, model)
