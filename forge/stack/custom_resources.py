@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from forge.plan.objects import Object
 from forge.plan.readiness import Cause, Verdict
+from forge.stack.released_labs import READY_DOES_NOT_COUNT
 
 _BUILT_IN_GROUPS = frozenset(
     f"{name}.k8s.io"
@@ -21,9 +22,6 @@ _BUILT_IN_GROUPS = frozenset(
         *("resource", "scheduling", "storage"),
     )
 )
-_GRID_SITE = ("grid.praxis-proxy.io/v1alpha1", "GridSite")
-"""Its `Ready` says that this operator has probed that site. In every release, it stays false for a working
-edge site that has nothing to probe, so it does not count."""
 
 
 def is_custom(api_version: str) -> bool:
@@ -46,7 +44,7 @@ def judge_resource(resource: Object) -> Verdict:
             return Verdict(Cause.STARTING, _describe(condition))
         if condition.get("type") == "Stalled":
             return behind if _is_behind(condition, resource) else Verdict(Cause.ENDED, _describe(condition))
-    if (resource.get("apiVersion"), resource.get("kind")) == _GRID_SITE:
+    if (resource.get("apiVersion"), resource.get("kind")) == READY_DOES_NOT_COUNT:
         return Verdict()
     for condition in conditions:
         if condition.get("type") == "Ready" and condition.get("status") in ("False", "Unknown"):
