@@ -16,7 +16,7 @@ from tests.edge.test_edge_main import TEXT, next_line, started
 ROOT = Path(__file__).parents[1]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("wish", "says"),
     [
@@ -32,7 +32,7 @@ def test_a_wheel_without_a_compiler_is_pure_and_says_why(tmp_path: Path, wish: s
     assert "PRAXIS_COMPILE=1" in done.stderr
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_gateway_logs_a_warning_when_not_compiled(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

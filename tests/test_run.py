@@ -45,7 +45,7 @@ def run(folder, tests, *arguments, **env):
     return done.returncode, done.stdout + done.stderr
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("arguments", [(), ("-p", "xdist", "-n", "1")], ids=["serial", "xdist"])
 def test_a_test_that_fails_once_is_named_and_only_its_module_runs_again(tmp_path, arguments):
     code, output = run(tmp_path, ONCE, *arguments)
@@ -143,7 +143,7 @@ def test_a_marker_that_its_stage_would_miss_fails_collection(tmp_path):
     assert (code, "write `pytest.mark.kind` in this module" in said) == (2, True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_module_stays_on_one_worker_whatever_its_parameters_say(tmp_path):
     tests = """
 @pytest.fixture(scope="module")

@@ -15,6 +15,8 @@ from tests.kit.eventually import soon
 from tests.kit.overlays import candidate
 from tests.kit.ports import free_port
 
+pytestmark = pytest.mark.long
+
 
 class MixedHops(TwoHops):
     """Runs the gateway called *old* from the release in *source*."""
@@ -36,7 +38,6 @@ class MixedHops(TwoHops):
         return SimpleNamespace(port=lambda: port)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])
 @pytest.mark.parametrize(
     ("old", "spread", "at_once"), [("edge", "round_robin", 3), ("site-0", "least_request", 1)]

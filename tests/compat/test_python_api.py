@@ -136,7 +136,7 @@ def test_scripts_that_a_release_installed_still_find_their_function(version) -> 
         assert callable(getattr(importlib.import_module(module), function))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "name", tomllib.loads((release.ROOT / "pyproject.toml").read_text())["project"]["scripts"]
 )

@@ -50,7 +50,7 @@ def model_url():
         yield f"http://127.0.0.1:{port}"
 
 
-@pytest.mark.parametrize("version", ["0.4.0", "0.5.0"])
+@pytest.mark.parametrize("version", ["0.4.0", pytest.param("0.5.0", marks=pytest.mark.long)])
 def test_a_usage_file_keeps_its_rows_and_counts_towards_the_cap(version, model_url, tmp_path):
     released = release.unpack(tmp_path / "release", version)
     listen = f"127.0.0.1:{free_port()}"

@@ -19,7 +19,7 @@ from tests.e2e.kit.fleet_labs import FLEET, RULES, copied, needs_programs
 from tests.e2e.kit.grid_labs import brought_up, run_one, transcript
 from tests.forge.kit.praxis_forge import processes_with
 
-pytestmark = [pytest.mark.slow, needs_programs]
+pytestmark = [needs_programs, pytest.mark.long]
 
 
 @pytest.fixture(scope="module")
@@ -50,14 +50,12 @@ def test_scenario_passes(first_run, scenario):
     assert {request.edge for request in record.requests} >= set(fleet.EDGES)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("scenario", FLEET_SCENARIOS[::-1], ids=lambda s: s.name)
 def test_scenario_passes_again(lab, scenario):
     record = run_one(lab, scenario)
     assert record.outcome.ok, transcript(record)
 
 
-@pytest.mark.long
 def test_a_two_minute_soak_passes(lab, tmp_path):
     flags = ["--seed=1", "--minutes=2", "--rate=20", f"--config={lab.config}", f"--out={tmp_path}"]
     done = subprocess.run(

@@ -125,7 +125,7 @@ def closed_pipe() -> FileIO:
     return FileIO(writer, "wb")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("unbuffered", ["", "1"])
 @pytest.mark.parametrize("broken", [closed_pipe, lambda: FileIO("/dev/full", "wb")], ids=["pipe", "disk"])
 def test_a_run_keeps_its_exit_code_when_it_cannot_print(broken, unbuffered) -> None:

@@ -250,6 +250,7 @@ def test_a_workload_is_stopped_and_restored_unchanged(settled: Forge, how: str) 
     settled("fault", "restore", "--all")
 
 
+@pytest.mark.long
 def test_up_clears_an_interrupted_fault(settled: Forge) -> None:
     point = 1
     while settled.killed_at(point, "fault", "stop", f"east/{SIM}"):
@@ -261,6 +262,7 @@ def test_up_clears_an_interrupted_fault(settled: Forge) -> None:
     assert point > 1
 
 
+@pytest.mark.long
 def test_an_interrupted_restore_resumes(settled: Forge) -> None:
     settled("fault", "stop", f"west/{SIM}", "idle")
     point = 1

@@ -115,6 +115,7 @@ def test_up_serves_requests_and_down_cleans_up(lab: Forge) -> None:
     assert lab("down").stdout.startswith("The lab is not up: there is no state in ")
 
 
+@pytest.mark.long
 def test_up_again_restarts_nothing(lab: Forge) -> None:
     lab("up")
     lab("evidence", "mark")
@@ -123,6 +124,7 @@ def test_up_again_restarts_nothing(lab: Forge) -> None:
     assert "nothing changed" in lab("evidence", "diff").stdout
 
 
+@pytest.mark.long
 def test_evidence_names_what_was_restarted(lab: Forge) -> None:
     lab("up")
     lab("evidence", "mark", "before")
@@ -143,6 +145,7 @@ def test_published_on_loopback_only(lab: Forge) -> None:
     assert bound == {f"127.0.0.1:{port_of(lab)}"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("points", [pytest.param(range(1, 40), marks=pytest.mark.long, id="every point"), pytest.param((1, 3, 4, 6, 8), id="a sample")])  # fmt: skip
 @pytest.mark.parametrize("command", ["up", "down"])
 def test_killed_after_an_entry_of_the_journal(tmp_path: Path, command: str, points: range) -> None:

@@ -69,6 +69,7 @@ def test_three_processes_a_fault_a_sweep_and_a_test(reader):
     assert "1 failed" in reader.run(FAIL)
 
 
+@pytest.mark.long
 def test_two_clusters(reader):
     reader.save("forge.yaml", CLUSTERS)
     assert "200 OK" in reader.run(TOUR_OF_CLUSTERS)

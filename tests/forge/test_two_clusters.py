@@ -208,6 +208,7 @@ def write_points() -> list[Any]:
     return [pytest.param(n, marks=() if n in sampled else (pytest.mark.long,)) for n in range(1, 46)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("point", write_points())
 def test_killed_at_any_write_of_its_journal_up_converges(empty: tuple[Forge, int], point: int) -> None:
     forge, port = empty
@@ -218,6 +219,7 @@ def test_killed_at_any_write_of_its_journal_up_converges(empty: tuple[Forge, int
     assert was_killed or point > 40
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("point", write_points())
 def test_killed_at_any_write_of_its_journal_down_leaves_nothing(empty: tuple[Forge, int], point: int) -> None:
     """The fixture's teardown runs `down` and checks for leftovers."""
@@ -240,6 +242,7 @@ def test_killed_between_two_changes_of_its_files_down_leaves_nothing(empty, patt
     assert empty[0].killed_before(pattern, point, "up")
 
 
+@pytest.mark.long
 def test_concurrent_ups_are_serialized(empty: tuple[Forge, int]) -> None:
     forge, port = empty
     with forge.running("up") as first:

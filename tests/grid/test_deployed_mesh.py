@@ -32,7 +32,7 @@ GATEWAY = {
     },
 }
 
-pytestmark = pytest.mark.needs("kubectl")
+pytestmark = [pytest.mark.needs("kubectl"), pytest.mark.long]
 
 
 def resource(kind: str, name: str, spec: dict[str, Any]) -> dict[str, Any]:
@@ -114,7 +114,6 @@ def clusters(tmp_path: Path) -> Iterator[dict[str, Cluster]]:
         yield made
 
 
-@pytest.mark.slow
 def test_deployed_operators_form_one_mesh(clusters: dict[str, Cluster]) -> None:
     control, west = clusters[CONTROL], clusters[WEST]
     for cluster in clusters.values():

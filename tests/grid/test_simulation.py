@@ -210,7 +210,7 @@ async def simulate(seed, share, folder, monkeypatch):
             assert overlays[-1] == grid.steady | (grid.edited | grid.large if grid.healthy else set()), what
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("seed", "share"),
     [

@@ -36,7 +36,7 @@ from tests.grid.kit.three_cluster_grid import (
 from tests.kit import simulators
 from tests.kit.eventually import becomes
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 async def start_all(made: Grid) -> Grid:
@@ -242,7 +242,6 @@ async def test_a_flood_on_the_gossip_port_does_not_block_gossip(shared: Grid) ->
     await becomes(shared.control.members, {EAST: "alive", WEST: "alive"})
 
 
-@pytest.mark.long
 async def test_the_key_rotates_in_three_clusters_under_traffic(three: Grid) -> None:
     """Each step rolls through the clusters in turn, with no suspicions and no authentication drops."""
     sites, other = (three.east, three.west, three.control), bytes(range(32, 64))
@@ -294,7 +293,6 @@ async def test_an_operator_restart_removes_no_routes(three: Grid) -> None:
     assert after.revision == (before.revision or 0) + 1, "nothing but west-b was news"
 
 
-@pytest.mark.long
 async def test_routes_survive_a_restart_of_all_operators_with_one_late(three: Grid) -> None:
     await asyncio.gather(
         *(site.operator.stop() for site in (three.control, three.east, three.west) if site.operator)
@@ -352,7 +350,6 @@ async def test_a_lost_site_gets_no_traffic(three: Grid) -> None:
     await becomes(lambda: three.control.phase(WEST), "Unreachable")
 
 
-@pytest.mark.long
 async def test_a_site_with_a_lost_operator_and_live_gateway_keeps_sessions_for_a_while(
     three: Grid,
 ) -> None:
@@ -385,7 +382,6 @@ async def test_a_leader_paused_past_its_lease_removes_no_routes(three: Grid) -> 
     await becomes(knows, (True, {EAST: "alive", WEST: "alive"}))
 
 
-@pytest.mark.long
 async def test_two_operators_killed_together_rejoin(three: Grid) -> None:
     assert three.west.operator is not None
     assert three.east.operator is not None

@@ -92,7 +92,7 @@ KINDS = [
 ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "weights", [pytest.param((1, 1, 1), id="even"), pytest.param((3, 2, 2), id="uneven")]
 )

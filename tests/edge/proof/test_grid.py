@@ -28,6 +28,7 @@ async def placed(made: Lab, sessions: tuple[str, ...] = CORPUS) -> dict[str, str
     return dict(zip(sessions, await made.clusters(*answers), strict=True))
 
 
+@pytest.mark.long
 async def test_update_the_overlay_from_provider_a_to_b_without_process_or_listener_restart(
     tmp_path: Path,
 ) -> None:
@@ -41,6 +42,7 @@ async def test_update_the_overlay_from_provider_a_to_b_without_process_or_listen
         assert [line["msg"] for line in logged(made.edge.log)].count("listening") == 1
 
 
+@pytest.mark.long
 async def test_a_candidate_whose_cluster_is_not_configured_never_blocks_the_update(tmp_path: Path) -> None:
     async with lab(tmp_path, EAST_A) as made:
         await made.published(candidate("provider-north"), {**WEST, "rank": 1})
@@ -49,6 +51,7 @@ async def test_a_candidate_whose_cluster_is_not_configured_never_blocks_the_upda
         assert 'praxis_overlay_candidates{reach="unconfigured"} 1.0' in metrics
 
 
+@pytest.mark.long
 async def test_expiry_may_refuse_new_requests_and_cuts_no_stream(tmp_path: Path) -> None:
     async with lab(tmp_path, itl_ms=1_500) as made:
         made.reconfigure("hard_expiry: serve", "hard_expiry: reject")
@@ -71,6 +74,7 @@ async def test_expiry_may_refuse_new_requests_and_cuts_no_stream(tmp_path: Path)
         assert (await made.status())["serving"] is None
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("reloads", "every_s"),
     [
@@ -98,6 +102,7 @@ async def test_reloads_under_load_fail_no_request(tmp_path: Path, reloads: int, 
         assert (await made.status())["rejections"] == 0
 
 
+@pytest.mark.long
 async def test_each_edge_of_the_lab_takes_its_own_overlay_alone(tmp_path: Path) -> None:
     """Both edges share a configuration. Each ignores the other's overlay, even a newer one."""
     east, west = ({"gateway": name, "site": name} for name in ("edge-us-east", "edge-eu-west"))
@@ -117,6 +122,7 @@ async def test_each_edge_of_the_lab_takes_its_own_overlay_alone(tmp_path: Path) 
         assert await made.clusters(await made.ask()) == [A]
 
 
+@pytest.mark.long
 async def test_invalid_missing_and_empty_replacements_retain_last_known_good(tmp_path: Path) -> None:
     async with lab(tmp_path) as made:
         await made.published(EAST_A)
@@ -171,6 +177,7 @@ async def test_provider_killed_under_load_only_in_flight_requests_fail(tmp_path:
         }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "times", [pytest.param(2, id="a sample"), pytest.param(30, id="many", marks=pytest.mark.long)]
 )
@@ -187,6 +194,7 @@ async def test_a_graceful_provider_gateway_restart_under_load_fails_no_request(
         assert {A, B, FAR} <= {line.get("cluster") for line in logged(made.edge.log)}
 
 
+@pytest.mark.long
 async def test_a_graceful_edge_restart_breaks_no_accepted_connection(tmp_path: Path) -> None:
     async with lab(tmp_path, ttft_ms=0, itl_ms=0) as made:
         async with loaded(made, 16) as load:
@@ -212,6 +220,7 @@ async def test_all_candidate_providers_unavailable_fails_closed_and_recovers(tmp
         await soon(served, "requests are served again", WITHIN_S)
 
 
+@pytest.mark.long
 async def test_sessions_stick_spread_over_equal_candidates_and_never_cross_tiers(tmp_path: Path) -> None:
     async with lab(tmp_path) as made:
         first = await placed(made)
@@ -222,6 +231,7 @@ async def test_sessions_stick_spread_over_equal_candidates_and_never_cross_tiers
         assert await placed(made) == first, "another order of equals moves nobody"
 
 
+@pytest.mark.long
 async def test_failed_provider_remaps_exactly_its_sessions_and_recovery_pulls_none_back(
     tmp_path: Path,
 ) -> None:
@@ -285,6 +295,7 @@ async def test_forged_fields_change_nothing(tmp_path: Path) -> None:
         assert not any(text in said for text in secrets)
 
 
+@pytest.mark.long
 async def test_a_configuration_reload_keeps_the_bindings(tmp_path: Path) -> None:
     async with lab(tmp_path) as made:
         first = await placed(made)
@@ -301,6 +312,7 @@ async def test_a_configuration_reload_keeps_the_bindings(tmp_path: Path) -> None
         assert await placed(made) == moved
 
 
+@pytest.mark.long
 async def test_readiness_reflects_overlay_age_and_draining(tmp_path: Path) -> None:
     async with lab(tmp_path) as made:
         await made.published(*ALL, valid_s=2)
@@ -317,6 +329,7 @@ async def test_readiness_reflects_overlay_age_and_draining(tmp_path: Path) -> No
         assert ((await made.status())["draining"], (await made.ask()).status) == (True, 200)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "sessions",
     [pytest.param(1_500, id="a sample"), pytest.param(25_000, id="20,000 and more", marks=pytest.mark.long)],

@@ -117,7 +117,7 @@ def test_limits_and_addresses_are_explicit(name: str) -> None:
     assert "insecure_options" not in file
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_customer_is_served_through_both_gateways(tmp_path: Path) -> None:
     async with lab(tmp_path) as made:
         answers = [await made.ask() for _ in range(32)]  # ties are broken at random

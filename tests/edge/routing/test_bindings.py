@@ -149,7 +149,7 @@ def test_the_table_agrees_with_a_plain_dictionary(uses: list[tuple[int, str, flo
         assert len(store) <= 5
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_20_000_sessions_stay_within_a_few_megabytes() -> None:
     limits = BindingLimits(rate=BindingRate(burst=100_000))
     tracemalloc.start()

@@ -34,7 +34,7 @@ def best_peer_s(scene, seed):
     return min(played(scene, peer, seed).mean_s for peer in (LeastConnections, LongestMatch))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize(
     ("scene", "bound"),

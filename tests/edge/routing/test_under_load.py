@@ -10,6 +10,7 @@ pytestmark = pytest.mark.parametrize("seed", [1, *(pytest.param(n, marks=pytest.
 LOCAL = {"load": (0.2, 0.7), "beside_first": True}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "scene",
     [Scene(), Scene(slowness=(1, 1, 3)), Scene(declared=True, edges=4), Scene(**LOCAL, declared=True)],
@@ -22,6 +23,7 @@ def test_below_capacity_it_keeps_up_with_least_connections(scene, seed, tmp_path
     assert p95(ours) <= 1.25 * p95(theirs) + 0.5
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("declared", [False, True])
 def test_calm_traffic_stays_local_and_a_burst_spills(declared, seed, tmp_path):
     asks, _ = play(Scene(**LOCAL, declared=declared), Grid, seed, tmp_path)

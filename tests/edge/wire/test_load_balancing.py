@@ -42,7 +42,7 @@ def test_round_robin_keeps_weights_within_one_per_cycle(weights: list[int], cycl
         assert all(abs(counts[endpoint] - endpoint.weight) <= 1 for endpoint in endpoints)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @given(weights_of.filter(lambda weights: len(weights) > 1), st.data())
 def test_remaining_endpoints_keep_their_weights_during_churn(weights: list[int], data: st.DataObject) -> None:
     endpoints = some(*weights)
@@ -75,7 +75,7 @@ def test_an_endpoint_that_comes_back_does_not_catch_up() -> None:
     assert Counter(strategy(endpoints).host[-1] for _ in range(6)) == {"0": 4, "1": 2}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", NAMES)
 @given(weights=weights_of)
 def test_every_endpoint_is_reached(name: Name, weights: list[int]) -> None:
@@ -90,7 +90,7 @@ def test_weights_are_shares_of_idle_endpoints(name: Name) -> None:
         assert abs(counts[f"10.0.0.{n}"] - share) < 300
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", NAMES)
 @given(data=st.data())
 def test_only_open_endpoints_are_chosen(name: Name, data: st.DataObject) -> None:
@@ -132,7 +132,7 @@ def test_only_the_heavier_endpoint_gains_keys(keys: list[bytes], weight: int) ->
         assert after(heavy, key).host in (before(light, key).host, heavy[1].host)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("count", [2, 3, 10, 50])
 def test_keys_are_spread_evenly(count: int) -> None:
     counts = chosen("consistent_hash", some(*[1] * count), 1000 * count)

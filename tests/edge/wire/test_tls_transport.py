@@ -188,7 +188,7 @@ SIZES = st.lists(
 )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("version", VERSIONS)
 async def test_any_split_of_any_records_gives_the_same_plaintext(
     contexts: Contexts, version: ssl.TLSVersion

@@ -145,7 +145,7 @@ async def _reload(edge: Gateway, tls: ListenerTls, authority: Authority, countin
         tls.reload()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_no_corruption_under_load(tmp_path: Path) -> None:
     print(f"EDGE_LOAD_SEED={SEED}")  # noqa: T201 - a run that fails must tell its seed
     ca = Authority(tmp_path)

@@ -11,6 +11,8 @@ from tests.edge.kit import raw_http
 from tests.edge.kit.in_process_gateway import edge
 from tests.kit.backends import backend
 
+pytestmark = pytest.mark.long
+
 SO_ATTACH_FILTER = 26
 DROP_EVERYTHING = ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0))  # BPF: return 0
 CONFIG = """
@@ -25,7 +27,6 @@ CONFIG = """
 """
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="socket filters are Linux's")
 async def test_a_request_ends_soon_after_its_host_lost_power(tmp_path):
     has_power = True

@@ -136,7 +136,7 @@ def etcd_log(text):
 
 
 @pytest.mark.corpus
-@pytest.mark.slow
+@pytest.mark.long
 def test_porcupines_etcd_logs_get_their_labels():
     folder = CORPUS / "data" / "jepsen-etcd"
     rows = list(csv.DictReader((folder / "labels.csv").read_text().splitlines()))

@@ -35,7 +35,7 @@ def test_each_stored_name_has_a_final_class():
     assert all(vars(type(kind)).get("__final__") for kind in KINDS.values())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_documented_fault_works_in_a_copy_of_forge(tmp_path):
     module = blocks(ROOT / "CONTRIBUTING.md", "python")[1]
     name, registration = blocks(ROOT / "CONTRIBUTING.md", "text")[1:]

@@ -298,7 +298,7 @@ def test_twenty_independent_services_take_as_long_as_the_slowest(lab: FakeLab) -
     assert lab.up()[1].is_complete
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_two_hundred_services_come_up(lab: FakeLab) -> None:
     lab.write(file(*(f"name: s{i:03}, network: environment" for i in range(200))))
     lab.parallel = 16
@@ -308,7 +308,7 @@ def test_two_hundred_services_come_up(lab: FakeLab) -> None:
     assert lab.machine.inventory() == set()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("command", ["up", "down"])
 def test_killed_after_every_entry_of_the_journal(tmp_path: Path, command: str) -> None:
     """After a kill at any point, `up` converges and `down` restores the host's initial state."""

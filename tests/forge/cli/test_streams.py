@@ -54,6 +54,7 @@ def wait_for(lab: Forge, words: str) -> None:
         time.sleep(0.01)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "line",
     [
@@ -124,6 +125,7 @@ def test_a_terminal_that_is_closed_stops_a_run_cleanly(lab: Forge, request) -> N
     assert state["lastOperation"]["outcome"] == "interrupted"
 
 
+@pytest.mark.long
 def test_under_nohup_a_closed_terminal_stops_nothing(lab: Forge) -> None:
     def ignore() -> None:
         signal.signal(signal.SIGHUP, signal.SIG_IGN)

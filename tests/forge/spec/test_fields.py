@@ -84,7 +84,7 @@ def test_an_invalid_duration_does_not_parse() -> None:
         durations.seconds("soon")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @settings(deadline=None)
 @given(st.text(max_size=70))
 def test_a_label_is_a_dns_label_or_refused(text: str) -> None:

@@ -106,7 +106,7 @@ _VALUES = st.sampled_from(
 )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @settings(deadline=None, max_examples=60)
 @given(st.data())
 def test_any_replaced_value_loads_or_reports_problems(data: st.DataObject) -> None:

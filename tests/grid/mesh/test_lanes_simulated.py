@@ -44,7 +44,7 @@ def heard_of(host: SimHost) -> LaneStore:
     return heard
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "seed", [*range(4), *(pytest.param(n, marks=pytest.mark.long) for n in range(4, 40))]
 )

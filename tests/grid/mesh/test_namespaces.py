@@ -127,7 +127,7 @@ async def test_five_hosts_recover_from_a_partition(hosts: Hosts) -> None:
         pytest.param(STATISTIC, "this machine's kernel has no xt_statistic", id="iptables statistic"),
     ],
 )
-@pytest.mark.slow
+@pytest.mark.long
 async def test_five_hosts_hold_together_under_loss(hosts: Hosts, argv: tuple[str, ...], missing: str) -> None:
     require(argv[0])
     if not hosts.lose(*argv):

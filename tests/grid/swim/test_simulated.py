@@ -82,7 +82,7 @@ def test_many_deaths_at_once_are_found_by_all() -> None:
     assert network.until(network.is_one, 60) is not None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_a_join_is_known_everywhere_in_logarithmic_rounds(seed: int) -> None:
     count = 128
@@ -245,7 +245,7 @@ def test_a_node_that_spoofs_an_address_harms_only_itself() -> None:
     assert set(told) <= {MemberDown("thief")}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("weather", "large", "growth"),
     [
@@ -293,7 +293,7 @@ def test_old_datagrams_sent_again_change_nothing() -> None:
     assert network.sent - quiet < 5 * 3 * len(recorded), "an answer at most to each, and what news that is"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_messages_stay_within_the_limit_during_an_update_burst() -> None:
     network = SimNetwork(5, TUNING, ROUGH)
     network.grow(32)

@@ -74,6 +74,7 @@ def furnished(tmp_path_factory: pytest.TempPathFactory) -> Iterator[InProcessApi
     machine.journal.close()
 
 
+@pytest.mark.long
 @pytest.mark.corpus
 @settings(deadline=None, max_examples=200, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(

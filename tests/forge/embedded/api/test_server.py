@@ -185,7 +185,7 @@ def test_openapi_lets_kubectl_leave_validation_to_the_server(client: httpx.Clien
     assert patch["x-kubernetes-group-version-kind"]["kind"] == "ConfigMap"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_reader_that_pauses_misses_nothing(cluster: EmbeddedCluster) -> None:
     host, _, port = cluster.url.removeprefix("https://").rpartition(":")
     with cluster.client() as client:

@@ -72,6 +72,7 @@ class TestEmbeddedClusters(ClustersContract):
         create(make("east"))
         assert EmbeddedHost(state_dir, tmp_path / "registry").observe(owner, {}) == {}
 
+    @pytest.mark.long
     def test_a_killed_daemon_restarts_automatically(
         self, create: Any, look: Any, make: Make, clusters: Clusters
     ) -> None:
@@ -86,6 +87,7 @@ class TestEmbeddedClusters(ClustersContract):
         assert (after.phase, after.id) == (Phase.RUNNING, before.id)
         assert api.get(f"{MAPS}/kept")[0] == 200
 
+    @pytest.mark.long
     def test_a_killed_supervisor_leaves_the_cluster_stopped_with_its_data(
         self, create: Any, look: Any, make: Make, clusters: Clusters, state_dir: Path
     ) -> None:
@@ -130,6 +132,7 @@ class TestEmbeddedClusters(ClustersContract):
         assert (found.phase, found.detail) == (Phase.BROKEN, "its creation was interrupted")
         assert create(make("east")) != first
 
+    @pytest.mark.long
     def test_a_cluster_outlives_the_command_that_created_it(
         self, make: Make, look: Any, state_dir: Path
     ) -> None:
@@ -155,6 +158,7 @@ class TestEmbeddedClusters(ClustersContract):
         file = state_dir / "clusters" / "east" / "images.json"
         assert json.loads(file.read_text()) == {"app:2": ["new", "word"]}
 
+    @pytest.mark.long
     def test_a_port_that_is_taken_on_all_addresses_is_avoided(
         self, create: Any, make: Make, clusters: Clusters, taken_everywhere: int
     ) -> None:

@@ -102,7 +102,7 @@ def test_an_alias_bomb_is_rejected_before_expansion(parser: str) -> None:
     assert "expanding aliases" in fault.message
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_number_of_nodes_is_bounded() -> None:
     (fault,) = compose("- a\n" * (MAX_NODES + 1)).faults
     assert fault.code == "FG0106"

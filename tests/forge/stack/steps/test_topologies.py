@@ -42,7 +42,7 @@ def without_tools(environment: Environment) -> set[str]:
     return {name for name, stack in stacks if not any(step.type in TOOLS for step in stack.steps)}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.corpus
 @pytest.mark.parametrize("name", sorted(APPLIED))
 def test_third_party_stacks_apply(
