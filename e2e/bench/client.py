@@ -17,7 +17,13 @@ from e2e.lab.grid_lab import PUBLIC_NAME
 
 @dataclass(frozen=True, slots=True)
 class Client:
-    """edges: their base URLs. shared: the URL of the server with outside load. began: monotonic seconds."""
+    """Sends a benchmark's requests on schedule, and times the answers.
+
+    Attributes:
+        edges: Their base URLs.
+        shared: The URL of the server with outside load.
+        began: Monotonic seconds.
+    """
 
     http: aiohttp.ClientSession
     keys: Mapping[str, str]

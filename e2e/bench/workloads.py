@@ -30,7 +30,12 @@ class Server:
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """at: seconds into the run. edge: an index into the workload's edges; None goes straight to a server."""
+    """One scheduled request of a benchmark's workload.
+
+    Attributes:
+        at: Seconds into the run.
+        edge: An index into the workload's edges; None goes straight to a server.
+    """
 
     at: float
     edge: int | None

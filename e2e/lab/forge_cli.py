@@ -27,7 +27,11 @@ class ForgeCommandFailed(Exception):
 
 @dataclass(frozen=True, slots=True)
 class ForgeCli:
-    """argv: the program, and the flags that select the lab."""
+    """Runs `praxis-forge` commands on one lab.
+
+    Attributes:
+        argv: The program, and the flags that select the lab.
+    """
 
     argv: Sequence[str]
 

@@ -16,7 +16,11 @@ _LEAD: Final = 2
 
 
 class FlowKey(NamedTuple):
-    """bound: the stable ID that its sessions wait for, or "" for any candidate."""
+    """The identity of one flow of queued requests.
+
+    Attributes:
+        bound: The stable ID that its sessions wait for, or "" for any candidate.
+    """
 
     tenant: str
     model: str

@@ -11,7 +11,12 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """tokens: how many it processes. prefilled: the requests whose first token it produces."""
+    """One iteration of the simulated engine's batch.
+
+    Attributes:
+        tokens: How many it processes.
+        prefilled: The requests whose first token it produces.
+    """
 
     tokens: int
     prefilled: tuple[int, ...]

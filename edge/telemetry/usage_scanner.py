@@ -21,7 +21,11 @@ _BRACKET: Final = 0x5B
 
 
 class UsageScanner:
-    """found: the text of `usage` at the top level, or in the top-level `response` or `message`."""
+    """Finds the usage report in a JSON body that arrives in pieces.
+
+    Attributes:
+        found: The text of `usage` at the top level, or in the top-level `response` or `message`.
+    """
 
     def __init__(self) -> None:
         self.found = b""

@@ -64,7 +64,11 @@ Command = Change | SetDraining | GetState | GetMetrics | TakeUsage
 
 
 class Prepared(Struct, tag=True):
-    """digest: of the files that the worker read; empty if they changed meanwhile or were invalid."""
+    """A worker's answer when it is asked to prepare a reload.
+
+    Attributes:
+        digest: That of the files that the worker read; empty if they changed meanwhile or were invalid.
+    """
 
     digest: str
 

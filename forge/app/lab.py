@@ -40,7 +40,11 @@ NAMED_LABS = "labs"
 
 @dataclass(frozen=True, slots=True)
 class LabOptions:
-    """The global flags; None where a flag was not given. inputs: from --set, where None unsets."""
+    """The global flags; None where a flag was not given.
+
+    Attributes:
+        inputs: From --set, where None unsets.
+    """
 
     config: Path | None = None
     state_dir: Path | None = None
@@ -54,8 +58,9 @@ class LabOptions:
 class Lab:
     """The absolute paths of a lab's forge.yaml, which need not exist, and state directory.
 
-    on_read: called with each other file before `load` reads it.
-    is_going_down: lets the state be read after the lab's folder has moved.
+    Attributes:
+        on_read: Called with each other file before `load` reads it.
+        is_going_down: Lets the state be read after the lab's folder has moved.
     """
 
     config: Path

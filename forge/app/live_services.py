@@ -27,7 +27,8 @@ def observe_services(
 ) -> LiveServices:
     """Observe the lab's services. Raises UsageError FG0401 if the lab is not up.
 
-    is_quick: do not check whether their network is intact.
+    Args:
+        is_quick: Do not check whether their network is intact.
     """
     state = lab.state()
     host = open_host(state.runtime, lab.state_dir)

@@ -14,7 +14,12 @@ from forge.plan.node_images import why_not_cached
 
 @dataclass(frozen=True, slots=True)
 class CachedCluster:
-    """image: the cached node image, or None. reason: why there is none."""
+    """The result of caching one cluster's node image.
+
+    Attributes:
+        image: The cached node image, or None.
+        reason: Why there is none.
+    """
 
     cluster: str
     image: str | None

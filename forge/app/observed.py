@@ -29,10 +29,11 @@ from forge.stack.step_drift import check_drift, with_current_fingerprint
 class ObservedState:
     """A view of one lab's live state, which `observe_lab` reads.
 
-    now: Unix seconds, for expiry checks.
-    held: the UIDs of workloads that a fault has stopped; their replica count is not drift.
-    key: the lab's key for fingerprints.
-    faults: the active faults; what they do to a link is not drift.
+    Attributes:
+        now: Unix seconds, for expiry checks.
+        held: The UIDs of workloads that a fault has stopped; their replica count is not drift.
+        key: The lab's key for fingerprints.
+        faults: The active faults; what they do to a link is not drift.
     """
 
     host: Host

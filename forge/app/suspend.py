@@ -17,7 +17,12 @@ from forge.plan.values import Key
 
 @dataclass(frozen=True, slots=True)
 class Resumed:
-    """running: what runs again. ended: what did not outlast the break, so that the lab needs a `start`."""
+    """The result of resuming a suspended lab.
+
+    Attributes:
+        running: What runs again.
+        ended: What did not outlast the break, so that the lab needs a `start`.
+    """
 
     running: tuple[Key, ...] = ()
     ended: tuple[Key, ...] = ()

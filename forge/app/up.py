@@ -57,12 +57,14 @@ class RunListener:
 class RunOptions:
     """Settings of a run. `only` limits it to these resources and their dependencies, ignoring autoStart.
 
-    trust_builds: start the image that ran before, even if its parent or its tag has changed.
-    reload: copy live updates into the programs that reload them, instead of restarting those.
-    is_save: the run follows a save under `up --watch`, and so repeats no finished Compose service.
-    known_state: if the state is still this, a live update is planned from its records.
-    wait: a program that does not become ready is a failure, as with `spec.wait`.
-    stay_up_s: shortens the last wait for programs without a probe, for a caller that then tests them itself.
+    Attributes:
+        trust_builds: Start the image that ran before, even if its parent or its tag has changed.
+        reload: Copy live updates into the programs that reload them, instead of restarting those.
+        is_save: The run follows a save under `up --watch`, and so repeats no finished Compose service.
+        known_state: If the state is still this, a live update is planned from its records.
+        wait: A program that does not become ready is a failure, as with `spec.wait`.
+        stay_up_s: Shortens the last wait for programs without a probe, for a caller that then tests them
+            itself.
     """
 
     parallel: int = DEFAULT_PARALLEL

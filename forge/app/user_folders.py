@@ -44,7 +44,8 @@ def _is_special(path: Path) -> bool:
 def folder_in_use(prepared: PreparedPlan, *, restarts_all: bool = False) -> UsageError | None:
     """Return the refusal of a plan that starts a service on a folder that the Compose project writes.
 
-    restarts_all: the services that the plan leaves alone will start again too.
+    Args:
+        restarts_all: The services that the plan leaves alone will start again too.
     """
     if not prepared.desired_state.loaded.compose_projects:
         return None

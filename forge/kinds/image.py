@@ -66,7 +66,11 @@ def _refuse_cycles(images: tuple[Desired, ...]) -> None:
 
 
 def _desired(reference: str, image: Image | None, keys: dict[str, Key], context: PlanContext) -> Desired:
-    """keys: the lab's images, by qualified reference."""
+    """Return the desired resource for one image.
+
+    Args:
+        keys: The lab's images, by qualified reference.
+    """
     build = None if image is None or image.build is None else _recipe(reference, image.build, context)
     pull = PullPolicy.MISSING if image is None else PullPolicy(image.pull)
     resource = ImageResource(reference, pull, build=build, platform=platform_of(image, context))

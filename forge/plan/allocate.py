@@ -44,10 +44,15 @@ _BLOCK = 4096
 class AllocationRequest:
     """The addresses that a lab needs.
 
-    environment: seeds the subnet search. network: whether the lab has a network. subnet:
-    spec.network.subnet, if set. services: each gets an address. clusters: each gets a pool of `pool_size`
-    addresses (0 for none). embedded: clusters that also get a loopback block. cluster_ranges: pod and Service
-    ranges, which a new automatic subnet avoids. fixed: the addresses that services ask for.
+    Attributes:
+        environment: Seeds the subnet search.
+        network: Whether the lab has a network.
+        subnet: Spec.network.subnet, if set.
+        services: Each gets an address.
+        clusters: Each gets a pool of `pool_size` addresses (0 for none).
+        embedded: Clusters that also get a loopback block.
+        cluster_ranges: Pod and Service ranges, which a new automatic subnet avoids.
+        fixed: The addresses that services ask for.
     """
 
     environment: str

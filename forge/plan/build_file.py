@@ -19,7 +19,8 @@ _PATH_WORD = re.compile(r"[\w.*?/-]+")
 class BuildFile:
     """The inputs of the stage that is built, and of the stages that it uses.
 
-    parents: the images of FROM, `COPY --from` and `RUN --mount=from`.
+    Attributes:
+        parents: The images of FROM, `COPY --from` and `RUN --mount=from`.
     """
 
     parents: tuple[str, ...] = ()
@@ -37,7 +38,11 @@ def read_build_file(text: str, args: Mapping[str, str], target: str | None) -> B
 
 @dataclass(slots=True)
 class _Stage:
-    """copies: by the line and source of each, the commands that have run since."""
+    """What one stage of a Dockerfile has declared so far.
+
+    Attributes:
+        copies: By the line and source of each, the commands that have run since.
+    """
 
     variables: dict[str, str] = field(default_factory=dict)
     parents: set[str] = field(default_factory=set)

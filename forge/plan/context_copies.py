@@ -20,7 +20,11 @@ _DEPENDENCY_LISTS = (
 
 @dataclass(frozen=True, slots=True, order=True)
 class RunCommand:
-    """A RUN instruction. words: those of its script that may be paths or patterns."""
+    """A RUN instruction.
+
+    Attributes:
+        words: Those of its script that may be paths or patterns.
+    """
 
     line: int
     words: tuple[str, ...] = field(repr=False)
@@ -35,7 +39,9 @@ class RunCommand:
 class ContextCopy:
     """One source of a COPY, an ADD or a bind mount.
 
-    source: a path or pattern, or empty for the whole context. runs: the later commands, which may read it.
+    Attributes:
+        source: A path or pattern, or empty for the whole context.
+        runs: The later commands, which may read it.
     """
 
     source: str

@@ -14,8 +14,9 @@ from forge.plan.values import Observed, Phase
 class ServiceRun:
     """A service at one moment.
 
-    is_held: a fault or `service stop` keeps it down.
-    has_full_disk: a fault has filled its disk, so it may exit.
+    Attributes:
+        is_held: A fault or `service stop` keeps it down.
+        has_full_disk: A fault has filled its disk, so it may exit.
     """
 
     live: Observed

@@ -27,11 +27,12 @@ _EXIST_TO_DELETE: Final = frozenset({DOWN, CLUSTER_DELETE, POWER_LOSS, SWEEP})
 class Deletion:
     """One thing that is about to be removed or replaced.
 
-    name: as a plan names it, such as `cluster/east` or `file out/key`.
-    is_ours: whether this lab made it.
-    holds_data: whether it has something that the next `up` cannot make again.
-    cluster: the cluster whose step or object it is, if any.
-    is_requested: forge.yaml itself asks for this, as a `delete` step does, whoever made the thing.
+    Attributes:
+        name: As a plan names it, such as `cluster/east` or `file out/key`.
+        is_ours: Whether this lab made it.
+        holds_data: Whether it has something that the next `up` cannot make again.
+        cluster: The cluster whose step or object it is, if any.
+        is_requested: Forge.yaml itself asks for this, as a `delete` step does, whoever made the thing.
     """
 
     name: str
@@ -58,8 +59,9 @@ class NotAnnounced(UsageError):
 class DeletionPolicy:
     """Decides which deletions a command may make.
 
-    command: as the user types it, such as `fault restore`.
-    announced: the cluster and name of each thing whose data the command's plan said it would delete.
+    Attributes:
+        command: As the user types it, such as `fault restore`.
+        announced: The cluster and name of each thing whose data the command's plan said it would delete.
     """
 
     command: str = "this command"

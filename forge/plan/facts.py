@@ -8,7 +8,12 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class ClusterAddresses:
-    """A cluster as the lab network sees it. server: its API's URL. ca: PEM, empty for a public CA."""
+    """A cluster as the lab network sees it.
+
+    Attributes:
+        server: Its API's URL.
+        ca: PEM, empty for a public CA.
+    """
 
     server: str
     api_address: str
@@ -20,10 +25,14 @@ class ClusterAddresses:
 class RuntimeFacts:
     """The runtime values currently available to templates.
 
-    captures: cluster -> key -> value. pools: cluster -> load-balancer range as `first-last`. fingerprints,
-    previous: leaf -> hex SHA-256 of its current and previous certificate. addresses: service -> lab network
-    address. secrets: name -> hex SHA-256 of the value. authorities: name -> its ca.crt. cluster: looks one
-    up, giving None while it is not up.
+    Attributes:
+        captures: Cluster -> key -> value.
+        pools: Cluster -> load-balancer range as `first-last`.
+        fingerprints, previous: Leaf -> hex SHA-256 of its current and previous certificate.
+        addresses: Service -> lab network address.
+        secrets: Name -> hex SHA-256 of the value.
+        authorities: Name -> its ca.crt.
+        cluster: Looks one up, giving None while it is not up.
     """
 
     captures: Mapping[str, Mapping[str, str]] = field(default_factory=dict)

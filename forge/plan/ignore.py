@@ -21,7 +21,11 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class DockerIgnore:
-    """rules: (pattern, whether it excludes), last line first, because the last match decides."""
+    """The rules of a .dockerignore file.
+
+    Attributes:
+        rules: (pattern, whether it excludes), last line first, because the last match decides.
+    """
 
     rules: tuple[tuple[str, bool], ...] = ()
 

@@ -7,7 +7,13 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Impairment:
-    """delay_s: one way, varying evenly by up to jitter_s. loss: 0 to 1. rate: bits per second, 0 for any."""
+    """The delay, loss and bandwidth limit of a link or a network fault.
+
+    Attributes:
+        delay_s: One way, varying evenly by up to jitter_s.
+        loss: 0 to 1.
+        rate: Bits per second, 0 for any.
+    """
 
     delay_s: float = 0.0
     jitter_s: float = 0.0

@@ -15,15 +15,16 @@ from typing import Literal
 class KindTraits:
     """How the resources of one kind relate to others.
 
-    place: where they are observed. One in a `cluster` has that cluster's name first, and goes with it.
-    is_cluster: it contains such resources.
-    in_sequence: those of one cluster are applied in a row, and may take over each other's objects.
-    used_by: kinds that are removed before it.
-    adopted_by: kinds that may take over its objects, and so are applied before it is removed.
-    is_storage: only `down` deletes it, and a later lab may reuse it.
-    data_loss: what its deletion loses, as a phrase.
-    has_gates: its dependents wait for a condition after it is applied.
-    keyed_field: the hash that may cover a secret, and so is keyed with the lab's key.
+    Attributes:
+        place: Where they are observed. One in a `cluster` has that cluster's name first, and goes with it.
+        is_cluster: It contains such resources.
+        in_sequence: Those of one cluster are applied in a row, and may take over each other's objects.
+        used_by: Kinds that are removed before it.
+        adopted_by: Kinds that may take over its objects, and so are applied before it is removed.
+        is_storage: Only `down` deletes it, and a later lab may reuse it.
+        data_loss: What its deletion loses, as a phrase.
+        has_gates: Its dependents wait for a condition after it is applied.
+        keyed_field: The hash that may cover a secret, and so is keyed with the lab's key.
     """
 
     place: Literal["host", "disk", "cluster", "process", "network"] | None = None

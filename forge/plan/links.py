@@ -31,7 +31,11 @@ Paths = Mapping[tuple[Key, Key], Impairment]
 
 @dataclass(frozen=True, slots=True)
 class Topology:
-    """The impaired paths of a lab. names: what the engine calls its network, clusters and services."""
+    """The impaired paths of a lab.
+
+    Attributes:
+        names: What the engine calls its network, clusters and services.
+    """
 
     paths: Paths
     names: Mapping[Key, str]

@@ -29,7 +29,8 @@ EVERYTHING = ("*",)
 class ImageVersion:
     """One version of an image. Nodes may know it by another id than the engine.
 
-    restart: patterns such as `deployment/web-*`, for the users that must restart to get it.
+    Attributes:
+        restart: Patterns such as `deployment/web-*`, for the users that must restart to get it.
     """
 
     id: str
@@ -58,7 +59,12 @@ class ImageHistory:
 
 @dataclass(frozen=True, slots=True)
 class LiveUpdate:
-    """changed: the added, edited and deleted paths of the build context. restart: as in `ImageVersion`."""
+    """An edit that reaches an image without a full build.
+
+    Attributes:
+        changed: The added, edited and deleted paths of the build context.
+        restart: As in `ImageVersion`.
+    """
 
     changed: tuple[str, ...]
     restart: tuple[str, ...]

@@ -28,9 +28,11 @@ _SHOWN_FILES: Final = 3
 class Loss:
     """Data that a change deletes.
 
-    name: of the thing, as in `Deletion`. phrase: for the plan's line.
-    is_conditional: it is lost only if a value that the run computes turns out to differ.
-    layer_files: the files, if they are in a container's own layer.
+    Attributes:
+        name: That of the thing, as in `Deletion`.
+        phrase: For the plan's line.
+        is_conditional: It is lost only if a value that the run computes turns out to differ.
+        layer_files: The files, if they are in a container's own layer.
     """
 
     name: str

@@ -25,11 +25,15 @@ def has_ttl(job: Object) -> bool:
 class ObjectRef:
     """A reference to a Kubernetes object as of Forge's last write.
 
-    namespace: empty if cluster-scoped. generation: 0 if the kind has none. fields: hash of the field set
-    that Forge manages, empty if the server does not report it. Another writer that changes a managed field
-    takes it over and so changes the hash; writes to other fields do not.
-    defaulted: its step named no namespace. ignored, placeholders: JSON Pointers of the fields that anyone,
-    and that a controller, may change without causing drift.
+    Attributes:
+        namespace: Empty if cluster-scoped.
+        generation: 0 if the kind has none.
+        fields: Hash of the field set that Forge manages, empty if the server does not report it. Another
+            writer that changes a managed field takes it over and so changes the hash; writes to other fields
+            do not.
+        defaulted: Its step named no namespace.
+        ignored, placeholders: JSON Pointers of the fields that anyone, and that a controller, may change
+            without causing drift.
     """
 
     api_version: str
@@ -86,7 +90,11 @@ class ObjectRef:
 
 @dataclass(frozen=True, slots=True, order=True)
 class HelmRelease:
-    """A Helm release. defaulted: its step named no namespace; an older Forge then recorded an empty one."""
+    """A Helm release.
+
+    Attributes:
+        defaulted: Its step named no namespace; an older Forge then recorded an empty one.
+    """
 
     namespace: str
     name: str

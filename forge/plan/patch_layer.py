@@ -18,7 +18,11 @@ class NeedsBuild(Exception):
 
 @dataclass(frozen=True, slots=True)
 class ImageFile:
-    """A path in an image. digest: the hex SHA-256 of a regular file, otherwise empty."""
+    """A path in an image.
+
+    Attributes:
+        digest: The hex SHA-256 of a regular file, otherwise empty.
+    """
 
     is_directory: bool
     mode: int
@@ -31,7 +35,10 @@ class ImageFile:
 class FileChange:
     """A changed file at its place in the image.
 
-    before: its earlier digest. content: None if deleted. lost_folders: how many of its parents went with it.
+    Attributes:
+        before: Its earlier digest.
+        content: None if deleted.
+        lost_folders: How many of its parents went with it.
     """
 
     path: str
@@ -64,7 +71,8 @@ def layer_entries(
 ) -> list[LayerEntry]:
     """Return the layer's entries, parents first. Raises NeedsBuild.
 
-    image: by absolute path, everything in the mapped *targets*, and the directories above them.
+    Args:
+        image: By absolute path, everything in the mapped *targets*, and the directories above them.
     """
     children: dict[str, list[str]] = {}
     for path in image:

@@ -33,8 +33,9 @@ class Expectation:
 class Clock:
     """Moments of a wait, in Unix seconds.
 
-    quiet_at: from then on, nothing new has come up that a crashing program may have lacked.
-    installed_at: likewise for a missing image or executable, which only a command can supply.
+    Attributes:
+        quiet_at: From then on, nothing new has come up that a crashing program may have lacked.
+        installed_at: Likewise for a missing image or executable, which only a command can supply.
     """
 
     now: float
@@ -63,8 +64,8 @@ def decide(verdict: Verdict, expected: Expectation, clock: Clock) -> Decision:
         return _decide_down(verdict, expected, clock)
     patience_s = PATIENCE_S if expected.is_required else expected.patience_s
     has_patience = clock.now < max(clock.began, verdict.started_at) + patience_s
-    has_all_the_time = expected.is_required and verdict.cause is not Cause.BLOCKED
-    if clock.now < clock.timeout_at and (has_patience or has_all_the_time):
+    waits_until_timeout = expected.is_required and verdict.cause is not Cause.BLOCKED
+    if clock.now < clock.timeout_at and (has_patience or waits_until_timeout):
         return Decision.WAIT
     return Decision.FAIL if expected.is_required else Decision.GIVE_UP
 

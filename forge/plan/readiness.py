@@ -56,10 +56,13 @@ class Probe(Enum):
 class ContainerState:
     """One container of a pod, or a service.
 
-    phase: PRESENT until it first starts. detail: why it does not run, or why its probe fails.
-    started_at: of its current or last run, in Unix seconds. restarts: those that followed an exit of its own.
-    builds: the image ids that it may run, if the lab builds its image.
-    cpu_wait_s: how long it has waited for a free CPU, which does not count as staying up.
+    Attributes:
+        phase: PRESENT until it first starts.
+        detail: Why it does not run, or why its probe fails.
+        started_at: That of its current or last run, in Unix seconds.
+        restarts: Those that followed an exit of its own.
+        builds: The image ids that it may run, if the lab builds its image.
+        cpu_wait_s: How long it has waited for a free CPU, which does not count as staying up.
     """
 
     phase: Phase
@@ -78,7 +81,11 @@ class ContainerState:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """pod, started_at: of the container that the reason is about."""
+    """Whether a program is ready, and if not, why.
+
+    Attributes:
+        pod, started_at: Those of the container that the reason is about.
+    """
 
     cause: Cause = Cause.NONE
     reason: str = ""
@@ -100,8 +107,10 @@ class Verdict:
 class Program:
     """A service or workload.
 
-    containers: those of its current revision. controller: what it still lacks as a whole, such as replicas.
-    reloaded_at: when its containers last got new files, in Unix seconds.
+    Attributes:
+        containers: Those of its current revision.
+        controller: What it still lacks as a whole, such as replicas.
+        reloaded_at: When its containers last got new files, in Unix seconds.
     """
 
     containers: Sequence[ContainerState] = ()

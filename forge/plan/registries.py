@@ -55,7 +55,12 @@ class CacheVolume(Volume):
 
 @dataclass(frozen=True, slots=True)
 class LocalRegistry:
-    """port: on the host's loopback address. address: HOST:PORT on the lab network."""
+    """The addresses of the lab's own image registry.
+
+    Attributes:
+        port: On the host's loopback address.
+        address: HOST:PORT on the lab network.
+    """
 
     port: int
     address: str

@@ -15,10 +15,13 @@ _WRITES = (Verb.CREATE, Verb.UPDATE, Verb.REPLACE)
 class RestartTrigger:
     """One start-up input of a service or workload.
 
-    key: the service, or the step that applied the workload. source: the input, such as `image app:1`.
-    changed: it already differs from what the program started with. producers: resources that write it.
-    workload: such as `Deployment shop/web`; empty for a service. unready: instead of an input, why a workload
-    that an earlier run has changed is still not ready.
+    Attributes:
+        key: The service, or the step that applied the workload.
+        source: The input, such as `image app:1`.
+        changed: It already differs from what the program started with.
+        producers: Resources that write it.
+        workload: Such as `Deployment shop/web`; empty for a service.
+        unready: Instead of an input, why a workload that an earlier run has changed is still not ready.
     """
 
     key: Key
@@ -46,7 +49,9 @@ class RestartKind(Enum):
 def choose_restart(*, is_live_update: bool, can_reload: bool, has_copy: bool) -> RestartKind:
     """Choose how changed inputs reach a workload.
 
-    is_live_update: no other input has changed. has_copy: every container has received its files.
+    Args:
+        is_live_update: No other input has changed.
+        has_copy: Every container has received its files.
     """
     if not is_live_update:
         return RestartKind.ROLLOUT

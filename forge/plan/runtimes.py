@@ -11,12 +11,14 @@ from forge.plan.resources import Driver
 class RuntimeTraits:
     """The differences between runtimes that a plan depends on.
 
-    runs_images: it builds, pulls and loads images. Otherwise a command replaces each image.
-    has_volumes: it has named volumes of its own. Otherwise each is a folder in the state directory.
-    uses_loopback: all addresses are this machine's. So every service has one, and pods are reached directly.
-    has_load_balancer: its clusters serve LoadBalancer Services without MetalLB.
-    shapes_in_kernel: links and network faults need the kernel's traffic control.
-    driver: what makes its clusters.
+    Attributes:
+        runs_images: It builds, pulls and loads images. Otherwise a command replaces each image.
+        has_volumes: It has named volumes of its own. Otherwise each is a folder in the state directory.
+        uses_loopback: All addresses are this machine's. So every service has one, and pods are reached
+            directly.
+        has_load_balancer: Its clusters serve LoadBalancer Services without MetalLB.
+        shapes_in_kernel: Links and network faults need the kernel's traffic control.
+        driver: What makes its clusters.
     """
 
     runs_images: bool

@@ -60,9 +60,13 @@ class Owner:
 class Allocation:
     """A lab's allocated addresses.
 
-    subnet: CIDR of the lab network, if any. addresses: service -> address. pools: cluster -> load-balancer
-    range as `first-last`. blocks: embedded cluster -> loopback CIDR. ports: automatic host ports.
-    ranges: `cluster/podSubnet` or `cluster/serviceSubnet` -> CIDR, for flat networks.
+    Attributes:
+        subnet: CIDR of the lab network, if any.
+        addresses: Service -> address.
+        pools: Cluster -> load-balancer range as `first-last`.
+        blocks: Embedded cluster -> loopback CIDR.
+        ports: Automatic host ports.
+        ranges: `cluster/podSubnet` or `cluster/serviceSubnet` -> CIDR, for flat networks.
     """
 
     subnet: str | None = None
@@ -93,24 +97,25 @@ class Need:
 class Desired:
     """The desired state of one resource.
 
-    name: its network or container name, image reference, or the file that a step writes.
-    fingerprint: hash of the fields Forge sets; empty while an input such as a capture is unknown.
-    resource: the definition that `apply` needs; may be None while the fingerprint is empty.
-    needs: its dependencies.
-    start: False for a service with `autoStart: false`, which is left alone.
-    gated: `up` waits until it is healthy or has completed.
-    replaces_with: resources whose replacement also replaces this one.
-    owned: False for images, which are unlabelled and never replaced or removed.
-    in_place: changes are applied by UPDATE rather than REPLACE.
-    follows: resources whose change causes this one to be re-evaluated.
-    watched: absolute paths whose change replaces a service.
-    always_runs: an UPDATE is applied even if the fingerprint is unchanged.
-    timeout_s: the time that applying it may take, if that exceeds the run's limit.
-    captures_secrets: its captures are stored apart from the state.
-    settings: text to record, for commands that must know the resource without reading forge.yaml.
-    is_server: it must keep running, so it has not completed if it exits with 0.
-    depends_on: of a service, those that it ends before.
-    lifetime: whether a service is meant to end. It says more than `is_server`, which is a released name.
+    Attributes:
+        name: Its network or container name, image reference, or the file that a step writes.
+        fingerprint: Hash of the fields Forge sets; empty while an input such as a capture is unknown.
+        resource: The definition that `apply` needs; may be None while the fingerprint is empty.
+        needs: Its dependencies.
+        start: False for a service with `autoStart: false`, which is left alone.
+        gated: `up` waits until it is healthy or has completed.
+        replaces_with: Resources whose replacement also replaces this one.
+        owned: False for images, which are unlabelled and never replaced or removed.
+        in_place: Changes are applied by UPDATE rather than REPLACE.
+        follows: Resources whose change causes this one to be re-evaluated.
+        watched: Absolute paths whose change replaces a service.
+        always_runs: An UPDATE is applied even if the fingerprint is unchanged.
+        timeout_s: The time that applying it may take, if that exceeds the run's limit.
+        captures_secrets: Its captures are stored apart from the state.
+        settings: Text to record, for commands that must know the resource without reading forge.yaml.
+        is_server: It must keep running, so it has not completed if it exits with 0.
+        depends_on: That of a service, those that it ends before.
+        lifetime: Whether a service is meant to end. It says more than `is_server`, which is a released name.
     """
 
     key: Key
@@ -156,13 +161,20 @@ class Phase(StrEnum):
 class Observed:
     """The live state of one resource.
 
-    owner, fingerprint: from its labels, if any. id: the engine's id. started_at: Unix seconds. exit_code:
-    of the last run. address: on the lab network. detail: a one-line explanation. kept: it outlives
-    `down`, as an `existing` cluster does. image_id: the image that a container was created from. volumes:
-    mount path -> engine volume. needs_lab: removing it takes the rest of the lab, because it is a step with
-    an undo command, or a cluster whose kubeconfig a step writes. unpaused: the processes of a paused
-    service that run nevertheless.
-    size: of a named volume, in bytes; 0 if it has none, and None if this host could not give it one.
+    Attributes:
+        owner, fingerprint: From its labels, if any.
+        id: The engine's id.
+        started_at: Unix seconds.
+        exit_code: That of the last run.
+        address: On the lab network.
+        detail: A one-line explanation.
+        kept: It outlives `down`, as an `existing` cluster does.
+        image_id: The image that a container was created from.
+        volumes: Mount path -> engine volume.
+        needs_lab: Removing it takes the rest of the lab, because it is a step with an undo command, or a
+            cluster whose kubeconfig a step writes.
+        unpaused: The processes of a paused service that run nevertheless.
+        size: That of a named volume, in bytes; 0 if it has none, and None if this host could not give it one.
     """
 
     key: Key
@@ -201,17 +213,23 @@ class RecordPhase(StrEnum):
 class Recorded:
     """A resource's entry in the state file.
 
-    name: on the engine. at: Unix seconds of the last write. ready: it passed its health gate since it last
-    started. stopped: by `service stop`. expires_at: Unix seconds when it must be renewed, if ever.
-
     For in-cluster resources, `id` is the cluster's id, and `objects` and `releases` list what it created or
     was about to create (objects without a UID), as `outputs` does for a step's files and DNS zones.
-    pending: the step must run again even if nothing changes. secret: its captures are stored apart from
-    the state. resume: it ran until the lab's `stop`. settings: as in `Desired`.
-    A service is `pending` if its health gate waits for the lab's faults to end.
-    refused: what its last run did not delete, because the plan had not named it.
-    depends_on: as in `Desired`; None from an earlier release.
-    left_as: RUNNING if a run left the service so, and COMPLETED for a set-up container; see lifetimes.py.
+
+    Attributes:
+        name: On the engine.
+        at: Unix seconds of the last write.
+        ready: It passed its health gate since it last started.
+        stopped: By `service stop`.
+        expires_at: Unix seconds when it must be renewed, if ever.
+        pending: The step must run again even if nothing changes.
+        secret: Its captures are stored apart from the state.
+        resume: It ran until the lab's `stop`.
+        settings: As in `Desired`. A service is `pending` if its health gate waits for the lab's faults to
+            end.
+        refused: What its last run did not delete, because the plan had not named it.
+        depends_on: As in `Desired`; None from an earlier release.
+        left_as: RUNNING if a run left the service so, and COMPLETED for a set-up container; see lifetimes.py.
     """
 
     key: Key
@@ -267,10 +285,14 @@ class Change:
     """An action on a resource, with its cause.
 
     UPDATE reconciles in place and may find nothing to do. WAIT only awaits the health gate; KEEP does
-    nothing. data_loss: the stored data that it deletes, as a phrase. lost: the names of the things that hold
-    that data. is_loss_conditional: they go only if a value that the run computes turns out to differ.
-    layer_files: the lost files, if they are all in a container's own layer.
-    only_restarts: the step is unchanged, and is not applied again just because workloads restart.
+    nothing.
+
+    Attributes:
+        data_loss: The stored data that it deletes, as a phrase.
+        lost: The names of the things that hold that data.
+        is_loss_conditional: They go only if a value that the run computes turns out to differ.
+        layer_files: The lost files, if they are all in a container's own layer.
+        only_restarts: The step is unchanged, and is not applied again just because workloads restart.
     """
 
     verb: Verb
@@ -299,7 +321,9 @@ class Plan:
     """The actions of a run in dependency order, and the resources that stay unchanged.
 
     Read `actions`. The field keeps its released name, `steps`, for callers that construct or copy a plan.
-    schedule: the actions with their restarts and waits, as a run of `up` takes them.
+
+    Attributes:
+        schedule: The actions with their restarts and waits, as a run of `up` takes them.
     """
 
     environment: str

@@ -12,7 +12,11 @@ def changed_text(paths: Sequence[str]) -> str:
 
 
 def effects_text(effects: Mapping[str, str]) -> str:
-    """effects: by name, what was done to it, such as `restarted`."""
+    """Say what a save did to the lab's programs.
+
+    Args:
+        effects: By name, what was done to it, such as `restarted`.
+    """
     by_verb: dict[str, list[str]] = {}
     for name, verb in effects.items():
         by_verb.setdefault(verb, []).append(name)

@@ -17,7 +17,13 @@ _WORD = re.compile(r"(?<![\w./-])[\w.-]+")
 
 @dataclass(frozen=True, slots=True)
 class NameUse:
-    """user: such as `service web`. client: None for a pod. server: None for a cluster's Service."""
+    """A place in forge.yaml where one program names another as a host.
+
+    Attributes:
+        user: Such as `service web`.
+        client: None for a pod.
+        server: None for a cluster's Service.
+    """
 
     name: str
     user: str

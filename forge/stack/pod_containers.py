@@ -17,7 +17,12 @@ SYSTEM_NAMESPACES = ("kube-system", "local-path-storage", "metallb-system")
 
 @dataclass(frozen=True, slots=True)
 class ContainerExit:
-    """at: Unix seconds. run: the container's restart count at that time."""
+    """One exit of a pod's container.
+
+    Attributes:
+        at: Unix seconds.
+        run: The container's restart count at that time.
+    """
 
     at: float
     run: int

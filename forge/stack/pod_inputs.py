@@ -18,7 +18,12 @@ _PREFIXES: Final = {"ConfigMap": "configMap", "Secret": "secret"}
 
 @dataclass(frozen=True, slots=True)
 class PodInput:
-    """kind: `image`, `ConfigMap` or `Secret`. key: the one entry that is read; empty for all."""
+    """Something that a pod reads when it starts.
+
+    Attributes:
+        kind: `image`, `ConfigMap` or `Secret`.
+        key: The one entry that is read; empty for all.
+    """
 
     kind: str
     name: str

@@ -28,7 +28,11 @@ _MAX_RESTARTS = 2
 
 
 def pod_states(pod: Object, builds: Mapping[str, Collection[str]] | None = None) -> list[ContainerState]:
-    """builds: by a container's name, the image ids that it may run."""
+    """Describe each container of a pod for the readiness judge.
+
+    Args:
+        builds: By a container's name, the image ids that it may run.
+    """
     name, spec, status = pod["metadata"]["name"], pod.get("spec") or {}, pod.get("status") or {}
     if reason := in_place.pending(pod):
         return [ContainerState(Phase.PRESENT, name, reason)]

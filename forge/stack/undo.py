@@ -32,9 +32,13 @@ _DAMAGED = (ValueError, KeyError, TypeError)
 
 @dataclass(frozen=True, slots=True)
 class Undo:
-    """step: its name in errors. cluster_id, at: where and when it ran. is_done: its command succeeded.
+    """A saved command that reverses an `exec` step.
 
-    root, state_dir: where forge.yaml and the state were then. Earlier releases did not save them.
+    Attributes:
+        step: Its name in errors.
+        cluster_id, at: Where and when it ran.
+        is_done: Its command succeeded.
+        root, state_dir: Where forge.yaml and the state were then. Earlier releases did not save them.
     """
 
     step: str

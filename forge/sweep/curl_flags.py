@@ -19,7 +19,11 @@ _FORM = b"application/x-www-form-urlencoded"
 
 @dataclass(frozen=True, slots=True)
 class RequestShape:
-    """A request apart from its URL. removed: the default headers that are not sent."""
+    """A request apart from its URL.
+
+    Attributes:
+        removed: The default headers that are not sent.
+    """
 
     method: str = "GET"
     headers: tuple[tuple[bytes, bytes], ...] = field(default=(), repr=False)

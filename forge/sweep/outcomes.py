@@ -106,7 +106,11 @@ class SweepResult:
 def judge(
     experiment: Experiment, recording: Recording, hold_s: float, damage: str, mask: verdicts.Mask
 ) -> Row:
-    """Return a round's row. damage: what was still wrong when the time for the recovery ran out."""
+    """Return a round's row.
+
+    Args:
+        damage: What was still wrong when the time for the recovery ran out.
+    """
     requests = verdicts.with_held_as_failed(recording.requests, recording.faults)
     failed = [request for request in requests if not request.ok]
     row = Row(experiment, Outcome.NOT_JUDGED, (), len(requests), len(failed), verdicts.causes(failed, mask))

@@ -15,11 +15,14 @@ from forge.plan.faults import TargetType
 class Experiment:
     """One fault on one target.
 
-    target: as `fault list` writes it. label: the target's shortest unambiguous name.
-    skip_reason: why the sweep leaves it out. is_outage_expected: `--expect` names it.
-    aliases: further names of a service, such as its name in a Compose file.
-    pod: the one of the workload's `pods` that it hits, or `any`.
-    has_twin: another pod, or a service with the same image or likewise without one, might take over.
+    Attributes:
+        target: As `fault list` writes it.
+        label: The target's shortest unambiguous name.
+        skip_reason: Why the sweep leaves it out.
+        is_outage_expected: `--expect` names it.
+        aliases: Further names of a service, such as its name in a Compose file.
+        pod: The one of the workload's `pods` that it hits, or `any`.
+        has_twin: Another pod, or a service with the same image or likewise without one, might take over.
     """
 
     fault: str

@@ -34,7 +34,11 @@ server_log.addFilter(lambda r: not (r.exc_info and isinstance(r.exc_info[1], Htt
 
 
 def guard(token: str, port: int, public: frozenset[str]) -> Middleware:
-    """public: the paths that need no token."""
+    """Return the middleware that refuses unauthorized requests to the page.
+
+    Args:
+        public: The paths that need no token.
+    """
     names = (ADDRESS, "localhost")
     hosts = {f"{name}:{port}" for name in names} | set(names if port == 80 else ())
     expected = f"Bearer {token}".encode()

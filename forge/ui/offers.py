@@ -15,7 +15,12 @@ _FLAGS = {"peers": "--peer", "duration": "--for"}
 
 @dataclass(frozen=True, slots=True)
 class FaultButton:
-    """action: unique among an item's offers. arguments: those after `praxis-forge fault`."""
+    """A button on the page that injects or restores a fault.
+
+    Attributes:
+        action: Unique among an item's offers.
+        arguments: Those after `praxis-forge fault`.
+    """
 
     action: str
     label: str
@@ -116,7 +121,11 @@ def _restore(name: str) -> FaultButton:
 
 
 def _injection(mode: str, target: str, **settings: str) -> FaultButton:
-    """settings: by their names in `Faults`; empty for the default."""
+    """Return the button that injects one kind of fault into a target.
+
+    Args:
+        settings: By their names in `Faults`; empty for the default.
+    """
     given = {name: value for name, value in settings.items() if value}
     flags = (word for name, value in given.items() for word in (_FLAGS.get(name, f"--{name}"), value))
     keywords: dict[str, Any] = {

@@ -137,7 +137,11 @@ class Topology(Struct, frozen=True):
 
 
 class _Stored(Topology, frozen=True):
-    """packed_routes: the routes that do not fit in the list, which gateways up to 0.2.0 ignore."""
+    """A topology as its file stores it.
+
+    Attributes:
+        packed_routes: The routes that do not fit in the list, which gateways up to 0.2.0 ignore.
+    """
 
     packed_routes: str | msgspec.UnsetType = msgspec.UNSET
 

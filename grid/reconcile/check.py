@@ -18,7 +18,12 @@ from grid.reconcile.observed_state import ObservedState
 
 @dataclass(slots=True)
 class Findings:
-    """errors: what the operator would refuse to serve. warnings: the settings that it would ignore."""
+    """What a check of a site's resources has found.
+
+    Attributes:
+        errors: What the operator would refuse to serve.
+        warnings: The settings that it would ignore.
+    """
 
     errors: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)

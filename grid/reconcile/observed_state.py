@@ -50,7 +50,12 @@ class MetricsSample:
 
 @dataclass(frozen=True, slots=True)
 class DiscoveredModels:
-    """names: those of the last good read; None before the first. error: why the latest read failed, or ""."""
+    """The models that a provider's server lists.
+
+    Attributes:
+        names: Those of the last good read; None before the first.
+        error: Why the latest read failed, or "".
+    """
 
     names: tuple[str, ...] | None
     error: str = ""

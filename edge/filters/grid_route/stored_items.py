@@ -21,7 +21,12 @@ class NotFound(Exception):
 
 @dataclass(slots=True)
 class NamedItems:
-    """required: the items that only their provider has. preferred: those that it may want to look up."""
+    """The stored response items that a request refers to.
+
+    Attributes:
+        required: The items that only their provider has.
+        preferred: Those that it may want to look up.
+    """
 
     required: list[StoredResponse] = field(default_factory=list)
     preferred: list[StoredResponse] = field(default_factory=list)

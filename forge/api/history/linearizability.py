@@ -47,7 +47,12 @@ class _Budget:
 
 @dataclass(frozen=True, slots=True)
 class _Operation:
-    """needs, sets: the numbers of values, or _NOTHING; the initial value is 0. end: infinite if unknown."""
+    """One call on a register, as the search for a linearization sees it.
+
+    Attributes:
+        needs, sets: The numbers of values, or _NOTHING; the initial value is 0.
+        end: Infinite if unknown.
+    """
 
     start: float
     end: float

@@ -34,7 +34,9 @@ class SocketTable:
 class OwnConnections:
     """What this machine has connected to during a fault.
 
-    endpoints: None if the system does not tell. forwards: the cluster behind each of `Lab.forward`'s ports.
+    Attributes:
+        endpoints: None if the system does not tell.
+        forwards: The cluster behind each of `Lab.forward`'s ports.
     """
 
     endpoints: Collection[Endpoint] | None

@@ -24,7 +24,9 @@ Injection = tuple[Fault, Callable[[Fault], None]]
 class FaultRequest:
     """The targets and settings of one command.
 
-    pod: the one pod of a workload to hit, or `any`. whole_disk: refuse a volume that is only a folder.
+    Attributes:
+        pod: The one pod of a workload to hit, or `any`.
+        whole_disk: Refuse a volume that is only a folder.
     """
 
     lab: Lab
@@ -36,7 +38,11 @@ class FaultRequest:
 
 @dataclass(frozen=True, slots=True)
 class RestoreContext:
-    """What a restore may use. faults_remain: other faults may keep its target from becoming ready."""
+    """What a restore may use.
+
+    Attributes:
+        faults_remain: Other faults may keep its target from becoming ready.
+    """
 
     journal: Journal
     links: LinkSync

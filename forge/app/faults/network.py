@@ -15,8 +15,11 @@ from forge.plan.values import Key
 class TrafficOptions:
     """The traffic that a fault affects, and how.
 
-    peers: clusters and services on the other side; all others if empty. direction: as seen from the target.
-    delay_s, jitter_s: for `delay`, one way. loss: for `loss`, above 0 and up to 1.
+    Attributes:
+        peers: Clusters and services on the other side; all others if empty.
+        direction: As seen from the target.
+        delay_s, jitter_s: For `delay`, one way.
+        loss: For `loss`, above 0 and up to 1.
     """
 
     peers: tuple[str, ...] = ()

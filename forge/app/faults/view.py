@@ -17,7 +17,11 @@ from forge.state.model import State
 
 @dataclass(frozen=True)
 class LabView:
-    """A lab at one moment. connections: those of this machine since the fault began, if they are known."""
+    """A lab at one moment.
+
+    Attributes:
+        connections: Those of this machine since the fault began, if they are known.
+    """
 
     lab: Lab
     state: State

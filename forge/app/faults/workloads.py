@@ -138,7 +138,10 @@ def scale_up(fault: Fault, context: ApplyContext, *, faults_remain: bool = False
     """End a stop or a kill, and wait until the workload is available.
 
     Returns its new generation, or None if someone else changed it. A workload that was deleted or scaled up
-    in the meantime is left alone. faults_remain: other faults may keep its pods from becoming ready.
+    in the meantime is left alone.
+
+    Args:
+        faults_remain: Other faults may keep its pods from becoming ready.
     """
     kube = context.kube(fault.target.cluster)
     workload = find(fault, kube)

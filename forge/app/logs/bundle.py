@@ -39,7 +39,11 @@ _REMOVED_TAIL = 1000
 
 @dataclass
 class LogBundle:
-    """files: unmasked text or JSON values, by relative path."""
+    """The files that `export logs` has collected so far.
+
+    Attributes:
+        files: Unmasked text or JSON values, by relative path.
+    """
 
     files: dict[str, object] = field(default_factory=dict, repr=False)
     known: KnownValues = field(default_factory=KnownValues)

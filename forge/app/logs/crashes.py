@@ -27,9 +27,12 @@ _SERVICE_POLL_S = 2.0
 
 @dataclass(frozen=True, slots=True)
 class Crash:
-    """source: a service or container, as `logs` names it. program: the same for all replicas of a version.
+    """One exit of a service or container, to be shown with its log.
 
-    read_log: returns its last lines, masked.
+    Attributes:
+        source: A service or container, as `logs` names it.
+        program: The same for all replicas of a version.
+        read_log: Returns its last lines, masked.
     """
 
     source: str

@@ -39,9 +39,12 @@ Emit = Callable[[LogLine], None]
 
 @dataclass(frozen=True, slots=True)
 class LogRequest:
-    """tail: the number of lines of each log, or None for all. since: Unix seconds.
+    """Which logs to read, and how much of them.
 
-    only_services: the names are those of services, and a log that cannot be read is an error.
+    Attributes:
+        tail: The number of lines of each log, or None for all.
+        since: Unix seconds.
+        only_services: The names are those of services, and a log that cannot be read is an error.
     """
 
     names: tuple[str, ...] = ()

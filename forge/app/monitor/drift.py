@@ -25,7 +25,11 @@ Edit = tuple[str, ObjectRef, Key, bool]
 
 @dataclass(frozen=True, slots=True)
 class Drift:
-    """found: messages by resource."""
+    """How the running lab differs from forge.yaml.
+
+    Attributes:
+        found: Messages by resource.
+    """
 
     desired: Mapping[Key, Desired]
     found: Mapping[Key, tuple[str, ...]]

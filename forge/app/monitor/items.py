@@ -27,9 +27,10 @@ Verdict = tuple[ItemHealth, str, str]
 class LabObservations:
     """Everything that the monitor has read about a lab, from which it makes the items of a snapshot.
 
-    spec: None if forge.yaml is invalid.
-    state: empty if the lab is down.
-    drift: None if it is outdated.
+    Attributes:
+        spec: None if forge.yaml is invalid.
+        state: Empty if the lab is down.
+        drift: None if it is outdated.
     """
 
     spec: EnvironmentSpec | None

@@ -24,7 +24,11 @@ _OVERDUE_S = 10.0
 
 @dataclass(frozen=True, slots=True)
 class Result(Generic[T]):
-    """stamp: what the lab looked like when the read began. With neither value nor error, none has ended."""
+    """The outcome of the latest background read.
+
+    Attributes:
+        stamp: What the lab looked like when the read began. With neither value nor error, none has ended.
+    """
 
     value: T | None = None
     error: str = ""

@@ -1,4 +1,12 @@
-"""The one wait for services, workloads and forwards, which every action of a run shares."""
+"""The one wait for services, workloads and forwards, which every action of a run shares.
+
+A crash does not always mean failure: an application may exit until its database is up. So each wait polls its
+targets, and all waits of a run share one record of what is still starting. `readiness.judge` says how a
+target is, and `patience.decide` whether to wait on.
+
+Two things must stay true. A crash loop fails the run only once nothing else is starting that could end it.
+And a wait succeeds only on a poll that found all of its targets ready together.
+"""
 
 from __future__ import annotations
 
@@ -45,14 +53,14 @@ class Awaited:
     """A target during one wait.
 
     Attributes:
-        is_bystander: It is watched only because a crashing one may need it.
+        is_only_observed: It is watched only because a crashing one may need it.
         parts: The workloads that it owns.
     """
 
     target: Target
     expected: Expectation
     is_changed: bool = True
-    is_bystander: bool = False
+    is_only_observed: bool = False
     verdict: Verdict = _UNSEEN
     decision: Decision = Decision.WAIT
     first_seen: dict[tuple[str, float], float] = field(default_factory=dict)
@@ -98,7 +106,7 @@ class Waits:
         awaited: list[Awaited],
         timeout_s: float,
         min_uptime_s: float,
-        on_look: Callable[[], None],
+        on_poll: Callable[[], None],
         search: Search = lambda _: (),
     ) -> None:
         """Update each verdict and decision, until one fails or none is worth a wait. Raises Interrupted.
@@ -108,7 +116,7 @@ class Waits:
         began = time.time()
         token = object()
 
-        def look_at(some: Sequence[Awaited]) -> None:
+        def poll(some: Sequence[Awaited]) -> None:
             programs = parallel_map(_observe, some, _WORKERS)
             for one, program in zip(some, programs, strict=True):
                 self._judge(one, program, min_uptime_s)
@@ -118,19 +126,19 @@ class Waits:
 
         def pending() -> str:
             unready = [one for one in awaited if one.decision is not Decision.DONE]
-            look_at(unready)
+            poll(unready)
             if len(unready) < len(awaited) and not _is_open(awaited):
-                look_at(awaited)  # those that were ready earlier may have ended meanwhile
+                poll(awaited)  # those that were ready earlier may have ended meanwhile
             appeared = search(not _is_open(awaited))
             if appeared:
                 awaited.extend(appeared)
-                look_at(appeared)
-            has_hope = any(map(_gives_hope, awaited))
-            (self._busy.add if has_hope else self._busy.discard)(token)
+                poll(appeared)
+            is_starting = any(map(_may_still_supply_others, awaited))
+            (self._busy.add if is_starting else self._busy.discard)(token)
             for one in awaited:
                 if one.decision is Decision.FAIL_UNLESS_OTHERS_START and not self._busy:
                     one.decision = Decision.FAIL
-            on_look()
+            on_poll()
             must_search_again = appeared is None and time.time() < began + timeout_s
             return "waiting" if _is_open(awaited) or must_search_again else ""
 
@@ -197,11 +205,11 @@ def _observe(one: Awaited) -> Program:
 
 
 def _is_open(awaited: Sequence[Awaited]) -> bool:
-    decisions = {one.decision for one in awaited if not one.is_bystander}
+    decisions = {one.decision for one in awaited if not one.is_only_observed}
     return Decision.FAIL not in decisions and not decisions.isdisjoint(_WAITING)
 
 
-def _gives_hope(one: Awaited) -> bool:
+def _may_still_supply_others(one: Awaited) -> bool:
     if any(part.verdict.is_down for part in one.parts):  # it waits for that workload, and not the reverse
         return False
     return one.target.owner.kind != "forward" and may_still_start(one.verdict, one.decision)

@@ -31,7 +31,12 @@ from forge.threads import IMPORT_LOCK
 
 
 class RunWaits:
-    """desired: the executor's, which gains late values. require_all: what is not ready is a failure."""
+    """Decides which services and workloads one `up` waits for, and reports their failures.
+
+    Args:
+        desired: The resources to apply. The executor updates this mapping as values become known.
+        require_all: What is not ready is a failure.
+    """
 
     def __init__(
         self,
@@ -84,7 +89,9 @@ class RunWaits:
             return
         awaited = list(self._workloads(steps))
         for one in awaited:
-            one.is_bystander = not (isinstance(one.target, WorkloadTarget) and one.target.ref.uid in rolling)
+            one.is_only_observed = not (
+                isinstance(one.target, WorkloadTarget) and one.target.ref.uid in rolling
+            )
         if task is not Task.AWAIT_ROLLOUTS:
             self._wait(awaited, desired.timeout_s or self._timeout_s, 0.0)
             self._raise_failures(awaited)
@@ -97,7 +104,8 @@ class RunWaits:
     def await_lab(self, on_started: Callable[[], None]) -> None:
         """Wait for everything, or in a partial run for what it has changed.
 
-        on_started: called once all that is left to see of the changed programs is that they stay up.
+        Args:
+            on_started: Called once all that is left to see of the changed programs is that they stay up.
         """
         keys = [key for key in self._desired if key in self._planned or not self._prepared.partial]
         services = self.services.awaited(keys, self.waits.min_uptime_s, require_all=self._require_all)
@@ -112,11 +120,11 @@ class RunWaits:
                 self._restarts.finish_rollouts(is_used_next=False)
                 on_started()
 
-        def on_look() -> None:
+        def on_poll() -> None:
             if all(one.verdict.cause <= Cause.TOO_NEW for one in awaited if one.is_changed):
                 start_once()
 
-        self._wait(awaited, self._timeout_s, self._stay_up_s, on_look, search)
+        self._wait(awaited, self._timeout_s, self._stay_up_s, on_poll, search)
         for one in awaited:
             if one.decision is Decision.GIVE_UP and self._require_all and one.expected.may_fail:
                 one.decision = Decision.FAIL
@@ -142,7 +150,7 @@ class RunWaits:
         awaited: list[Awaited],
         timeout_s: float,
         min_uptime_s: float,
-        on_look: Callable[[], None] = lambda: None,
+        on_poll: Callable[[], None] = lambda: None,
         search: Search = lambda _: (),
     ) -> None:
         """Wait, and report under each owner why its first program is awaited."""
@@ -151,7 +159,7 @@ class RunWaits:
         def report() -> None:
             reasons: dict[Key, str] = {}
             for one in awaited:
-                if one.decision is not Decision.DONE and not one.is_bystander and one.verdict.reason:
+                if one.decision is not Decision.DONE and not one.is_only_observed and one.verdict.reason:
                     ref = getattr(one.target, "ref", None)
                     name = f"{ref}: " if ref else ""
                     reasons.setdefault(one.target.owner, name + one.verdict.reason)
@@ -162,7 +170,7 @@ class RunWaits:
                     self._events.emit(owner, ActionEventType.GATE, reason)
             reported.clear()
             reported.update(reasons)
-            on_look()
+            on_poll()
 
         self.waits.wait(awaited, timeout_s, min_uptime_s, report, search)
         failing = {one.target.owner for one in awaited if one.decision is Decision.FAIL}
@@ -173,7 +181,7 @@ class RunWaits:
         """Report one failure for each owner. A workload's log says more than the resource that owns it."""
         errors: dict[Key, ForgeError] = {}
         for one in sorted(awaited, key=lambda one: bool(one.parts)):
-            if one.decision is Decision.FAIL and not one.is_bystander and one.target.owner not in errors:
+            if one.decision is Decision.FAIL and not one.is_only_observed and one.target.owner not in errors:
                 errors[one.target.owner] = one.target.failure(one.verdict)
         for owner, error in errors.items():
             self._events.fail(owner, error)

@@ -37,7 +37,8 @@ def plan_changes(
     A step that runs may overwrite what another step has applied, so that one must run too. The diff is
     repeated until it brings no further step.
 
-    hooked_steps: returns the steps with a Helm hook that runs an image which the changes replace.
+    Args:
+        hooked_steps: Returns the steps with a Helm hook that runs an image which the changes replace.
     """
     replaced = _requested_replacements(replacements, desired, observed)
     causes = dict.fromkeys(replaced, _REQUESTED)

@@ -18,7 +18,11 @@ from forge.plan.values import Action, Condition, Key
 
 @dataclass(frozen=True, slots=True)
 class Dispatcher:
-    """The scheduler's callbacks. on_applied: gets what was `reloaded` or `restarted`, once it runs."""
+    """The scheduler's callbacks.
+
+    Attributes:
+        on_applied: Gets what was `reloaded` or `restarted`, once it runs.
+    """
 
     journal: Journal
     executor: Executor

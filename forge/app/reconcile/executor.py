@@ -38,13 +38,15 @@ Handler = Callable[[Key, ApplyContext], None]
 class ExecutorContext:
     """Dependencies of an Executor.
 
-    resolve: resolves a resource's late values; raises ForgeError if they are still unknown.
-    is_outdated: whether a resource's image or watched files changed.
-    forced: applied even if their fingerprint is unchanged. partial: only some resources are planned.
-    handlers: by kind, for actions on keys that are not resources and have no record.
-    apply_links: does nothing in `down`, where links end with their clusters and services.
-    secrets: returns the values that must stay out of the output and the state.
-    is_live_update: whether a service's image has changed by a live update.
+    Attributes:
+        resolve: Resolves a resource's late values; raises ForgeError if they are still unknown.
+        is_outdated: Whether a resource's image or watched files changed.
+        forced: Applied even if their fingerprint is unchanged.
+        partial: Only some resources are planned.
+        handlers: By kind, for actions on keys that are not resources and have no record.
+        apply_links: Does nothing in `down`, where links end with their clusters and services.
+        secrets: Returns the values that must stay out of the output and the state.
+        is_live_update: Whether a service's image has changed by a live update.
     """
 
     host: Host

@@ -23,7 +23,8 @@ _MAY_DELETE = (Verb.UPDATE, Verb.REPLACE, Verb.REMOVE)
 class LossFinder:
     """Marks the changes that delete data, for the plan's reader and for the policy.
 
-    view_of: returns the view of a running cluster that has steps.
+    Args:
+        view_of: Returns the view of a running cluster that has steps.
     """
 
     def __init__(

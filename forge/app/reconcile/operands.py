@@ -73,9 +73,9 @@ class Operands:
                 self._resources[ref.uid] = Awaited(target, expected, is_changed=False)
                 yield self._resources[ref.uid]
 
-    def new_workloads(self, is_last_look: bool) -> list[Awaited] | None:
+    def new_workloads(self, is_last_poll: bool) -> list[Awaited] | None:
         """Return the owned workloads that have appeared since the last call, or None if an API is down."""
-        if not is_last_look and time.monotonic() < self._next_search_at:
+        if not is_last_poll and time.monotonic() < self._next_search_at:
             return []
         self._next_search_at = time.monotonic() + _SEARCH_EVERY_S
         try:

@@ -29,7 +29,11 @@ Note = Callable[[str], None]
 
 @dataclass(frozen=True, slots=True)
 class Thawed:
-    """What `thaw` found. ended: those that no longer run, as after a restart of the engine."""
+    """What `thaw` found.
+
+    Attributes:
+        ended: Those that no longer run, as after a restart of the engine.
+    """
 
     suspension: Suspension
     ended: tuple[Key, ...]

@@ -21,8 +21,11 @@ UNKNOWN_DIGEST: Final = "unknown"
 class ObservedWorkload:
     """A Deployment, StatefulSet or DaemonSet that a step applied.
 
-    current: the digest of each input now. started: by input id, the digests that it was last started with.
-    live: the object as it was read. unready: why its controller does not count it as ready.
+    Attributes:
+        current: The digest of each input now.
+        started: By input id, the digests that it was last started with.
+        live: The object as it was read.
+        unready: Why its controller does not count it as ready.
     """
 
     step: Recorded

@@ -22,9 +22,12 @@ from forge.stack.pod_status import pods_of
 class PodUpdates:
     """The live updates of one cluster's pods. The caller keeps *image_ids* and *pushed* current.
 
-    lock: guards *store*. Hold it during `restart_in_place`.
-    copied: the containers that got this run's live update as a copy.
-    on_terminating: called with the containers that a restart in place ends.
+    Args:
+        lock: Guards *store*. Hold it during `restart_in_place`.
+
+    Attributes:
+        copied: The containers that got this run's live update as a copy.
+        on_terminating: Called with the containers that a restart in place ends.
     """
 
     def __init__(

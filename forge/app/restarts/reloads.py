@@ -24,8 +24,9 @@ _WORKERS = 8
 class ReloadTarget:
     """A service or workload that is up to date but for the pending live update.
 
-    mark_outdated: called with the paths that are about to be written.
-    mounts: paths through which a copy would reach a volume or the host.
+    Attributes:
+        mark_outdated: Called with the paths that are about to be written.
+        mounts: Paths through which a copy would reach a volume or the host.
     """
 
     user: str

@@ -21,7 +21,11 @@ _NO_VERSION = "unknown"
 
 
 class ServiceInputs:
-    """reloaded_at: when a service got this run's live update as a copy."""
+    """Tracks the images and mounted files that each service started with.
+
+    Attributes:
+        reloaded_at: When a service got this run's live update as a copy.
+    """
 
     def __init__(
         self,

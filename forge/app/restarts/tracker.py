@@ -1,4 +1,10 @@
-"""Track the start-up inputs of a lab's services and workloads through one plan and its run."""
+"""Track the start-up inputs of a lab's services and workloads through one plan and its run.
+
+A program reads its image, ConfigMaps, Secrets and mounted files when it starts. An edit of those changes no
+manifest, so nothing would restart it. Forge therefore stores a digest of what each program started with, and
+compares it with the present input. Each difference is a trigger, which the plan turns into a restart or a
+reload. A program whose inputs are unchanged must never be restarted.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +41,7 @@ _PROXY_SYNC_S = 1.0
 
 
 class RestartTracker:
-    """`triggers` serves `plan` and `status`. The tasks of a run then reload and restart what is outdated."""
+    """Finds the programs whose start-up inputs have changed, and restarts or reloads them during a run."""
 
     def __init__(
         self,

@@ -21,7 +21,11 @@ _KINDS = {("batch/v1", "Job"), ("v1", "Pod"), ("apps/v1", "ReplicaSet"), ("v1", 
 
 
 class UnrestartedObjects:
-    """image_id: returns what a new pod would get for a reference, if the lab provides that image."""
+    """Tracks the images of Jobs, bare pods and Helm hooks, which a new build does not restart.
+
+    Args:
+        image_id: Returns what a new pod would get for a reference, if the lab provides that image.
+    """
 
     def __init__(self, store: InputDigests, image_id: Callable[[str], str | None]) -> None:
         self._store = store
@@ -40,7 +44,11 @@ class UnrestartedObjects:
             self._store.put(uid, digests)
 
     def warnings(self, records: Iterable[Recorded], changing: Collection[str]) -> Iterator[str]:
-        """changing: the images that a plan may replace."""
+        """Warn about each object that runs, or will then run, an outdated image.
+
+        Args:
+            changing: The images that a plan may replace.
+        """
         for record, ref in _objects(records):
             is_hook = ref.kind == "Secret"
             name = f"a Helm hook of {record.key}" if is_hook else str(ref)

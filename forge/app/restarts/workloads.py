@@ -39,8 +39,12 @@ from forge.stack.workloads import pod_selector
 class WorkloadRestarts:
     """Compares inputs with the stored digests. An input without one is assumed to be up to date.
 
-    built: the images that the lab builds. updated: by user, `reloaded` or `restarted`.
-    changed_at: by UID, when this run created, edited or restarted a workload.
+    Args:
+        built: The images that the lab builds.
+
+    Attributes:
+        updated: By user, `reloaded` or `restarted`.
+        changed_at: By UID, when this run created, edited or restarted a workload.
     """
 
     def __init__(self, store: InputDigests, live_updates: LiveUpdates, built: Collection[str] = ()) -> None:
@@ -128,7 +132,11 @@ class WorkloadRestarts:
         self._unrestarted.save()
 
     def outdated(self, records: Iterable[Recorded], changing: Collection[str]) -> Iterator[str]:
-        """Describe what a restart does not reach. changing: the images that a plan may replace."""
+        """Describe what a restart does not reach.
+
+        Args:
+            changing: The images that a plan may replace.
+        """
         return self._unrestarted.warnings(records, set(map(short_reference, changing)))
 
     def has_outdated_hook(self, record: Recorded, changing: Collection[str]) -> bool:

@@ -13,7 +13,11 @@ PARTITION = "partition"
 
 
 def record(folder: Path, cause: str) -> None:
-    """cause: PARTITION, or the peer of a link."""
+    """Note that traffic has just met a fault.
+
+    Args:
+        cause: PARTITION, or the peer of a link.
+    """
     with suppress(OSError):  # a relay must go on, even on a full disk
         _path(folder, cause).write_text(f"{time.time()}", encoding="utf-8")
 

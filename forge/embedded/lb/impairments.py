@@ -23,7 +23,11 @@ WANTED, APPLIED = "links.json", "links.applied"
 
 @dataclass(frozen=True, slots=True)
 class _Peer:
-    """process: the name of a service in *records*, or empty for all of them."""
+    """The other end of an impaired link.
+
+    Attributes:
+        process: The name of a service in *records*, or empty for all of them.
+    """
 
     records: Path
     process: str

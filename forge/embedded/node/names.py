@@ -15,7 +15,11 @@ from forge.embedded.process.hosts import Host, Names, service_names
 
 @dataclass(frozen=True, slots=True)
 class ClusterNames:
-    """lab_services: the folder in which the lab's supervisor records its processes."""
+    """The DNS names that a cluster's pods can look up.
+
+    Attributes:
+        lab_services: The folder in which the lab's supervisor records its processes.
+    """
 
     objects: ObjectClient
     lab_services: Path | None

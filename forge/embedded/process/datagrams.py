@@ -18,7 +18,12 @@ _IP_PKTINFO = 8
 
 
 class Datagrams:
-    """route: the shapers from one service to another and back. receiver_at: the service at an address."""
+    """Relays UDP datagrams between services, through their links and faults.
+
+    Args:
+        route: The shapers from one service to another and back.
+        receiver_at: The service at an address.
+    """
 
     def __init__(
         self, route: Callable[[str, str], Route], receiver_at: Callable[[Address], str | None]

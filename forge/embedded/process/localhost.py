@@ -25,13 +25,18 @@ _RECENT_FREE_PORTS = 256
 
 
 class Localhost:
-    """hosts: by process name. running: the names of those that run. The caller keeps both current."""
+    """Gives each service or pod its own view of localhost and its ports.
+
+    Args:
+        hosts: By process name.
+        running: The names of those that run. The caller keeps both current.
+    """
 
     def __init__(self, hosts: Mapping[str, Host], running: Collection[str]) -> None:
         self._hosts = hosts
         self._running = running
         self._listeners = Listeners()
-        self._loans: dict[Port, _Loan] = {}
+        self._loans: dict[Port, _BorrowedPort] = {}
         self._prune_at = _MIN_PORTS_TO_PRUNE
         self._bound: dict[str, dict[int, int]] = {}  # by process and inode, the TCP port that it asked for
         self._on_free_ports: deque[tuple[Port, Listener, int]] = deque(maxlen=_RECENT_FREE_PORTS)
@@ -157,14 +162,14 @@ class Localhost:
         if endpoints:
             with contextlib.suppress(OSError):  # the port has another use
                 if port not in self._loans:
-                    self._loans[port] = _Loan(port)
+                    self._loans[port] = _BorrowedPort(port)
                 self._loans[port].relay(endpoints)
 
     def _is_offered(self, listener: Listener) -> bool:
         return listener.is_wildcard and listener.process in self._running
 
 
-class _Loan:
+class _BorrowedPort:
     """Relays on a borrowed port of the machine's localhost. Raises OSError."""
 
     def __init__(self, port: Port) -> None:

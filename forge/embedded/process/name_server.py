@@ -16,7 +16,13 @@ _MAX_PENDING = 512
 
 
 class NameServer:
-    """search: the domains that its clients may append to a name. Raises OSError."""
+    """A DNS server that answers for the lab's names, and forwards other queries.
+
+    Raises OSError.
+
+    Args:
+        search: The domains that its clients may append to a name.
+    """
 
     def __init__(self, names: Callable[[], Names], upstream: Address, search: Sequence[str]) -> None:
         from forge.embedded.process import dns_answers  # slow to import, and many labs look nothing up

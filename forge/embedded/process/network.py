@@ -51,7 +51,12 @@ class _Caller:
 
 
 class Network:
-    """names: returns the names that a host can look up. switch: None for pods, which have no links."""
+    """Answers the intercepted socket calls of supervised processes.
+
+    Args:
+        names: Returns the names that a host can look up.
+        switch: None for pods, which have no links.
+    """
 
     def __init__(self, names: Callable[[Host], Names], switch: Switch | None = None) -> None:
         self._loop = asyncio.get_running_loop()

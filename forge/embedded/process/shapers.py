@@ -22,7 +22,12 @@ _BACKLOG_S: Final = 1.0
 
 @dataclass(slots=True)
 class Shaper:
-    """loss: 0 to 1. rate: bits per second for all of its traffic together, or 0."""
+    """Delays, drops and throttles the traffic in one direction of a link.
+
+    Attributes:
+        loss: 0 to 1.
+        rate: Bits per second for all of its traffic together, or 0.
+    """
 
     delay_s: float = 0.0
     jitter_s: float = 0.0

@@ -30,7 +30,11 @@ _RECVERR = {socket.AF_INET: (socket.IPPROTO_IP, 11), socket.AF_INET6: (socket.IP
 
 
 class UdpNat:
-    """names: returns the names that a host can look up."""
+    """Translates the addresses of redirected UDP datagrams and of their replies.
+
+    Args:
+        names: Returns the names that a host can look up.
+    """
 
     def __init__(self, names: Callable[[Host], Names]) -> None:
         self._names = names

@@ -45,7 +45,12 @@ _TRIAL_ADDRESS = "127.200.200.1"
 
 
 class EmbeddedHost:
-    """state_dir: the environment's `.forge`. registry: the directory of subnet claims."""
+    """Runs a lab's services as supervised processes of this machine.
+
+    Args:
+        state_dir: The environment's `.forge`.
+        registry: The directory of subnet claims.
+    """
 
     def __init__(self, state_dir: Path, registry: Path | None = None) -> None:
         self._state_dir = state_dir.absolute()

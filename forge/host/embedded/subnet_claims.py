@@ -27,7 +27,13 @@ from forge.host.embedded import subnet_notices
 
 @dataclass(frozen=True, slots=True)
 class SubnetClaim:
-    """name: the network's, unique per user. key: its resource key. state_dir: the owner's, absolute."""
+    """A record that one embedded lab uses a loopback subnet.
+
+    Attributes:
+        name: The network's, unique per user.
+        key: Its resource key.
+        state_dir: The owner's, absolute.
+    """
 
     id: str
     name: str

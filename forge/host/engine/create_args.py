@@ -44,7 +44,11 @@ class HostUser:
 
     @classmethod
     def of(cls, uid: int, gid: int, group: int, rootless: str | None) -> HostUser:
-        """rootless: the engine's name if it runs as this user. Docker then maps the user to root."""
+        """Return the container user that corresponds to this user of the machine.
+
+        Args:
+            rootless: The engine's name if it runs as this user. Docker then maps the user to root.
+        """
         if uid and rootless == "docker":
             return cls("0:0", group, gids={gid: 0})
         return cls(f"{uid}:{gid}" if uid else None, group, keep_id=bool(uid and rootless))

@@ -41,9 +41,13 @@ _DOCKER = _MediaTypes(
 
 @dataclass(frozen=True, slots=True)
 class AppendedImage:
-    """archive: for `docker load` and `ctr images import`. node_id: the id that nodes will list.
+    """An image made by adding one layer to another, without a build.
 
-    diff_id, layer: the digest of the new layer's content, and its blob. needs: the blobs that are left out.
+    Attributes:
+        archive: For `docker load` and `ctr images import`.
+        node_id: The id that nodes will list.
+        diff_id, layer: The digest of the new layer's content, and its blob.
+        needs: The blobs that are left out.
     """
 
     archive: bytes
@@ -60,7 +64,12 @@ def append_layer(
     entries: Sequence[LayerEntry],
     now: float,
 ) -> AppendedImage:
-    """inspected: the image as `docker image inspect` prints it. base: the blobs of its layers."""
+    """Make an image that has these entries as a further layer.
+
+    Args:
+        inspected: The image as `docker image inspect` prints it.
+        base: The blobs of its layers.
+    """
     types = _OCI if base[0]["mediaType"].startswith("application/vnd.oci.") else _DOCKER
     content = layer_archive(entries, now)
     diff_id = _digest(content)

@@ -23,7 +23,11 @@ Save = Callable[[str, str, Progress, Cancel], SavedImage]
 
 
 class ImageBuilder:
-    """appended: by the engine's id, the images that this run made by a live update."""
+    """Builds the lab's images, in full or by appending a layer.
+
+    Attributes:
+        appended: By the engine's id, the images that this run made by a live update.
+    """
 
     def __init__(self, engine: Engine, records: ImageRecords, save: Save) -> None:
         self._engine = engine

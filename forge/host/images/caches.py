@@ -15,7 +15,12 @@ from forge.plan.registries import cached_host
 
 @dataclass(frozen=True, slots=True)
 class StoredCache:
-    """host: the upstream registry. containers: those that mount the volume."""
+    """The volume of a pull-through registry cache.
+
+    Attributes:
+        host: The upstream registry.
+        containers: Those that mount the volume.
+    """
 
     host: str
     volume: str
@@ -24,9 +29,12 @@ class StoredCache:
 
 @dataclass(frozen=True, slots=True)
 class StoredNodeImage:
-    """name: its tag, or its id once a newer one has the tag. images: what it holds.
+    """A cached KIND node image with other images preloaded.
 
-    containers: the nodes that run from it.
+    Attributes:
+        name: Its tag, or its id once a newer one has the tag.
+        images: What it holds.
+        containers: The nodes that run from it.
     """
 
     name: str

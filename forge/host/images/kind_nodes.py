@@ -36,7 +36,13 @@ _BLOB = re.compile(r"^sha256:[0-9a-f]{64}$", re.MULTILINE)
 
 @dataclass(frozen=True, slots=True)
 class NodeStore:
-    """images: ids by qualified reference. snapshotter: kind picks it by file system. blobs: their digests."""
+    """What containerd on one KIND node has stored.
+
+    Attributes:
+        images: Ids by qualified reference.
+        snapshotter: Kind picks it by file system.
+        blobs: Their digests.
+    """
 
     images: dict[str, str]
     snapshotter: str

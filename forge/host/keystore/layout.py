@@ -17,7 +17,13 @@ INDEX_DIR = "_forge"
 
 @dataclass(frozen=True, slots=True)
 class KeyStoreLayout:
-    """state_dir: absolute. now: returns Unix seconds. folder_lock: guards directory creation."""
+    """The folders of a lab's keys, certificates and secrets.
+
+    Attributes:
+        state_dir: Absolute.
+        now: Returns Unix seconds.
+        folder_lock: Guards directory creation.
+    """
 
     state_dir: Path
     now: Callable[[], float]

@@ -28,7 +28,12 @@ from forge.plan.values import Key
 
 @dataclass(frozen=True, slots=True)
 class _Applied:
-    """run: the container's run that has these classes; empty while they change. shown: a hash, for nodes."""
+    """The traffic classes that were last set in one container.
+
+    Attributes:
+        run: The container's run that has these classes; empty while they change.
+        shown: A hash, for nodes.
+    """
 
     run: str = ""
     shown: str = ""

@@ -28,8 +28,12 @@ from forge.plan.values import Key, Observed, Owner, Recorded
 class ClusterAccess:
     """Connection details of a cluster.
 
-    kubeconfig, context: Forge's private file (0600) and the context in it. server: API URL from the host.
-    network_server: API URL from the lab network. ca: PEM. identity: its recorded id, if any.
+    Attributes:
+        kubeconfig, context: Forge's private file (0600) and the context in it.
+        server: API URL from the host.
+        network_server: API URL from the lab network.
+        ca: PEM.
+        identity: Its recorded id, if any.
     """
 
     kubeconfig: Path
@@ -42,7 +46,11 @@ class ClusterAccess:
 
 @dataclass(frozen=True, slots=True)
 class NodeAccess:
-    """A node. exec_argv: runs the command that is appended to it there, passing on stdin."""
+    """A node.
+
+    Attributes:
+        exec_argv: Runs the command that is appended to it there, passing on stdin.
+    """
 
     name: str
     is_worker: bool

@@ -9,7 +9,11 @@ from forge.plan.patch_layer import LayerEntry
 
 
 class Container(NamedTuple):
-    """A running container. node: the name of its KIND node; empty for a service."""
+    """A running container.
+
+    Attributes:
+        node: The name of its KIND node; empty for a service.
+    """
 
     id: str
     node: str = ""

@@ -24,8 +24,9 @@ from forge.probes.result import ProbeResult
 class PortHolder:
     """The listener on a host port.
 
-    holder: such as `container old-edge`, `process 4711 (nginx)` or `another process`. owner, key: set if it
-    is a Forge resource.
+    Attributes:
+        holder: Such as `container old-edge`, `process 4711 (nginx)` or `another process`.
+        owner, key: Set if it is a Forge resource.
     """
 
     bind: str
@@ -69,7 +70,12 @@ class ServiceCommand:
 
 @dataclass(frozen=True, slots=True)
 class EngineMachine:
-    """A VM or remote machine that runs the containers. memory: its total, in bytes. cgroup: 1 or 2."""
+    """A VM or remote machine that runs the containers.
+
+    Attributes:
+        memory: Its total, in bytes.
+        cgroup: 1 or 2.
+    """
 
     memory: int
     cgroup: int

@@ -23,7 +23,12 @@ FORBIDDEN = "FG0755"
 
 @dataclass(frozen=True, slots=True)
 class LogQuery:
-    """A part of a container's log. since: Unix seconds. previous: of the run before its last restart."""
+    """A part of a container's log.
+
+    Attributes:
+        since: Unix seconds.
+        previous: That of the run before its last restart.
+    """
 
     namespace: str
     pod: str

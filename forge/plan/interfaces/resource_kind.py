@@ -36,9 +36,13 @@ if TYPE_CHECKING:  # importing the pydantic models is slow
 class PlanContext:
     """Inputs for computing the desired state.
 
-    root: absolute base of the paths in forge.yaml. state_dir: absolute path of `.forge`. runtime: `docker`
-    or `embedded`. files: None when only names and order are needed. key: for fingerprints.
-    default_platform: the user's DOCKER_DEFAULT_PLATFORM.
+    Attributes:
+        root: Absolute base of the paths in forge.yaml.
+        state_dir: Absolute path of `.forge`.
+        runtime: `docker` or `embedded`.
+        files: None when only names and order are needed.
+        key: For fingerprints.
+        default_platform: The user's DOCKER_DEFAULT_PLATFORM.
     """
 
     root: str
@@ -59,8 +63,10 @@ class PlanContext:
 class ApplyResult:
     """The result of applying a resource, to be stored as `Recorded`.
 
-    id: the engine's id, or that of the containing cluster. fingerprint: None if it equals the desired one.
-    leftovers: what a step no longer declares but could not prune yet, because another step may adopt it.
+    Attributes:
+        id: The engine's id, or that of the containing cluster.
+        fingerprint: None if it equals the desired one.
+        leftovers: What a step no longer declares but could not prune yet, because another step may adopt it.
     """
 
     id: str
@@ -87,13 +93,17 @@ class ApplyIntent:
 class ApplyContext:
     """Adapters, callbacks and recorded state for applying or removing one resource.
 
-    facts, records: return the current runtime values and state records. previous, installed, outputs: the
-    objects, Helm releases and outputs that this resource created earlier. known: releases recorded for the
-    whole cluster. intend: records objects before they are created, so a partial failure leaks none. cache:
-    lives as long as the run. apply_links: enforces the recorded links, checking the given ends.
-    deletions: decides about deletions; the default lets no data be lost.
-    is_live_update: a service is replaced for an edit, so its old process gets little time to end.
-    secrets: returns the values to mask in a command's output, before its lines are cut.
+    Attributes:
+        facts, records: Return the current runtime values and state records.
+        previous, installed, outputs: The objects, Helm releases and outputs that this resource created
+            earlier.
+        known: Releases recorded for the whole cluster.
+        intend: Records objects before they are created, so a partial failure leaks none.
+        cache: Lives as long as the run.
+        apply_links: Enforces the recorded links, checking the given ends.
+        deletions: Decides about deletions; the default lets no data be lost.
+        is_live_update: A service is replaced for an edit, so its old process gets little time to end.
+        secrets: Returns the values to mask in a command's output, before its lines are cut.
     """
 
     host: Host

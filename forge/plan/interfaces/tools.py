@@ -12,7 +12,12 @@ from forge.plan.interfaces.progress import Cancel, Progress
 
 @dataclass(frozen=True, slots=True)
 class CommandResult:
-    """A finished command. lines: the tail of stdout and stderr, secrets masked. output: all of stdout."""
+    """A finished command.
+
+    Attributes:
+        lines: The tail of stdout and stderr, secrets masked.
+        output: All of stdout.
+    """
 
     exit_code: int
     lines: tuple[str, ...] = ()
@@ -51,10 +56,16 @@ class Tools(Protocol):
     ) -> CommandResult:
         """Run a command without a shell, in the directory of forge.yaml or, `in_scratch`, an empty one.
 
-        Its process group is killed on exit or cancel. env: added to Forge's environment. files: argv
-        placeholder -> content of a private file whose path replaces it. contexts: clusters for a private
-        KUBECONFIG, the first being current. secrets: strings to mask in the output. hide_stdout: keep it
-        out of the progress and the result's lines. Raises ToolMissing FG0741 or Interrupted FG0757.
+        Its process group is killed on exit or cancel.
+
+        Raises ToolMissing FG0741 or Interrupted FG0757.
+
+        Args:
+            env: Added to Forge's environment.
+            files: Argv placeholder -> content of a private file whose path replaces it.
+            contexts: Clusters for a private KUBECONFIG, the first being current.
+            secrets: Strings to mask in the output.
+            hide_stdout: Keep it out of the progress and the result's lines.
         """
         ...
 

@@ -34,12 +34,18 @@ class DoctorFinding:
 class HostFacts:
     """Measurements of the host; None where unavailable.
 
-    is_engine_elsewhere: containers run in a VM or on another machine, and memory and cgroup describe that.
-    disk_free, memory_available: bytes. inotify_*: kernel limits. file_limit: hard limit on open files.
-    cgroup: 1 or 2. engine: its description, or None with `engine_error` if unreachable. missing_programs:
-    command not on PATH -> what needs it. missing_images: includes node images. kind_error: why kind cannot
-    run, if the lab needs it. missing_modules: those of the engine's kernel that links need.
-    service_links_error: why the embedded runtime cannot impair traffic between services.
+    Attributes:
+        is_engine_elsewhere: Containers run in a VM or on another machine, and memory and cgroup describe
+            that.
+        disk_free, memory_available: Bytes. inotify_*: kernel limits.
+        file_limit: Hard limit on open files.
+        cgroup: 1 or 2.
+        engine: Its description, or None with `engine_error` if unreachable.
+        missing_programs: Command not on PATH -> what needs it.
+        missing_images: Includes node images.
+        kind_error: Why kind cannot run, if the lab needs it.
+        missing_modules: Those of the engine's kernel that links need.
+        service_links_error: Why the embedded runtime cannot impair traffic between services.
     """
 
     system: str
@@ -66,8 +72,10 @@ class HostFacts:
 class HostRequirements:
     """A lab's runtime, service count, and the bytes of memory needed by resources not yet running.
 
-    modules: the kernel modules that its links need. nodes: those of its KIND clusters.
-    unlabelled: the services with mounts that SELinux may deny them.
+    Attributes:
+        modules: The kernel modules that its links need.
+        nodes: Those of its KIND clusters.
+        unlabelled: The services with mounts that SELinux may deny them.
     """
 
     runtime: str

@@ -29,8 +29,10 @@ class EnvironmentStatus(StrEnum):
 class EnvironmentSummary:
     """One row of the environment listing.
 
-    resources: count in the state file, None without one. on_engine: count of its containers, networks and
-    nodes. last: its last operation.
+    Attributes:
+        resources: Count in the state file, None without one.
+        on_engine: Count of its containers, networks and nodes.
+        last: Its last operation.
     """
 
     owner: Owner

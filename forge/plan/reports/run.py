@@ -42,7 +42,8 @@ class ActionEvent:
 class ActionTiming:
     """When an action started, was applied and passed its gate, in seconds since the run began.
 
-    waited_for: the action whose completion unblocked it.
+    Attributes:
+        waited_for: The action whose completion unblocked it.
     """
 
     started: float
@@ -59,9 +60,11 @@ class ActionTiming:
 class RunOutcome:
     """The actions of a run, by result.
 
-    cancelled: a signal or the run's timeout stopped it. skipped: actions that never started or were
-    cancelled. not_ready: why each service, workload or forward that has not failed is not ready, by its name.
-    ports: where this machine reaches each service whose listeners the runtime knows.
+    Attributes:
+        cancelled: A signal or the run's timeout stopped it.
+        skipped: Actions that never started or were cancelled.
+        not_ready: Why each service, workload or forward that has not failed is not ready, by its name.
+        ports: Where this machine reaches each service whose listeners the runtime knows.
     """
 
     done: tuple[Key, ...]

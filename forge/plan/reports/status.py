@@ -80,8 +80,9 @@ def resource_status(
 ) -> ResourceStatus:
     """Build a resource's status.
 
-    owner: None before the first `up`, when nothing counts as drift. judged: whether forge.yaml loaded, so
-    that a missing `desired` means the resource was removed from it.
+    Args:
+        owner: None before the first `up`, when nothing counts as drift.
+        judged: Whether forge.yaml loaded, so that a missing `desired` means the resource was removed from it.
     """
     health, detail = Health.NONE, ""
     if probe is not None:

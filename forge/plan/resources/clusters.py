@@ -25,12 +25,17 @@ class Driver(StrEnum):
 class ClusterResource:
     """A Kubernetes cluster.
 
-    name: as in forge.yaml. full_name: its name in kind or the embedded daemon. context: the user's
-    kubeconfig context (EXISTING). network: the engine network of its nodes, None for the default. block:
-    its loopback CIDR (EMBEDDED). pool: load-balancer range as `first-last`. images: image reference -> argv
-    (EMBEDDED), reloaded without recreating the cluster. kubeconfig: absolute path of the file that has its
-    context, if not the user's (EXISTING). is_late: a step writes that file. loads: the images that go onto
-    its nodes (KIND).
+    Attributes:
+        name: As in forge.yaml.
+        full_name: Its name in kind or the embedded daemon.
+        context: The user's kubeconfig context (EXISTING).
+        network: The engine network of its nodes, None for the default.
+        block: Its loopback CIDR (EMBEDDED).
+        pool: load-balancer range as `first-last`.
+        images: Image reference -> argv (EMBEDDED), reloaded without recreating the cluster.
+        kubeconfig: Absolute path of the file that has its context, if not the user's (EXISTING).
+        is_late: A step writes that file.
+        loads: The images that go onto its nodes (KIND).
     """
 
     name: str
@@ -61,7 +66,12 @@ class PinnedFile:
 
 @dataclass(frozen=True, slots=True)
 class BalancerResource:
-    """A cluster's load balancer. pool: `first-last`. manifest: installs MetalLB; None on embedded."""
+    """A cluster's load balancer.
+
+    Attributes:
+        pool: `first-last`.
+        manifest: Installs MetalLB; None on embedded.
+    """
 
     cluster: str
     pool: str
@@ -72,11 +82,17 @@ class BalancerResource:
 class StepResource:
     """A stack step in one cluster. Its templates stay unrendered until the values they read exist.
 
-    index: position in the stack, from 1. reads: captures it needs, as (cluster, key). writes: capture keys
-    it sets. scope: template variables. root: spec.root. contexts: cluster -> kubeconfig context for
-    commands, its own first. embedded: whether its cluster is. cluster_steps: returns all steps of its
-    cluster, in order. sources: the template paths that it reads under `clusters` and `authorities`.
-    key: the lab's, for hashes that may cover a secret.
+    Attributes:
+        index: Position in the stack, from 1.
+        reads: Captures it needs, as (cluster, key).
+        writes: Capture keys it sets.
+        scope: Template variables.
+        root: Spec.root.
+        contexts: Cluster -> kubeconfig context for commands, its own first.
+        embedded: Whether its cluster is.
+        cluster_steps: Returns all steps of its cluster, in order.
+        sources: The template paths that it reads under `clusters` and `authorities`.
+        key: The lab's, for hashes that may cover a secret.
     """
 
     cluster: str

@@ -10,9 +10,13 @@ from forge.plan.resources.fields import HASHED_IF_SET
 
 @dataclass(frozen=True, slots=True)
 class AuthorityResource:
-    """A certificate authority. directory: absolute path; ca.crt is written there. lifetime_s: seconds.
+    """A certificate authority.
 
-    parent: the authority that signs it; None for a root. path_length: levels of authorities below it.
+    Attributes:
+        directory: Absolute path; ca.crt is written there.
+        lifetime_s: Seconds.
+        parent: The authority that signs it; None for a root.
+        path_length: Levels of authorities below it.
     """
 
     name: str
@@ -28,7 +32,8 @@ class AuthorityResource:
 class LeafResource:
     """A certificate and its key: tls.crt, tls.key (0600) and ca.crt in directory (absolute path).
 
-    reads: the template paths in its names.
+    Attributes:
+        reads: The template paths in its names.
     """
 
     name: str

@@ -22,11 +22,15 @@ class PullPolicy(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class LiveRule:
-    """source: a path in the build context, or empty for all of it. restart: patterns such as `service/db`.
+    """A rule that copies edited source files into an image instead of building it again.
 
-    exclude: .dockerignore patterns for the files that it does not map.
-    reload: patterns for those among `restart` that can take a copy of the files instead, and then `signal`.
-    ignores_runs: no later RUN derives anything from the files.
+    Attributes:
+        source: A path in the build context, or empty for all of it.
+        restart: Patterns such as `service/db`.
+        exclude: .dockerignore patterns for the files that it does not map.
+        reload: Patterns for those among `restart` that can take a copy of the files instead, and then
+            `signal`.
+        ignores_runs: No later RUN derives anything from the files.
     """
 
     source: str
@@ -42,8 +46,11 @@ class LiveRule:
 class LiveSources:
     """A build's inputs, divided for live updates.
 
-    files: the digest of each file that a rule maps. other_inputs: a keyed hash of everything else.
-    is_rebuilt: this run builds in full, whatever has changed. copies: how the build uses its context.
+    Attributes:
+        files: The digest of each file that a rule maps.
+        other_inputs: A keyed hash of everything else.
+        is_rebuilt: This run builds in full, whatever has changed.
+        copies: How the build uses its context.
     """
 
     rules: tuple[LiveRule, ...]
@@ -57,9 +64,11 @@ class LiveSources:
 class BuildRecipe:
     """Inputs of an image build.
 
-    context, file: absolute paths; `file` defaults to the context's Containerfile or Dockerfile. digest:
-    hash of the build's files, apart from those in `live`. target: the stage to build; None for the last.
-    parents: the images that it is built from.
+    Attributes:
+        context, file: Absolute paths; `file` defaults to the context's Containerfile or Dockerfile.
+        digest: Hash of the build's files, apart from those in `live`.
+        target: The stage to build; None for the last.
+        parents: The images that it is built from.
     """
 
     context: str
@@ -75,8 +84,10 @@ class BuildRecipe:
 class ImageResource:
     """A container image.
 
-    process: the argv that replaces it on the embedded runtime; () runs the service's args directly, and
-    None means unmapped. build: None if it is pulled or already present.
+    Attributes:
+        process: The argv that replaces it on the embedded runtime; () runs the service's args directly, and
+            None means unmapped.
+        build: None if it is pulled or already present.
     """
 
     reference: str
@@ -98,8 +109,10 @@ class RegistryRoute:
 class LoadResource:
     """An image that must be on every node of a cluster, or in a registry for an existing one.
 
-    full_name: what kind calls the cluster. via: set if it goes through the local registry. push: the
-    reference to push it to instead of loading it.
+    Attributes:
+        full_name: What kind calls the cluster.
+        via: Set if it goes through the local registry.
+        push: The reference to push it to instead of loading it.
     """
 
     reference: str
@@ -113,7 +126,9 @@ class LoadResource:
 class MirrorsResource:
     """The lab's registries as a KIND cluster sees them.
 
-    hosts: registry -> its hosts.toml. discovery: the KEP-1755 description of the local registry, if any.
+    Attributes:
+        hosts: Registry -> its hosts.toml.
+        discovery: The KEP-1755 description of the local registry, if any.
     """
 
     cluster: str

@@ -14,8 +14,10 @@ from forge.plan.resources.services import (
 class NetworkResource:
     """The lab network.
 
-    subnet: CIDR, a loopback range on embedded. dynamic: the range from which the engine assigns addresses;
-    None for the whole subnet. ipv6: it is created with an IPv6 subnet too.
+    Attributes:
+        subnet: CIDR, a loopback range on embedded.
+        dynamic: The range from which the engine assigns addresses; None for the whole subnet.
+        ipv6: It is created with an IPv6 subnet too.
     """
 
     name: str
@@ -35,7 +37,12 @@ class FlatMember:
 
 @dataclass(frozen=True, slots=True)
 class RoutesResource:
-    """A cluster's routes to its peers. subnet, zone: the lab's. has_cni: pods run before any step does."""
+    """A cluster's routes to its peers.
+
+    Attributes:
+        subnet, zone: The lab's.
+        has_cni: Pods run before any step does.
+    """
 
     own: FlatMember
     peers: tuple[FlatMember, ...]
@@ -48,8 +55,10 @@ class RoutesResource:
 class ServiceTarget:
     """A TCP port of a Kubernetes Service.
 
-    namespace: None for the context's. port: its number or name; None for the only one. direct: its pods
-    listen on this machine, as those of an embedded cluster do.
+    Attributes:
+        namespace: None for the context's.
+        port: Its number or name; None for the only one.
+        direct: Its pods listen on this machine, as those of an embedded cluster do.
     """
 
     cluster: str

@@ -51,9 +51,12 @@ class PortBinding:
 class Mount:
     """A mount of a service.
 
-    create: a missing source is created as a directory. volume: the source is an engine volume.
-    is_foreign: the source is outside the lab, such as a socket, so the image's user is kept.
-    engine_creates: the engine creates a missing source, for root. options: of `--volume`.
+    Attributes:
+        create: A missing source is created as a directory.
+        volume: The source is an engine volume.
+        is_foreign: The source is outside the lab, such as a socket, so the image's user is kept.
+        engine_creates: The engine creates a missing source, for root.
+        options: That of `--volume`.
     """
 
     source: str
@@ -106,12 +109,17 @@ class HealthCheck:
 class ServiceResource:
     """A standalone service.
 
-    container: its name on the engine. process: see `ImageResource`. network_name: set only for ENVIRONMENT.
-    address: its lab network address, if attached; always set on embedded. inherit_host_group: add the state
-    directory's group to the process. hostname: None for its name, which is not hashed, so that containers
-    of earlier releases stay. flags: further ones for `docker create`. peers: the lab's names and addresses.
-    folder: the lab's, where a service without an image runs. It is the user's, and is never cleared.
-    is_job: it is known to be one. Saying so replaces nothing, or the job would run again.
+    Attributes:
+        container: Its name on the engine.
+        process: See `ImageResource`.
+        network_name: Set only for ENVIRONMENT.
+        address: Its lab network address, if attached; always set on embedded.
+        inherit_host_group: Add the state directory's group to the process.
+        hostname: None for its name, which is not hashed, so that containers of earlier releases stay.
+        flags: Further ones for `docker create`.
+        peers: The lab's names and addresses.
+        folder: The lab's, where a service without an image runs. It is the user's, and is never cleared.
+        is_job: It is known to be one. Saying so replaces nothing, or the job would run again.
     """
 
     name: str

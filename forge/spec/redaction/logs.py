@@ -44,7 +44,12 @@ _ENCODED_WORD = re.compile(r"[\w+/%\\-]+=*", re.ASCII)
 
 
 class LogRedactor:
-    """words: masked unless a letter adjoins them. names: public texts to leave intact, such as images."""
+    """Masks secrets in log text and in documents.
+
+    Args:
+        words: Masked unless a letter adjoins them.
+        names: Public texts to leave intact, such as images.
+    """
 
     def __init__(
         self, secrets: Iterable[bytes], words: Iterable[str] = (), names: Iterable[str] = ()

@@ -32,7 +32,11 @@ _PROPERTY = re.compile(r"cluster\.properties\.([\w-]+)")
 
 @dataclass(repr=False)
 class KnownValues:
-    """names: of the lab, its clusters, services and images, which every output shows."""
+    """The values that a lab uses, grouped by whether they must be masked.
+
+    Attributes:
+        names: That of the lab, its clusters, services and images, which every output shows.
+    """
 
     secret: set[bytes] = field(default_factory=set)
     unclassified: set[str] = field(default_factory=set)

@@ -27,7 +27,13 @@ from forge.stack.task import StepTask
 
 @dataclass(frozen=True, slots=True)
 class ChartCrd:
-    """manifest: as in the chart. body: what to apply. is_ours: the release may write it."""
+    """A CustomResourceDefinition from a chart's `crds` folder.
+
+    Attributes:
+        manifest: As in the chart.
+        body: What to apply.
+        is_ours: The release may write it.
+    """
 
     manifest: Object
     body: Object

@@ -35,7 +35,12 @@ done
 
 @dataclass(frozen=True, slots=True)
 class _NodeRoutes:
-    """routes: range -> next hop, None while its cluster is down. rules: as `_READ` prints them."""
+    """The routes and firewall rules of one KIND node.
+
+    Attributes:
+        routes: Range -> next hop, None while its cluster is down.
+        rules: As `_READ` prints them.
+    """
 
     routes: Mapping[str, str | None]
     rules: Sequence[str]
