@@ -17,7 +17,7 @@ from typing import Protocol
 import msgspec
 
 from edge.admin.readiness import Readiness
-from edge.admin.status import asks_for_outcomes, status, with_outcomes
+from edge.admin.status import as_asked, full_status
 from edge.config.redact import redact
 from edge.config.values import split_address
 from edge.server.runtime_config import RuntimeConfig
@@ -94,7 +94,7 @@ class AdminEndpoints:
 
     def status(self) -> AdminRoute:
         def respond(query: bytes) -> AdminResponse:
-            found = with_outcomes(self.readiness) if asks_for_outcomes(query) else status(self.readiness)
+            found = as_asked(full_status(self.readiness), query)
             return AdminResponse(200, write_status(found) + b"\n", "application/json")
 
         return AdminRoute("/status", respond, takes_query=True)

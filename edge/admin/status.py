@@ -8,17 +8,21 @@ from __future__ import annotations
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from edge.admin.limits import limit_report
 from edge.admin.readiness import Readiness, route_health
 from edge.filters.grid_route.filter import GridRoute
 from edge.filters.quota.filter import Quota
+from edge.filters.usage.filter import Usage
 from edge.routing.coverage import coverage_by_model
 from edge.routing.snapshot import Snapshot
 from edge.server.runtime_config import RuntimeConfig
 from grid.contract.overlay import Scope
 from grid.contract.status import (
+    LIMITS_QUERY,
     OUTCOMES_QUERY,
     Coverage,
     GatewayStatus,
+    LimitReport,
     Loaded,
     Outcome,
     SpendReport,
@@ -60,23 +64,36 @@ def status(readiness: Readiness) -> GatewayStatus:
     )
 
 
-def with_outcomes(readiness: Readiness) -> GatewayStatus:
-    """Return the current status, with what the latest requests met."""
+def full_status(readiness: Readiness) -> GatewayStatus:
+    """Return the current status, with what the latest requests met and the limits that cannot apply."""
     outcomes: list[Outcome] = []
     for route in readiness.routes():
         outcomes += route.routing.outliers.outcomes()
-    return replace(status(readiness), outcomes=latest_outcomes(outcomes))
+    config = readiness.server.config
+    limits = limit_report(config) if config else LimitReport()
+    return replace(status(readiness), outcomes=latest_outcomes(outcomes), limits=limits)
 
 
-def asks_for_outcomes(query: bytes) -> bool:
-    return OUTCOMES_QUERY.encode() in query.split(b"&")
+def as_asked(full: GatewayStatus, query: bytes) -> GatewayStatus:
+    """Leave out what the reader did not ask for, because an older operator rejects unknown fields.
+
+    One of 0.1.0 does not know `spend` either, so prices in `usage` alone do not add it to a plain `/status`.
+    """
+    asked = query.decode(errors="replace").split("&")
+    has_quota_prices = full.limits is not UNSET and full.limits.has_quota_prices
+    return replace(
+        full,
+        outcomes=full.outcomes if OUTCOMES_QUERY in asked else UNSET,
+        limits=full.limits if LIMITS_QUERY in asked else UNSET,
+        spend=full.spend if has_quota_prices or OUTCOMES_QUERY in asked else UNSET,
+    )
 
 
 def _spend(config: RuntimeConfig | None) -> tuple[SpendReport, ...]:
-    """Return this process's report if a quota has prices. All quotas share one counter."""
+    """Return this process's report if a filter has prices. All filters share one counter."""
     for chain in config.chains.values() if config else ():
         for step in chain.steps:
-            if isinstance(step.filter, Quota) and step.filter.spend is not None:
+            if isinstance(step.filter, Quota | Usage) and step.filter.spend is not None:
                 return (step.filter.spend.report(),)
     return ()
 

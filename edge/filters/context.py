@@ -14,6 +14,7 @@ from typing import Any, Protocol, TypeVar
 from pydantic import BaseModel
 
 from edge.chain import Filter
+from edge.money.tenant_spend import SpendCounter
 from edge.routing.health_registry import HealthRegistry
 from edge.shared_memory import SharedMemory
 from edge.store.client import Store
@@ -138,6 +139,11 @@ class FilterContext:
     topology: GeneratedRouting | None = None
     store: tuple[Store, StorePlan] | None = None
     environ: Mapping[str, str] = field(default_factory=dict, repr=False)
+
+    def spend_counter(self) -> SpendCounter:
+        """Return the process's one counter of spend for Grid's budgets."""
+        workers = self.state.shared.workers if self.state.shared else 1
+        return self.state.get_or_create("spend", SpendCounter, lambda: SpendCounter(self.wall(), workers))
 
     def may_have_cluster(self, name: str) -> bool:
         """Check a cluster name in per-cluster settings. A topology can add or remove any name later."""

@@ -21,7 +21,7 @@ from edge.money.caps import matching_payees
 from edge.money.charges import Basis, Charge, ChargeKey, Entries, book, create_tables
 from edge.money.liveness_lock import LivenessLock
 from edge.money.price_list import PriceList
-from edge.money.tariffs import ANY_EXTERNAL, Payee
+from edge.money.tariffs import ANY_EXTERNAL, UNPRICED, Payee
 from edge.money.usage_file import ESTIMATED_BASES, ROUNDING_USD, UsageFileError, UsageKey, writing
 
 if TYPE_CHECKING:
@@ -83,6 +83,8 @@ def _recompute(key: ChargeKey, charge: Charge, configured: Mapping[Payee, PriceL
         raise _needs_total(f"the file does not say how {model!r} was priced on {day}")
     if key.basis is Basis.COST:
         return charge
+    if key.billed_as == UNPRICED:  # no tariff applied, though a quota may have priced it
+        return None
     payees = matching_payees(Payee(model, key.billed_as), configured)
     if not _tokens(charge) or (len(payees) != 1 and charge.unpriced_requests):
         return None

@@ -12,7 +12,7 @@ from edge.money.price_list import PriceList
 ANY_EXTERNAL: Final = ""
 """In place of a cluster or `billed_as`: a model's external candidates together."""
 UNPRICED: Final = "-"
-"""In place of `billed_as`: an upstream that has no price but reports a cost. No cap counts it."""
+"""In place of `billed_as`: an upstream without a tariff. No upstream's or account's cap counts it."""
 
 
 class Payee(NamedTuple):

@@ -36,5 +36,8 @@ class SpendCounter:
     def report(self) -> SpendReport:
         """Return the totals in the form that `/status` serves."""
         self._source = self._source or secrets.token_hex(8)  # chosen late: forked workers need their own
-        totals = {tenant: min(MAX_MICRO_USD, int(amount)) for tenant, amount in self._micro_usd.items()}
+        # Round before cutting off: a cent that was converted from USD can be 9999.999999 millionths.
+        totals = {
+            tenant: min(MAX_MICRO_USD, int(round(amount, 3))) for tenant, amount in self._micro_usd.items()
+        }
         return SpendReport(source=self._source, started_at=self._started_at, micro_usd=totals)

@@ -1,11 +1,12 @@
 """What the latest requests met at each candidate, for `/status`.
 
-It records the results that the health registry gets. Times are Unix seconds.
+It records the results that the health registry gets, and by model the 5xx responses that the gateway made
+itself, such as at a spending cap. Those count against each candidate of the model. Times are Unix seconds.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from edge.routing.health import Result
@@ -17,7 +18,8 @@ _MAX_CANDIDATES: Final = 2 * MAX_ALL_CANDIDATES
 _RECENT_S: Final = 60.0
 _MAX_CAUSE: Final = 64
 # From a server that has never answered, any other refusal, such as a 404, points at its settings.
-_ABOUT_THE_BODY: Final = ("status 400", "status 413", "status 422", "error event")
+_ABOUT_THE_BODY: Final = ("status 400", "status 413", "status 422")
+ANY_MODEL: Final = ""  # for a request that was refused before its model was read
 
 
 class _Latest:
@@ -36,6 +38,29 @@ class RecentOutcomes:
 
     def __init__(self) -> None:
         self._latest: dict[str, _Latest] = {}
+        self._refusals: dict[str, _Latest] = {}
+
+    def note_refusal(self, model: str, cause: str, now: float) -> None:
+        """Note a 5xx response that the gateway made itself."""
+        if model not in self._refusals and len(self._refusals) >= _MAX_CANDIDATES:
+            del self._refusals[next(iter(self._refusals))]
+        refusal = self._refusals.setdefault(model, _Latest())
+        refusal.at = now
+        refusal.failures += 1
+        refusal.cause = cause
+
+    def note_forwarded(self, model: str) -> None:
+        """Note that a request for *model* has reached a server."""
+        if self._refusals:
+            self._refusals.pop(model, None)
+            self._refusals.pop(ANY_MODEL, None)
+
+    def note_invalid_request(self, key: str, cause: str, now: float) -> None:
+        """Note a refusal that is the caller's own fault, however often it is repeated."""
+        latest = self._entry(key)
+        if latest.failures == 0:
+            latest.at = now
+            latest.cause = cause
 
     def note_answer(self, key: str, now: float) -> None:
         latest = self._entry(key)
@@ -50,11 +75,14 @@ class RecentOutcomes:
         """Note any other result. is_troubled: the server's health is in doubt after it."""
         if result is Result.ABANDONED and not is_troubled:
             return
+        if result is Result.REFUSED and cause in _ABOUT_THE_BODY:
+            self.note_invalid_request(key, cause, now)
+            return
         latest = self._entry(key)
         latest.at = now
         if result is not Result.CIRCUIT_OPEN or latest.failures == 0:  # keep what opened the circuit
             latest.cause = "no answer before the client left" if result is Result.ABANDONED else cause
-        is_believed = not is_troubled and (latest.answered or cause in _ABOUT_THE_BODY)
+        is_believed = not is_troubled and (latest.answered or cause == "error event")
         if result is Result.REFUSED and is_believed and latest.failures == 0:
             return
         latest.answered = False
@@ -63,7 +91,7 @@ class RecentOutcomes:
 
     def report(
         self,
-        candidates: Iterable[Candidate],
+        candidates: Sequence[Candidate],
         listed_at: Mapping[str, float],
         health: HealthRegistry,
         now: float,
@@ -100,7 +128,20 @@ class RecentOutcomes:
                         cause=cause,
                     )
                 )
-        return outcomes
+        return self._with_refusals(outcomes, candidates) if self._refusals else outcomes
+
+    def _with_refusals(self, outcomes: list[Outcome], candidates: Sequence[Candidate]) -> list[Outcome]:
+        """Add the gateway's own refusals. A server's failure stays, since it may be what led to them."""
+        by_key = {outcome.candidate: outcome for outcome in outcomes}
+        for candidate in candidates:
+            key = candidate.stable_id
+            refusal = self._refusals.get(candidate.name) or self._refusals.get(ANY_MODEL)
+            if refusal is not None and not (key in by_key and by_key[key].failures):
+                cause = refusal.cause[:_MAX_CAUSE]
+                by_key[key] = Outcome(
+                    candidate=key, at=refusal.at, failures=refusal.failures, cause=cause, by_gateway=True
+                )
+        return list(by_key.values())
 
     def _entry(self, key: str) -> _Latest:
         latest = self._latest.get(key)

@@ -12,7 +12,7 @@ from prometheus_client import generate_latest
 from prometheus_client.metrics_core import Metric
 
 from edge.admin.endpoints import config_details, usage_page
-from edge.admin.status import asks_for_outcomes
+from edge.admin.status import as_asked
 from edge.config.redact import redact
 from edge.server.config_reload import ConfigReloader
 from edge.workers.merge import merge_details, merge_families, merge_status, to_metric
@@ -69,10 +69,8 @@ class SupervisorEndpoints:
     def _status(self, query: bytes) -> AdminResponse:
         if not self._states:
             return admin.text("no worker responds", 503)
-        status = merge_status(
-            [state.status for state in self._states], with_outcomes=asks_for_outcomes(query)
-        )
-        return AdminResponse(200, write_status(status) + b"\n", "application/json")
+        status = merge_status([state.status for state in self._states], with_outcomes=True)
+        return AdminResponse(200, write_status(as_asked(status, query)) + b"\n", "application/json")
 
     def _details(self) -> dict[str, Any]:
         details: dict[str, Any] = reduce(merge_details, (state.details for state in self._states), {})

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from prometheus_client.metrics_core import Metric
 
 from edge.workers.messages import Family
-from grid.contract.status import GatewayStatus, NotReady, latest_outcomes
+from grid.contract.status import GatewayStatus, NotReady, latest_outcomes, merge_limits
 
 _SUMMED_GAUGES = frozenset(
     (
@@ -72,6 +72,7 @@ def merge_status(statuses: Sequence[GatewayStatus], *, with_outcomes: bool = Fal
     reasons = tuple(reason for reason in NotReady if any(reason in status.not_ready for status in statuses))
     stores = [status.store for status in statuses if status.store is not UNSET]
     outcomes = [outcome for status in statuses for outcome in status.outcomes or ()]
+    limits = [status.limits for status in statuses if status.limits is not UNSET]
     return replace(
         behind,
         ready=not reasons,
@@ -80,6 +81,7 @@ def merge_status(statuses: Sequence[GatewayStatus], *, with_outcomes: bool = Fal
         store=min(stores, key=lambda store: (store.up, -store.failures)) if stores else UNSET,
         spend=tuple(report for status in statuses for report in status.spend or ()) or UNSET,
         outcomes=latest_outcomes(outcomes) if with_outcomes else UNSET,
+        limits=merge_limits(limits) if limits else UNSET,
     )
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 from edge.admin.endpoints import server_details
 from edge.admin.readiness import Readiness, overlay_files
-from edge.admin.status import with_outcomes
+from edge.admin.status import full_status
 from edge.config.problems import ConfigRejected
 from edge.overlay_reload import count_reload
 from edge.server.key_revocation import api_key_filters
@@ -61,7 +61,7 @@ class SupervisorLink:
 
     def _answer(self, command: messages.Command) -> messages.Result:
         if isinstance(command, messages.GetState):
-            return messages.State(with_outcomes(self.readiness), server_details(self.server))
+            return messages.State(full_status(self.readiness), server_details(self.server))
         if isinstance(command, messages.GetMetrics):
             return messages.Families(to_families(self.server.process.metrics.metrics.collect()))
         if isinstance(command, messages.TakeUsage):

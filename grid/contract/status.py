@@ -8,7 +8,7 @@ The body does not authenticate the gateway: the operator pins the connection's c
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from typing import Annotated, Literal
 
@@ -23,6 +23,10 @@ MAX_MICRO_USD = 2**53 - 1
 # Older operators reject unknown fields, so a gateway sends `outcomes` only to a reader with this query.
 OUTCOMES_QUERY = "outcomes"
 MAX_OUTCOMES = 1024
+# The same goes for `limits`, which an operator of 0.6.0 would reject.
+LIMITS_QUERY = "limits"
+FULL_QUERY = f"{OUTCOMES_QUERY}&{LIMITS_QUERY}"
+_MAX_LIMIT_ENTRIES = 20
 
 
 class NotReady(StrEnum):
@@ -112,6 +116,7 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     answered: one got a whole answer, and none has failed since.
     failures: how many have failed in a row; 0 again once they say nothing about the present.
     cause: why the latest one got no answer, such as `status 401`. Without `failures`, the request was blamed.
+    by_gateway: the gateway itself refused the requests for its model, which any later answer ends.
     """
 
     candidate: Annotated[str, msgspec.Meta(max_length=256)]
@@ -119,6 +124,7 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     answered: bool = False
     failures: Annotated[int, msgspec.Meta(ge=0)] = 0
     cause: Annotated[str, msgspec.Meta(max_length=64)] = ""
+    by_gateway: bool = False
 
 
 def latest_outcomes(outcomes: Iterable[Outcome]) -> tuple[Outcome, ...]:
@@ -130,6 +136,34 @@ def latest_outcomes(outcomes: Iterable[Outcome]) -> tuple[Outcome, ...]:
     return tuple(ordered[:MAX_OUTCOMES])
 
 
+class LimitReport(msgspec.Struct, frozen=True, kw_only=True):
+    """What keeps a gateway's money limits from applying. Each list has its first 20 entries.
+
+    Attributes:
+        unpriced: The models that tenants can use without a price.
+        idle_caps: A sentence for each cap that no route counts towards.
+        has_quota_prices: Whether a `quota` filter has prices.
+    """
+
+    unpriced: tuple[str, ...] = ()
+    idle_caps: tuple[str, ...] = ()
+    has_quota_prices: bool = False
+
+
+def merge_limits(reports: Sequence[LimitReport]) -> LimitReport:
+    """Combine the reports of several listeners, workers or replicas."""
+    unpriced: set[str] = set()
+    idle_caps: set[str] = set()
+    for report in reports:
+        unpriced.update(report.unpriced)
+        idle_caps.update(report.idle_caps)
+    return LimitReport(
+        unpriced=tuple(sorted(unpriced)[:_MAX_LIMIT_ENTRIES]),
+        idle_caps=tuple(sorted(idle_caps)[:_MAX_LIMIT_ENTRIES]),
+        has_quota_prices=any(report.has_quota_prices for report in reports),
+    )
+
+
 class GatewayStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The body of a gateway's `/status` response.
 
@@ -139,6 +173,7 @@ class GatewayStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     bindings: the number of sessions bound to a candidate.
     store, spend: omitted unless configured, because older operators reject unknown fields.
     outcomes: of the candidates that have had requests; only for `/status?outcomes`.
+    limits: only for `/status?limits`.
     """
 
     api_version: Literal["grid.praxis.fast/status/v1alpha1"] = "grid.praxis.fast/status/v1alpha1"
@@ -159,6 +194,7 @@ class GatewayStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     store: StoreStatus | msgspec.UnsetType = msgspec.UNSET
     spend: tuple[SpendReport, ...] | msgspec.UnsetType = msgspec.UNSET
     outcomes: tuple[Outcome, ...] | msgspec.UnsetType = msgspec.UNSET
+    limits: LimitReport | msgspec.UnsetType = msgspec.UNSET
 
 
 class StatusRejected(Exception):

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec import UNSET
 from pydantic import Field
 
 from grid.contract.overlay import MAX_CANDIDATES, Candidate
-from grid.contract.status import GatewayStatus, NotReady
+from grid.contract.status import GatewayStatus, NotReady, Outcome
 from grid.crd.base import Count, ResourceModel
 
 MAX_FAILURES = 10
@@ -43,7 +43,7 @@ class GatewayReport(ResourceModel):
         return tuple(reason for reason in self.not_ready if reason != NotReady.NO_COVERAGE)
 
 
-def gateway_report(status: GatewayStatus | None, offered: Iterable[Candidate]) -> GatewayReport:
+def gateway_report(status: GatewayStatus | None, offered: Sequence[Candidate]) -> GatewayReport:
     """Summarise the status of a gateway whose current overlay has the *offered* candidates."""
     if status is None:
         return GatewayReport(answers=False)
@@ -59,7 +59,7 @@ def gateway_report(status: GatewayStatus | None, offered: Iterable[Candidate]) -
                 failures=min(each.failures, MAX_FAILURES),
                 cause=each.cause,
             )
-            for each in status.outcomes
+            for each in _unrefuted(status.outcomes, offered)
         )
     return GatewayReport(
         answers=True,
@@ -68,3 +68,15 @@ def gateway_report(status: GatewayStatus | None, offered: Iterable[Candidate]) -
         closed=tuple(sorted(closed)[:MAX_CANDIDATES]),
         outcomes=outcomes,
     )
+
+
+def _unrefuted(outcomes: Sequence[Outcome], offered: Iterable[Candidate]) -> Iterator[Outcome]:
+    """Leave out one worker's or replica's own refusals of a model that another has served since."""
+    names = {each.stable_id: each.name for each in offered}
+    answered_at: dict[str | None, float] = {}
+    for outcome in sorted(outcomes, key=lambda each: each.at):
+        if outcome.answered:
+            answered_at[names.get(outcome.candidate)] = outcome.at
+    for outcome in outcomes:
+        if not outcome.by_gateway or outcome.at >= answered_at.get(names.get(outcome.candidate), 0.0):
+            yield outcome

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 
+from grid.crd.gateway_conditions import LIMITS_APPLIED, gateway_conditions
 from grid.reconcile.decide.messages import SCRAPE_ERRORS
 from grid.reconcile.decide.pipeline import Decision
 from grid.reconcile.observed_state import ObservedState
@@ -48,6 +49,9 @@ class OperatorMetrics:
             "grid_overlays_restored_total", "Overlays rewritten after an external change."
         )
         self._candidates = registry.gauge("grid_candidates", "Candidates in all overlays.")
+        self._limits_not_applied = registry.gauge(
+            "grid_limits_not_applied", "GridNetworks with a budget or cap that a gateway cannot apply."
+        )
         self._expiries: tuple[Expiry, ...] = ()
         certificate = Label("certificate", {SITE, CA})
         registry.gauge(
@@ -81,3 +85,8 @@ class OperatorMetrics:
         for reason in AdmissionReason:
             self._admissions.set(reasons[reason], reason)
         self._candidates.set(sum(len(outcome.rendered.overlay.candidates) for outcome in outcomes))
+        not_applied = 0
+        for network in observed.networks:
+            updates = gateway_conditions(network, observed.recent_statuses)
+            not_applied += any(each.type == LIMITS_APPLIED and each.holds is False for each in updates)
+        self._limits_not_applied.set(not_applied)

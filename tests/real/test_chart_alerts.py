@@ -36,12 +36,14 @@ OPERATOR_CASES = yaml.safe_load("""
     - {series: 'grid_leader{job="grid-operator"}', values: 1x20}
     - {series: 'grid_sites{job="grid-operator", phase="Unreachable"}', values: 1x20}
     - {series: 'grid_actions_total{job="grid-operator", outcome="failed"}', values: 0+1x20}
+    - {series: 'grid_limits_not_applied{job="grid-operator"}', values: 1x20}
     - {series: 'grid_mesh_tcp_unreachable{job="grid-operator", network="a"}', values: 1x20}
     - {series: 'grid_certificate_renewal_timestamp_seconds{job="grid-operator", certificate="ca"}', values: 60x20}
   alert_rule_test:
     - {alertname: GridCertificateExpiring, eval_time: 15m, exp_alerts: [1]}
     - {alertname: GridNoLeader, eval_time: 15m}
     - {alertname: GridSiteUnreachable, eval_time: 15m, exp_alerts: [1]}
+    - {alertname: GridLimitNotApplied, eval_time: 15m, exp_alerts: [1]}
     - {alertname: GridGossipWithoutTcp, eval_time: 15m, exp_alerts: [1]}
     - {alertname: GridWritesFailing, eval_time: 15m, exp_alerts: [1]}
 """)

@@ -302,6 +302,7 @@ def _build_state(
         state.health, overlays, view, memory, state.outbound, context.now, context.wall
     )
     outliers.has_other_workers = state.shared is not None
+    outliers.restrictions = restrictions
     return RoutingState(
         PlacementRules(policy, read_secrets(options, context), limits),
         state.get_or_create(filter_id, SessionBindings, SessionBindings),

@@ -15,7 +15,8 @@ from edge.routing.health import AttemptReport, Result, State
 from edge.routing.health_registry import HealthRegistry
 from edge.routing.load import Load
 from edge.routing.overlay_store import OverlayStore, OverlayView
-from edge.routing.recent_outcomes import RecentOutcomes
+from edge.routing.recent_outcomes import ANY_MODEL, RecentOutcomes
+from edge.routing.restrictions import Restrictions
 from edge.telemetry.model_calls import is_free, runs_model
 from edge.telemetry.token_usage import read_answer
 from edge.wire.faults import Cause, RemoteFault
@@ -25,6 +26,11 @@ from grid.contract.names import INFERENCE_MODEL
 from grid.contract.status import Outcome
 
 _SUCCESS: Final = Result.SUCCESS  # on Python 3.11 an Enum member lookup costs as much as a call
+_CHAT: Final = b"/chat/completions"
+_NO_SUCH_API: Final = ("status 404", "status 405", "status 501")
+# `/status` shows these as the state of the overlay or of a server, and so also shows when they end.
+_SHOWN_AS_STATE: Final = ("no_overlay", "overlay_expired", "no_eligible_provider", "circuit_open")
+_ABOUT_ONE_REQUEST: Final = ("configuration_changed", "response_unavailable")
 
 
 class ProbeMemory:
@@ -46,6 +52,7 @@ class OutlierDetector:
 
     load: None unless the filter routes by least-request.
     has_other_workers: other processes of this gateway send requests too.
+    restrictions: has the logical models, if there are any.
     """
 
     def __init__(
@@ -61,6 +68,7 @@ class OutlierDetector:
         self.registry = registry
         self.load: Load | None = None
         self.has_other_workers = False
+        self.restrictions: Restrictions | None = None
         self._overlays = overlays
         self._view = view
         self._memory = memory
@@ -99,13 +107,33 @@ class OutlierDetector:
         if reply.local:
             if exchange.fault is not None:
                 self.on_unsent(exchange, exchange.fault)
+            if reply.status >= 500 and (exchange.fault is None or exchange.spending_stop is not None):
+                self._note_own_refusal(exchange, reply.status)
             return
+        self._memory.outcomes.note_forwarded(exchange.model or "")
         if self.registry.troubled:
             self.registry.restore(exchange.cluster or "", "answered")
         if reply.status >= 300:
             self._record_refusal(
                 exchange, reply, status_result(reply.status, exchange.excerpt, exchange.request.body)
             )
+
+    def _note_own_refusal(self, exchange: Exchange, status: int) -> None:
+        """Count a filter's 5xx against the models that could have served the request."""
+        code = exchange.refusal
+        snapshot = self._view.snapshot
+        if snapshot is None or code in _SHOWN_AS_STATE or code in _ABOUT_ONE_REQUEST:
+            return
+        if exchange.request.method != b"POST" or exchange.mcp is not None or status == 501:
+            return
+        cause = f"the gateway's own {status} {code or 'response'}"
+        asked = exchange.model or ANY_MODEL
+        models: tuple[str, ...] = (asked,)
+        if self.restrictions is not None and asked in self.restrictions.logical_models:
+            models = self.restrictions.logical_models[asked].models
+        for model in models:
+            if model == ANY_MODEL or (INFERENCE_MODEL, model) in snapshot.routes:
+                self._memory.outcomes.note_refusal(model, cause, self._wall())
 
     def on_first_event(self, exchange: Exchange) -> None:
         if has_begun_well(exchange):
@@ -198,7 +226,11 @@ class OutlierDetector:
         server.listed_at = self._overlays.listed_at.get(key, 0.0)
         is_suspect = server.suspicion is not None and server.suspicion is not Result.REFUSED
         is_doubted = server.state is State.FAILING or is_suspect or bool(server.unconfirmed)
-        self._note_no_answer(stable_id, result, cause, is_doubted=is_doubted)
+        is_known_api = exchange.mcp is not None or exchange.probe_path.endswith(server.good_path or _CHAT)
+        if cause in _NO_SUCH_API and not is_known_api:
+            self._memory.outcomes.note_invalid_request(stable_id, cause, self._wall())
+        else:
+            self._note_no_answer(stable_id, result, cause, is_doubted=is_doubted)
         exchange.was_shed = result is Result.UNAVAILABLE and server.state is State.BUSY
         self.registry.publish(key, server)
         chain = exchange.configuration

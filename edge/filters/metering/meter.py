@@ -9,10 +9,11 @@ from __future__ import annotations
 from typing import Final
 
 from edge.chain import Exchange, Request
-from edge.config.spending import Price
 from edge.filters.metering.fields import Decoded, count_of, decode_request, read_request
 from edge.filters.metering.request_cost import RequestCost, read_form_cost, read_json_cost
 from edge.filters.multipart import is_multipart
+from edge.money.model_prices import ModelPrices
+from edge.money.price_list import PriceList
 from edge.money.tariffs import Tariff
 from edge.telemetry.model_calls import MODEL_APIS, NO_TEXT_OUTPUT, api_path, output_limit_names
 from edge.telemetry.token_usage import Tokens, UsageReader
@@ -38,8 +39,9 @@ class TokenMeter(UsageReader):
         reserved: The estimated prompt plus the most output that the request asks for.
         can_ask: The request is for a stream that reports usage only if asked to.
         is_counted: A quota has added the result to the metrics.
-        is_priced: A quota has added the result to the tenant's spend.
-        has_quota_prices: A quota books its cost, for Grid's budgets.
+        usd: The request's cost, once a filter has priced it. Every book gets this amount.
+        is_in_spend: A filter has added the cost to the tenant's spend, for Grid's budgets.
+        quota_prices: The prices of the quotas that the request has passed.
         decoded: With *keeps_decoded*, the request for `begin_paid`. Clear it soon, since it may be large.
         request_cost: Set by `begin_paid`. What the request may be billed for.
         prompt_blocks: Set by the `usage` filter. The checksums by which `RecentPrompts` knows the prompt.
@@ -51,8 +53,10 @@ class TokenMeter(UsageReader):
         self, request: Request, bytes_per_token: int, default_output: int, *, keeps_decoded: bool = False
     ) -> None:
         super().__init__(bytes_per_token)
-        self.is_counted = self.is_priced = False
-        self.has_quota_prices = False
+        self.is_counted = False
+        self.usd: float | None = None
+        self.is_in_spend = False
+        self.quota_prices: tuple[ModelPrices, ...] = ()
         self.request_cost = _ONLY_TEXT
         self.prompt_blocks: tuple[int, ...] = ()
         self.is_unanswered = False
@@ -147,11 +151,13 @@ class TokenMeter(UsageReader):
     def _output_for(self, limit: int) -> int:
         return min(_MAX_OUTPUT, limit * self._answers)
 
-    def micro_usd(self, tokens: Tokens, price: Price) -> float:
-        """Return the cost of the *tokens* that `settle` returned. A cost that the API reports wins."""
-        if self.reported_usd is not None:
-            return self.reported_usd * 1e6
-        return price.micro_usd(tokens[0], tokens[1], self.cache_read, self.cache_write, self.long_cache_write)
+    def model_prices(self, model: str) -> PriceList | None:
+        """Return the prices of *model* in the last quota that has any."""
+        for table in self.quota_prices[::-1]:
+            prices = table.of(model)
+            if prices is not None:
+                return prices
+        return None
 
     def settle(self, exchange: Exchange) -> Tokens:
         """Return the tokens to charge for an ended request, and set `estimated`."""
@@ -183,7 +189,7 @@ class TokenMeter(UsageReader):
         """A quota's prices also apply to own servers, which bill nothing that they hide."""
         if self.is_free_upstream:
             return False
-        return self.is_priced_upstream or (self.has_quota_prices and self.streams and exchange.is_external)
+        return self.is_priced_upstream or (bool(self.quota_prices) and self.streams and exchange.is_external)
 
     def _lacks_final_report(self, exchange: Exchange) -> bool:
         """Whether the API may bill more than it reported. An error before any output costs nothing."""

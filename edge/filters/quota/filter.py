@@ -22,6 +22,8 @@ from edge.filters.quota.options import Limits, Options
 from edge.filters.quota.state import UNLIMITED, Allowance, Usage, WindowCounts
 from edge.filters.quota.sync import QuotaSync, probe
 from edge.filters.quota.worker_counts import WorkerCounts
+from edge.filters.usage.pricing import add_to_spend, final_charges, total_usd
+from edge.money.model_prices import ModelPrices
 from edge.money.tenant_spend import SpendCounter
 from edge.telemetry.metrics import EdgeMetrics
 from edge.telemetry.model_calls import is_free, runs_model
@@ -85,6 +87,7 @@ class Quota(_FilterMetadata):
     sync: QuotaSync | None
     workers: WorkerCounts | None
     spend: SpendCounter | None
+    prices: ModelPrices
     metrics: EdgeMetrics
     wall: Callable[[], float]
     charges: dict[Exchange, Charge] = field(default_factory=dict)
@@ -105,11 +108,13 @@ class Quota(_FilterMetadata):
         elif state.shared is not None:
             workers = state.get_or_create(name, WorkerCounts, partial(WorkerCounts, state.shared, name))
         if options.prices:
-            make = partial(SpendCounter, context.wall(), state.shared.workers if state.shared else 1)
-            spend = state.get_or_create("spend", SpendCounter, make)
+            spend = context.spend_counter()
+        prices = ModelPrices(options.prices)
         tenants = {tenant: _allowance(limits, options) for tenant, limits in options.tenants.items()}
         default = _allowance(options.default, options)
-        return cls(options, default, tenants, counts, sync, workers, spend, context.metrics, context.wall)
+        return cls(
+            options, default, tenants, counts, sync, workers, spend, prices, context.metrics, context.wall
+        )
 
     def on_body(self, exchange: Exchange) -> Response | None:
         return self._admit(exchange, may_ask=True)
@@ -132,7 +137,8 @@ class Quota(_FilterMetadata):
             return refusal
         if charge.runs_model and (allowance.tokens != UNLIMITED or self.spend is not None):
             charge.meter = self._meter(exchange)
-            charge.meter.has_quota_prices |= self.spend is not None
+            if self.spend is not None:
+                charge.meter.quota_prices += (self.prices,)
         if usage is None:
             return None
         charge.requests, charge.reserved = 1, 0 if charge.meter is None else charge.meter.reserved
@@ -174,7 +180,9 @@ class Quota(_FilterMetadata):
             tokens = meter.settle(exchange)
             used = tokens[0] + tokens[1]
             if used:
-                self._record(exchange, meter, tokens)
+                self._record(meter, tokens)
+            if self.spend is not None:
+                self._add_spend(exchange, meter, self.spend, used)
         self._settle(charge, used, refund=exchange.status is None and not exchange.is_forwarded)
 
     def _settle(self, charge: Charge, used: int, *, refund: bool) -> None:
@@ -215,21 +223,22 @@ class Quota(_FilterMetadata):
             return _unavailable(exchange)
         return None
 
-    def _record(self, exchange: Exchange, meter: TokenMeter, tokens: Tokens) -> None:
-        """Add to the metrics and to spend, once per request however many quotas it passed."""
+    def _record(self, meter: TokenMeter, tokens: Tokens) -> None:
+        """Add to the metrics, once per request however many quotas it passed."""
         if not meter.is_counted:
             meter.is_counted = True
             estimated = sum(meter.estimated)
             self.metrics.quota_tokens.add("reported", by=sum(tokens) - estimated)
             self.metrics.quota_tokens.add("estimated", by=estimated)
-        if self.spend is not None and not meter.is_priced:
-            prices = self.options.prices
-            price = prices.get(exchange.model or "") or prices.get("*")
-            meter.is_priced = price is not None and self.spend.add(
-                exchange.tenant or "", meter.micro_usd(tokens, price)
-            )
-            if not meter.is_priced:
-                self.metrics.unpriced_tokens.add(by=sum(tokens))
+
+    def _add_spend(self, exchange: Exchange, meter: TokenMeter, spend: SpendCounter, used: int) -> None:
+        """Add the cost that `usage` has booked. Without that filter, price the request as it would."""
+        if meter.usd is None and used:
+            prices = meter.model_prices(exchange.model or "")
+            if prices is not None:
+                meter.usd = total_usd(final_charges(meter, prices, self.wall()))
+        if not add_to_spend(meter, exchange.tenant or "", spend):
+            self.metrics.unpriced_tokens.add(by=used)
 
     def _meter(self, exchange: Exchange) -> TokenMeter:
         """Attach a meter, or share that of an earlier quota in the chain."""

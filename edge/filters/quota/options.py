@@ -35,7 +35,8 @@ class Options(StrictModel):
     reserve_output_tokens: tokens held for a running request that sets no output limit.
     bytes_per_token: the bytes that count as one token when a provider reports no usage.
     request_usage: ask providers for the usage of streams, and hide it from clients that did not ask.
-    prices: prices by model, or `*` for all others; spend is reported to the operator for budgets.
+    prices: prices by model, or `*` for all others, for the usage file and the grid's budgets. An
+        upstream's own prices in `usage` come first.
     """
 
     window_secs: Annotated[int, Field(ge=1, le=31 * 86_400)] = 60

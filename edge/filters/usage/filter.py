@@ -5,6 +5,9 @@ cost. `edge.server.usage_saver` writes the file.
 
 A request under a cap leaves once its reservation and an estimate of its cost are in the file. Each save
 renews the estimate, and the request's end replaces it. So a gateway that is killed forgets no money.
+
+An ended request is priced once: by its upstream's tariff, or else by a quota's prices for its model. That
+amount goes to the file, and so to `spend_path`, and to the counter that Grid's budgets read.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ from edge.filters.metering.usage_event import UsageEventRemover
 from edge.filters.usage.answers import PASSING_REFUSALS, refusal_at_cap, spend_response
 from edge.filters.usage.journal import Journal
 from edge.filters.usage.options import Options, read_budgets, read_tariffs
-from edge.filters.usage.pricing import final_charges, most_usd, running_charge
+from edge.filters.usage.pricing import add_to_spend, final_charges, most_usd, running_charge, total_usd
 from edge.filters.usage.recent_prompts import prompt_blocks
 from edge.filters.usage.transcript import PlainTranscript, ask_for_json
 from edge.money.caps import Admission, Claim
@@ -31,6 +34,7 @@ from edge.money.charges import Basis, Charge
 from edge.money.periods import day_of, first_of_month
 from edge.money.price_list import PriceList
 from edge.money.tariffs import ANY_EXTERNAL, Tariff
+from edge.money.tenant_spend import SpendCounter
 from edge.money.transaction import CommitResult
 from edge.money.usage_file import Amounts, UsageFileError, UsageKey, is_writable, read_spent
 from edge.routing.decision import Reason
@@ -66,6 +70,7 @@ class Usage(_FilterMetadata):
         self.options = options
         self.journal = journal
         self.tariffs = read_tariffs(options)
+        self.spend: SpendCounter | None = None
         self._wall = wall
         self._asked = frozenset(options.request_usage)
         self._free = frozenset(options.free_clusters)
@@ -87,7 +92,12 @@ class Usage(_FilterMetadata):
             reason = "it and its directory must be writable; until then, capped upstreams get no requests"
             log.warning("the usage file cannot be written", extra={"file": str(file), "reason": reason})
         open_journal = partial(_open_journal, file, context.wall())
-        return cls(options, context.state.get_or_create(f"usage:{file}", Journal, open_journal), context.wall)
+        usage = cls(
+            options, context.state.get_or_create(f"usage:{file}", Journal, open_journal), context.wall
+        )
+        if has_prices:
+            usage.spend = context.spend_counter()
+        return usage
 
     def on_head(self, exchange: Exchange) -> Response | None:
         """Tell a client its tenant's spend, once the file has every request that has ended here."""
@@ -138,9 +148,12 @@ class Usage(_FilterMetadata):
         """Return the price and the caps of the attempt's upstream; None if it has no price."""
         if not self.tariffs:
             return None
-        model = exchange.model or ""
-        tariff = self.tariffs.get((exchange.cluster, model)) if exchange.cluster else None
-        if tariff is None and exchange.is_external:
+        return self.tariff_at(exchange.cluster or "", exchange.model or "", exchange.is_external)
+
+    def tariff_at(self, cluster: str, model: str, is_external: bool) -> Tariff | None:
+        """Return the tariff of *model* at *cluster*, or else that of its external candidates."""
+        tariff = self.tariffs.get((cluster, model)) if cluster else None
+        if tariff is None and is_external:
             return self.tariffs.get((ANY_EXTERNAL, model))
         return tariff
 
@@ -247,13 +260,22 @@ class Usage(_FilterMetadata):
             return
         amounts = Amounts(1, tokens[0], tokens[1], meter.cache_read, meter.cache_write, sum(meter.estimated))
         usage_key = self._usage_key(exchange, is_paid=meter.is_paid(exchange.is_external))
-        charges: dict[Basis, Charge] = {}
+        prices = meter.model_prices(exchange.model or "")
+        cached_share = 0.0
         if tariff is not None:
             cached_share = self._note_prompt(exchange, meter, tariff)
-            charges = final_charges(meter, tariff.prices, self._wall(), cached_share)
-        elif self.journal.file is not None and (usage_key.is_paid or meter.reported_usd is not None):
-            charges = final_charges(meter, _NO_PRICES, self._wall())
+            if tariff.prices.is_known or prices is None:
+                prices = tariff.prices
+        elif prices is None and (usage_key.is_paid or meter.reported_usd is not None):
+            prices = _NO_PRICES
+        charges: dict[Basis, Charge] = {}
+        if prices is not None:
+            charges = final_charges(meter, prices, self._wall(), cached_share)
+            if prices.is_known or meter.reported_usd is not None:
+                meter.usd = total_usd(charges)
         self.journal.add(usage_key, amounts, tariff, charges)
+        if self.spend is not None:
+            add_to_spend(meter, usage_key.tenant, self.spend)
 
     def _note_prompt(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> float:
         """Remember a prompt that the API now has cached. Without a report, return its share that was."""

@@ -15,6 +15,7 @@ from edge.filters.metering.meter import TokenMeter
 from edge.filters.usage.media import IMAGES, MEDIA_ROUTES, most_units, usual_units, with_media_parts
 from edge.money.charges import Basis, Charge
 from edge.money.price_list import SPECIAL_TIERS, TEXT_UNITS, PriceList
+from edge.money.tenant_spend import SpendCounter
 from edge.money.units import TOOL_CALLS, Tier, Units, read_report
 from edge.telemetry.token_usage import Tokens
 
@@ -98,6 +99,18 @@ def final_charges(
     else:
         charges[Basis.COST] = replace(reported, usd=meter.reported_usd)
     return {basis: charge for basis, charge in charges.items() if charge != Charge()}
+
+
+def total_usd(charges: dict[Basis, Charge]) -> float:
+    """Return the cost of a request with these *charges*."""
+    return math.fsum(charge.usd for charge in charges.values())
+
+
+def add_to_spend(meter: TokenMeter, tenant: str, spend: SpendCounter) -> bool:
+    """Add a priced request to Grid's counter, once. Return whether the counter has it."""
+    if meter.usd is not None and not meter.is_in_spend:
+        meter.is_in_spend = spend.add(tenant, meter.usd * 1e6)
+    return meter.is_in_spend
 
 
 def _unreported_units(meter: TokenMeter, estimated: Charge, reported: Units) -> Units:

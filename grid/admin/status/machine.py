@@ -15,7 +15,8 @@ import yaml
 from grid.admin.folder import AdminError
 from grid.admin.host_documents import LOOPBACK_OF_WILDCARD
 from grid.admin.status.snapshot import Snapshot
-from grid.contract.status import OUTCOMES_QUERY, GatewayStatus, StatusRejected, read_status
+from grid.contract.status import FULL_QUERY, GatewayStatus, StatusRejected, read_status
+from grid.crd.gateway_conditions import gateway_conditions
 from grid.crd.gateway_report import gateway_report
 from grid.folder import layout, state
 from grid.folder.layout import FolderError
@@ -88,6 +89,7 @@ def _ask_gateway(snapshot: Snapshot, name: str, config: Path) -> None:
     for view in views:
         report = gateway_report(status, view.overlay.candidates)
         snapshot.gateways[snapshot.gateways.index(view)] = replace(view, report=report, if_silent=if_silent)
+        _add_limits(snapshot, (view.namespace, name), status)
     if not views and status is None:
         snapshot.problems.append(f"the {name} gateway is not running: {if_silent}")
     elif not views and status is not None and status.not_ready:
@@ -96,6 +98,14 @@ def _ask_gateway(snapshot: Snapshot, name: str, config: Path) -> None:
     if metrics is not None and _CONFIG_REJECTED in metrics[1].splitlines():
         why = f"the {name} gateway refused an edit; `praxis-edge -t -c {config}` says why"
         snapshot.problems.append(f"not applied: {why}")
+
+
+def _add_limits(snapshot: Snapshot, gateway: tuple[str, str], status: GatewayStatus | None) -> None:
+    """Add the false conditions that the operator will record after its next read."""
+    for network in snapshot.networks:
+        for update in gateway_conditions(network, {gateway: status}):
+            if update.holds is False:
+                snapshot.problems.append(f"GridNetwork {network.metadata.name}: {update.message}")
 
 
 def _url_of(listener: Mapping[str, object]) -> str:
@@ -108,7 +118,7 @@ def _url_of(listener: Mapping[str, object]) -> str:
 
 
 def _read_status(address: str) -> GatewayStatus | None:
-    response = _get(address, f"/status?{OUTCOMES_QUERY}")
+    response = _get(address, f"/status?{FULL_QUERY}")
     try:
         return read_status(response[1].encode()) if response else None
     except StatusRejected:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from grid.admin.status.offers import Offer, offers
+from grid.admin.status.probe import ProbeFailure
 from grid.admin.status.rows import OUT_OF_USE, ModelRow, Verdict
 from grid.admin.status.snapshot import GatewayView, Snapshot
 from grid.contract.names import INFERENCE_MODEL
@@ -57,10 +58,12 @@ def _is_untried(verdict: Verdict) -> bool:
     return verdict.cause.startswith(_UNTRIED)
 
 
-def _with_failed_probe(verdict: Verdict, failure: str) -> Verdict:
+def _with_failed_probe(verdict: Verdict, failure: ProbeFailure) -> Verdict:
     if verdict.is_wrong:
-        return Verdict(verdict.state, f"{verdict.cause}; the probe got {failure}")
-    return Verdict("failing", f"the probe of this model got {failure}")
+        return Verdict(verdict.state, f"{verdict.cause}; the probe got {failure.text}")
+    if failure.is_callers_fault:
+        return Verdict(verdict.state, f"not probed: the key got {failure.text}; try another with --key-file")
+    return Verdict("failing", f"the probe of this model got {failure.text}")
 
 
 def _verdict(offer: Offer, snapshot: Snapshot, site: Verdict | None) -> Verdict:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
-from typing import cast
+from typing import NamedTuple, cast
 from urllib.parse import urlsplit
 
 from grid.admin.folder import AdminError
@@ -26,7 +26,29 @@ _REQUESTS: dict[str, dict[str, object]] = {
 }
 _OTHER_API = (400, 404, 405, 501)
 """How servers refuse a request for an API that the model does not have."""
+_ABOUT_THE_CALLER = (
+    "address_not_allowed",
+    "budget_exhausted",
+    "concurrency_limit_exceeded",
+    "model_not_allowed",
+    "quota_exceeded",
+    "rate_limit_exceeded",
+    "unauthorized",
+)
+"""The edge's error codes for a key's grants and limits. If a server sends one, the edge reports that."""
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
+
+
+class ProbeFailure(NamedTuple):
+    """What a probe got instead of an answer.
+
+    Attributes:
+        text: The status and the error's message.
+        is_callers_fault: The probe's key or address was refused, which says nothing about the model.
+    """
+
+    text: str
+    is_callers_fault: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,13 +59,13 @@ class EdgeClient:
     key: str = field(repr=False)
     certificate: bytes = b""
 
-    def failure(self, model: str) -> str:
-        """Return what a request got instead of an answer, or "". Raises AdminError if none can be sent."""
+    def failure(self, model: str) -> ProbeFailure | None:
+        """Return what a request got instead of an answer, if so. Raises AdminError if none can be sent."""
         failures = []
         for path, request in _REQUESTS.items():
             status, failure = self._post(path, {"model": model, **request})
-            if not failure:
-                return ""
+            if failure is None or failure.is_callers_fault:
+                return failure
             failures.append(failure)
             if status not in _OTHER_API:
                 break
@@ -60,20 +82,21 @@ class EdgeClient:
         if status == HTTPStatus.UNAUTHORIZED:
             raise AdminError(f"the edge at {self.url} needs a valid API key; pass one with --key-file")
 
-    def _post(self, path: str, request: dict[str, object]) -> tuple[int, str]:
+    def _post(self, path: str, request: dict[str, object]) -> tuple[int, ProbeFailure | None]:
         with closing(self._connect()) as connection:
             try:
                 connection.sock.settimeout(_TIMEOUT_S)
                 connection.request("POST", self._path(path), json.dumps(request), self._headers())
                 response = connection.getresponse()
-                message = _error_message(response.read(_MAX_BYTES))
+                code, message = _read_error(response.read(_MAX_BYTES))
             except TimeoutError:
-                return 0, f"no answer within {_TIMEOUT_S:g} s"
+                return 0, ProbeFailure(f"no answer within {_TIMEOUT_S:g} s")
             except (OSError, HTTPException):
-                return 0, "a broken connection"
+                return 0, ProbeFailure("a broken connection")
         if response.status == HTTPStatus.OK and not message:
-            return response.status, ""
-        return response.status, f"status {response.status}" + (f" ({message})" if message else "")
+            return response.status, None
+        text = f"status {response.status}" + (f" ({message})" if message else "")
+        return response.status, ProbeFailure(text, code in _ABOUT_THE_CALLER)
 
     def _path(self, path: str) -> str:
         return urlsplit(self.url).path.rstrip("/").removesuffix("/v1") + path
@@ -148,13 +171,15 @@ def _unverified() -> ssl.SSLContext:
     return context
 
 
-def _error_message(body: bytes) -> str:
-    """Return the error in a JSON body, or "" if it has none."""
+def _read_error(body: bytes) -> tuple[str, str]:
+    """Return the code and the message of the error in a JSON body; empty if it has none."""
     try:
         document = json.loads(body)
     except (ValueError, RecursionError):
-        return ""
+        return "", ""
+    code = ""
     error = document.get("error") if isinstance(document, dict) else None
     if isinstance(error, dict):
+        code = str(error.get("code") or "")
         error = error.get("message") or error
-    return str(error or "")[:_MAX_MESSAGE]
+    return code, str(error or "")[:_MAX_MESSAGE]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from functools import cached_property
 
+from grid.admin.status.probe import ProbeFailure
 from grid.contract.names import OVERLAY_KEY
 from grid.contract.overlay import Admission, Candidate, Overlay
 from grid.contract.parse import parse
@@ -67,7 +68,7 @@ class Snapshot:
     gateways: list[GatewayView] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
     edge_url: str = ""
-    failed_probes: dict[str, str] = field(default_factory=dict)
+    failed_probes: dict[str, ProbeFailure] = field(default_factory=dict)
 
     def add(self, plural: str, document: Document) -> None:
         try:

@@ -23,6 +23,12 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations: {summary: "A site is unreachable; `kubectl get gridsites` shows which."}
+      - alert: GridLimitNotApplied
+        expr: |
+          grid_limits_not_applied{job="grid-operator"} > 0 and on (instance) grid_leader{job="grid-operator"} == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations: {summary: "A budget or cap misses spend; the GridNetwork's condition LimitsApplied says why."}
       - alert: GridGossipWithoutTcp
         expr: grid_mesh_tcp_unreachable{job="grid-operator"} > 0
         for: 5m

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 
 from cryptography import x509
 
-from grid.contract.status import MAX_STATUS_BYTES, OUTCOMES_QUERY, GatewayStatus, StatusRejected, read_status
+from grid.contract.status import FULL_QUERY, MAX_STATUS_BYTES, GatewayStatus, StatusRejected, read_status
 from grid.crd.network import GridNetwork
 from grid.crd.site import GridSite
 from grid.dial import dial
@@ -246,7 +246,7 @@ async def _status(
     target: ProbeTarget, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> GatewayStatus | None:
     """GET the status over the connection whose certificate was just verified."""
-    path = f"{target.path}{'&' if '?' in target.path else '?'}{OUTCOMES_QUERY}"
+    path = f"{target.path}{'&' if '?' in target.path else '?'}{FULL_QUERY}"
     writer.write(f"GET {path} HTTP/1.0\r\nHost: {join(target.host, target.port)}\r\n\r\n".encode())
     try:
         head = await reader.readuntil(b"\r\n\r\n")

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from grid.contract.status import GatewayStatus, Outcome, latest_outcomes
+from grid.contract.status import GatewayStatus, Outcome, latest_outcomes, merge_limits
 
 _READS = 3
 """A gateway serves while one of this many reads found a ready replica, as during a rollout."""
@@ -32,6 +32,9 @@ class StatusHistory:
             return None
         ready = [read for read in answers if read.ready]
         latest = (ready or answers)[-1]
+        limits = [read.limits for read in answers if read.limits is not UNSET]
+        if limits:
+            latest = replace(latest, limits=merge_limits(limits))
         return latest if latest.outcomes is UNSET else replace(latest, outcomes=self._outcomes)
 
     def _merge_outcomes(self, read: tuple[Outcome, ...], now: float) -> None:

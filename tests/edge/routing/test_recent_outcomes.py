@@ -31,6 +31,9 @@ BAD = (Result.REFUSED, "status 400", False)
         pytest.param([OK, KEY, KEY], (False, 2, "status 401"), id="failures in a row"),
         pytest.param([(Result.REFUSED, "status 404", False)], (False, 1, "status 404"), id="never found"),
         pytest.param([BAD], (False, 0, "status 400"), id="a bad first request"),
+        pytest.param(
+            [(Result.REFUSED, "status 400", True)] * 5, (False, 0, "status 400"), id="many bad ones"
+        ),
         pytest.param([KEY, OK], (True, 0, ""), id="an answer ends them"),
         pytest.param([OK, BAD], (True, 0, "status 400"), id="a bad request is no failure"),
         pytest.param(

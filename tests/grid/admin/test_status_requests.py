@@ -6,6 +6,7 @@ from contextlib import contextmanager
 import pytest
 import yaml
 
+from edge.key_store import create_key
 from tests.grid.kit.broken_sites import BREAKAGES, check_breakage, model_server, quicken
 from tests.grid.kit.chart_sites import admin
 from tests.grid.kit.host_sites import HostSite, await_status, edit_yaml, status, wait_for
@@ -57,6 +58,13 @@ def test_a_probe_finds_a_fault_and_its_end_without_any_client(east, server, tmp_
     (tmp_path / "key").write_text("revoked\r\n")
     code, output = status(*flags, "--key-file", tmp_path / "key")
     assert (code, "m east ok" in output, "needs a valid API key" in output) == (1, True, True)
+
+
+def test_a_model_that_the_probes_key_may_not_use_is_not_probed(east, tmp_path):
+    key = create_key(east.folder / "secrets/api-keys.json", "narrow", None, ["other"])
+    (tmp_path / "key").write_text(key)
+    flags = ["--dir", east.folder, "--probe", "--key-file", tmp_path / "key"]
+    await_status(flags, 0, "m east ok Available none not probed: the key got status 403")
 
 
 @pytest.mark.parametrize("breakage", BREAKAGES)

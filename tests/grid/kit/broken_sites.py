@@ -23,6 +23,7 @@ class ModelServer(ThreadingHTTPServer):
     def reset(self):
         self.status = 200
         self.key = ""
+        self.answer = "{}"
         self.is_up = True
         self.models = ["m"]
         self.path = "/v1/chat/completions"
@@ -38,7 +39,7 @@ class _Call(BaseHTTPRequestHandler):
     def do_POST(self):
         self.rfile.read(int(self.headers["content-length"]))
         code = self.server.status if self.path == self.server.path else 404
-        self._answer(code, "{}" if code == 200 else '{"error": {"message": "out of order"}}')
+        self._answer(code, self.server.answer if code == 200 else '{"error": {"message": "out of order"}}')
 
     def _answer(self, code, text):
         if not self.server.is_up:

@@ -10,6 +10,7 @@ from grid.contract.instants import write_instant
 from grid.contract.names import OVERLAY_V1ALPHA2
 from grid.contract.status import GatewayStatus
 from grid.crd.conditions import ConditionUpdate, conditions
+from grid.crd.gateway_conditions import gateway_conditions
 from grid.crd.gateway_report import gateway_report
 from grid.crd.network import GridNetwork
 from grid.crd.network_status import NetworkStatus
@@ -97,7 +98,11 @@ def network_status(
         "consumerConfigStatus": list(summary.topologies),
         "budgetStatus": list(budget_statuses(network, summary.spend)),
         "conditions": conditions(
-            [*network_conditions(phase, outcomes, summary), *mesh_conditions(network, before, summary.mesh)],
+            [
+                *network_conditions(phase, outcomes, summary),
+                *mesh_conditions(network, before, summary.mesh),
+                *gateway_conditions(network, summary.statuses),
+            ],
             before.conditions,
             network.metadata.generation,
             now,

@@ -1,0 +1,90 @@
+"""Find the money limits that cannot apply to the routes that the gateway has now.
+
+An overlay adds and removes routes while the gateway runs, so `praxis-edge -t` cannot check this. The gateway
+reports it in `/status?limits`, and the operator, which knows whether a budget is enforced, judges it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from edge.chain import Chain
+from edge.config.warnings import idle_limits
+from edge.filters.grid_route.filter import GridRoute
+from edge.filters.quota.filter import Quota
+from edge.filters.usage.filter import Usage
+from edge.money.tariffs import ANY_EXTERNAL, Tariff
+from edge.routing.snapshot import Snapshot
+from edge.server.runtime_config import RuntimeConfig
+from grid.contract.names import INFERENCE_MODEL
+from grid.contract.overlay import Candidate
+from grid.contract.status import LimitReport, merge_limits
+
+
+def limit_report(config: RuntimeConfig) -> LimitReport:
+    """Return the models without a price and the caps without a route, over all listeners."""
+    idle = []
+    for path, why in idle_limits(config.loaded.gateway):
+        option = ".".join(map(str, path[4:]))  # what follows filter_chains[i].filters[j]
+        idle.append(f"usage.{option} {why}")
+    reports = [LimitReport(idle_caps=tuple(idle))]
+    caps: set[tuple[str, str]] = set()
+    matched: set[tuple[str, str]] = set()
+    for chain in config.chains.values():
+        quotas = [step.filter for step in chain.steps if isinstance(step.filter, Quota)]
+        has_tenants = any("tenant" in step.filter.traits.writes for step in chain.steps)
+        unpriced = []
+        for candidate in _candidates(chain):
+            tariffs = list(_tariffs_of(candidate, chain))
+            matched.update((tariff.cluster, candidate.name) for tariff in tariffs)
+            has_tariff = any(tariff.prices.is_known for tariff in tariffs)
+            has_quota_price = any(quota.prices.of(candidate.name) for quota in quotas)
+            if has_tenants and not (has_tariff or has_quota_price):
+                unpriced.append(candidate.name)
+        caps.update(_caps_to_check(chain))
+        has_quota_prices = any(quota.options.prices for quota in quotas)
+        reports.append(LimitReport(unpriced=tuple(unpriced), has_quota_prices=has_quota_prices))
+    reports.append(LimitReport(idle_caps=tuple(_describe(*cap) for cap in caps - matched)))
+    return merge_limits(reports)
+
+
+def _snapshots(chain: Chain) -> Iterator[Snapshot]:
+    for step in chain.steps:
+        if isinstance(step.filter, GridRoute) and step.filter.view.snapshot is not None:
+            yield step.filter.view.snapshot
+
+
+def _candidates(chain: Chain) -> Iterator[Candidate]:
+    """Yield what the chain can route. A logical model is priced as the model that serves it."""
+    for snapshot in _snapshots(chain):
+        for route in snapshot.routes.values():
+            if route.kind == INFERENCE_MODEL:
+                yield from route.candidates
+
+
+def _tariffs_of(candidate: Candidate, chain: Chain) -> Iterator[Tariff]:
+    for step in chain.steps:
+        if isinstance(step.filter, Usage):
+            tariff = step.filter.tariff_at(candidate.cluster, candidate.name, candidate.external is True)
+            if tariff is not None:
+                yield tariff
+
+
+def _caps_to_check(chain: Chain) -> Iterator[tuple[str, str]]:
+    """Yield the cluster and model of each cap, unless the routes of its model are unknown for now."""
+    snapshots = list(_snapshots(chain))
+    if not any(each.routes for each in snapshots) or any(step.name == "router" for step in chain.steps):
+        return
+    for step in chain.steps:
+        if isinstance(step.filter, Usage):
+            for (cluster, model), tariff in step.filter.tariffs.items():
+                is_down = any(model in each.overlay.unavailable_models for each in snapshots)
+                if tariff.has_cap and not is_down:
+                    yield cluster, model
+
+
+def _describe(cluster: str, model: str) -> str:
+    if cluster == ANY_EXTERNAL:
+        return f"the cap of {model} in usage.paid matches no route to an external API"
+    advice = "name the provider's routingClusterRef, or use usage.paid"
+    return f"the cap of {model} at the cluster {cluster} matches no route: {advice}"

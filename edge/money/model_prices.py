@@ -1,0 +1,19 @@
+"""The prices of a `quota` filter, which hold for a model wherever no upstream has its own."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from edge.config.spending import Price
+from edge.money.price_list import PriceList
+
+
+class ModelPrices:
+    """Prices by model. The name `*` covers all others."""
+
+    def __init__(self, prices: Mapping[str, Price]) -> None:
+        self._lists = {name: PriceList(price.model_dump(exclude_none=True)) for name, price in prices.items()}
+
+    def of(self, model: str) -> PriceList | None:
+        """Return the prices of *model*; None if it has none."""
+        return self._lists.get(model) or self._lists.get("*")

@@ -1,0 +1,79 @@
+"""The conditions of a GridNetwork that say whether its gateways can apply their limits.
+
+They are absent where they have nothing to judge. Neither affects `Ready`, because the gateways still route.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from msgspec import UNSET
+
+from grid.contract.status import GatewayStatus
+from grid.crd.conditions import ConditionUpdate
+from grid.crd.network import GridNetwork
+
+LIMITS_APPLIED = "LimitsApplied"
+STORES_REACHABLE = "StoresReachable"
+_SET_PRICES = 'set prices in its quota filter, where "*" covers all other models and 0 is free'
+
+Statuses = Mapping[tuple[str, str], GatewayStatus | None]
+"""By the gateway's namespace and name; None if it does not answer."""
+
+
+def gateway_conditions(network: GridNetwork, statuses: Statuses) -> Iterator[ConditionUpdate]:
+    """Yield `LimitsApplied` and `StoresReachable`."""
+    yield from _limits_applied(network, statuses)
+    yield from _stores_reachable(network, statuses)
+
+
+def _limits_applied(network: GridNetwork, statuses: Statuses) -> Iterator[ConditionUpdate]:
+    policy = network.spec.budget_policy
+    is_enforced = policy is not None and policy.mode == "enforce" and bool(policy.tenants)
+    uncounted: list[str] = []
+    idle: list[str] = []
+    unknown: list[str] = []
+    for ref in network.spec.gateway_refs:
+        status = statuses.get((ref.namespace, ref.name))
+        gateway = f"the gateway {ref.name}"
+        if status is not None and status.limits is not UNSET:
+            idle += [f"at {gateway}, {cap}" for cap in status.limits.idle_caps]
+            if status.limits.unpriced:
+                uncounted.append(
+                    f"{gateway} has no price for {', '.join(status.limits.unpriced)}: {_SET_PRICES}"
+                )
+        elif status is not None and not status.spend and ref.profile == "external":
+            uncounted.append(f"{gateway} has no prices: {_SET_PRICES}")
+        elif status is not None:
+            unknown.append(f"{gateway} is too old to say which models have a price")
+        elif ref.status_endpoint:
+            unknown.append(f"{gateway} has not reported its prices")
+        else:
+            uncounted.append(f"{gateway} has no statusEndpoint")
+    if is_enforced and uncounted:
+        message = "the enforced budget misses spend, because " + "; ".join(uncounted + idle)
+        yield ConditionUpdate(LIMITS_APPLIED, holds=False, reason="SpendNotCounted", message=message)
+    elif idle:
+        yield ConditionUpdate(
+            LIMITS_APPLIED, holds=False, reason="CapMatchesNoRoute", message="; ".join(idle)
+        )
+    elif is_enforced and unknown:
+        yield ConditionUpdate(LIMITS_APPLIED, holds=None, reason="NotReported", message="; ".join(unknown))
+    elif is_enforced:
+        yield ConditionUpdate(LIMITS_APPLIED, holds=True, reason="AllPriced")
+
+
+def _stores_reachable(network: GridNetwork, statuses: Statuses) -> Iterator[ConditionUpdate]:
+    has_store = False
+    cut_off = []
+    for ref in network.spec.gateway_refs:
+        status = statuses.get((ref.namespace, ref.name))
+        if status is not None and status.store is not UNSET:
+            has_store = True
+            if not status.store.up:
+                cut_off.append(
+                    f"the gateway {ref.name} cannot use its store, so it shares no quotas or sessions"
+                )
+    if has_store:
+        reason = "StoreDown" if cut_off else "AllReachable"
+        yield ConditionUpdate(STORES_REACHABLE, not cut_off, reason, "; ".join(cut_off))

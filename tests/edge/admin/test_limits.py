@@ -1,0 +1,144 @@
+"""A gateway prices a request once, and reports its own refusals and the limits that it cannot apply."""
+
+import json
+from contextlib import asynccontextmanager
+
+import httpx
+import pytest
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from edge.admin.status import full_status
+from edge.key_store import create_key
+from grid.contract.status import Outcome
+from grid.crd.gateway_conditions import gateway_conditions
+from grid.crd.gateway_report import gateway_report
+from tests.edge.kit.in_process_gateway import edge
+from tests.grid.kit.broken_sites import model_server
+from tests.grid.kit.observed_states import lab
+from tests.kit.overlays import candidate, current, put
+
+CAP = {"usd_per_month": 100, "input_price": 2000, "output_price": 0}
+PRICE = {"input": 1000}
+CHAT = "/v1/chat/completions"
+
+
+@pytest.fixture(scope="module")
+def server():
+    with model_server() as made:
+        made.answer = '{"choices": [], "usage": {"prompt_tokens": 1000, "completion_tokens": 1}}'
+        yield made
+
+
+@asynccontextmanager
+async def gateway(folder, server, prices, usage):
+    """Run a gateway whose model `m` is at the external cluster `vendor`, and yield it with a client."""
+    put(folder / "overlay.json", current([candidate(name="m", cluster="vendor", external=True)]))
+    key = create_key(folder / "keys.json", "acme")
+    filters = [
+        {"filter": "api_key_auth", "file": "keys.json"},
+        {"filter": "json_body_field", "field": "model", "header": "X-Model"},
+        {"filter": "quota", "prices": prices},
+        {"filter": "grid_route", "overlay_file": "overlay.json"},
+        {"filter": "usage", "file": "usage.db", "spend_path": "/v1/spend", **usage},
+        {"filter": "load_balancer"},
+    ]
+    endpoints = [f"127.0.0.1:{server.server_port}"]
+    config = {
+        "admin": {"address": "127.0.0.1:0"},
+        "listeners": [{"name": "main", "address": "127.0.0.1:0", "filter_chains": ["main"]}],
+        "filter_chains": [{"name": "main", "filters": filters}],
+        "clusters": [{"name": name, "endpoints": endpoints} for name in ("vendor", "unused")],
+    }
+    headers = {"Authorization": f"Bearer {key}"}
+    async with (
+        edge(folder, json.dumps(config)) as made,
+        httpx.AsyncClient(base_url=made.url(), headers=headers, timeout=20) as client,
+    ):
+        yield made, client
+
+
+def capped_at(cluster):
+    return {"upstreams": [{"cluster": cluster, "model": "m", "spending": CAP}]}
+
+
+def judged(status, mode="enforce"):
+    policy = {"mode": mode, "tenants": [{"tenantId": "acme", "capUsd": 3}]}
+    network = lab(spec={"budgetPolicy": policy}).networks[0]
+    statuses = {(ref.namespace, ref.name): status for ref in network.spec.gateway_refs}
+    return list(gateway_conditions(network, statuses))
+
+
+@pytest.mark.parametrize(
+    ("prices", "usage", "fault"),
+    [
+        ({}, {}, "no price for m"),
+        ({"m:latest": PRICE}, {}, "no price for m"),
+        ({"*": {"input": 0}}, {}, ""),
+        ({}, {"paid": {"m": CAP}}, ""),
+        ({}, capped_at("vendor"), ""),
+        ({"m": PRICE}, capped_at("unused"), "cluster unused matches no route"),
+        ({"m": PRICE}, {"paid": {"n": CAP}}, "the cap of n"),
+        ({"m": PRICE}, {"usd_per_day": 3}, "usage.usd_per_day limits nothing"),
+    ],
+)
+async def test_a_limit_that_cannot_apply_fails_a_condition(tmp_path, server, prices, usage, fault):
+    async with gateway(tmp_path, server, prices, usage) as (made, _):
+        status = full_status(made.readiness)
+    (condition,) = judged(status)
+    assert condition.holds is (not fault)
+    assert fault in condition.message
+    assert bool(judged(status, "report")) == (bool(fault) and "price" not in fault)
+    (of_older_gateway,) = judged(replace(status, limits=UNSET))
+    assert of_older_gateway.holds is not True
+
+
+async def test_an_older_operator_gets_no_field_that_it_would_reject(tmp_path, server):
+    newer = {"spend", "outcomes", "limits"}
+    async with gateway(tmp_path, server, {}, capped_at("vendor")) as (made, client):
+        for query, fields in (("", set()), ("?outcomes", newer - {"limits"}), ("?outcomes&limits", newer)):
+            status = await client.get(f"http://127.0.0.1:{made.admin_port}/status{query}")
+            assert newer & set(status.json()) == fields
+
+
+@pytest.mark.parametrize(
+    ("prices", "usage", "usd"),
+    [({"m": PRICE}, {}, 1), ({}, capped_at("vendor"), 2), ({"*": PRICE}, {"paid": {"m": CAP}}, 2)],
+)
+async def test_the_usage_file_and_the_grid_get_one_amount(tmp_path, server, prices, usage, usd):
+    async with gateway(tmp_path, server, prices, usage) as (made, client):
+        await client.post(CHAT, json={"model": "m"})
+        assert (await client.get("/v1/spend")).json()["month"]["usd"] == usd
+        assert full_status(made.readiness).spend[0].micro_usd == {"acme": usd * 1_000_000}
+
+
+@pytest.mark.parametrize(
+    ("usage", "path", "code", "is_failing"),
+    [
+        ({"paid": {"m": CAP | {"usd_per_month": 0}}}, CHAT, 503, True),
+        ({"paid": {"m": CAP}, "usd_per_day": 0}, CHAT, 429, False),
+        ({}, "/v1/embeddings", 404, False),
+    ],
+)
+async def test_a_refusal_counts_unless_the_caller_caused_it(tmp_path, server, usage, path, code, is_failing):
+    async with gateway(tmp_path, server, {}, usage) as (made, client):
+        assert (await client.post(path, json={"model": "m"})).status_code == code
+        assert any(each.failures for each in full_status(made.readiness).outcomes) == is_failing
+
+
+async def test_an_answer_here_or_at_another_replica_ends_the_gateways_refusal(tmp_path, server):
+    async with gateway(tmp_path, server, {}, {"paid": {"m": CAP | {"usd_per_month": 0}}}) as (made, client):
+        await client.post(CHAT, json={"model": "m"})
+        status = full_status(made.readiness)
+        (refused,) = status.outcomes
+        assert refused.cause == "the gateway's own 503 upstream_spending_cap"
+
+        answered = Outcome(candidate=refused.candidate, at=refused.at + 1, answered=True)
+        offered = made.readiness.routes()[0].view.snapshot.overlay.candidates
+        report = gateway_report(replace(status, outcomes=(refused, answered)), offered)
+        assert [each.failures for each in report.outcomes] == [0]
+
+        made.file.write_text(made.file.read_text().replace('"usd_per_month": 0', '"usd_per_month": 9'))
+        assert await made.reloader.reload()
+        await client.post(CHAT, json={"model": "m"})
+        assert not any(each.failures for each in full_status(made.readiness).outcomes)
