@@ -1,8 +1,12 @@
 """Decide which servers of a short form bill, and warn where the file leaves that open.
 
 A server bills if it has `spending`, or if `genai-prices` knows its URL. Any other server with a key may be
-a paid relay or the operator's own, and nothing about its connection tells which. Its requests are therefore
-recorded as unpriced. Under a budget, a fallback is assumed to bill, since it is declared as a third party.
+a paid relay or the operator's own, and nothing about its connection tells which. Without budgets, its
+requests are recorded as unpriced.
+
+Budgets need an assumption, and a warning states it. A fallback is assumed to bill, since it is declared as a
+third party. So is an https server without `ca_file` whose model has a listed price: 0.6.0 limited those, and
+an upgrade must not lift a limit. The rest are assumed to be free.
 """
 
 from __future__ import annotations
@@ -27,7 +31,7 @@ def billed_models(upstream: Upstream, *, has_budgets: bool) -> Iterator[Sourced]
     # The key's name tells two accounts at one vendor apart.
     key_name = upstream.server.api_key_env or PurePath(upstream.server.api_key_file or "").name
     for model, server in upstream.entries.items():
-        billing = _billing(server, has_budgets=has_budgets)
+        billing = _billing(server, upstream.models[model], has_budgets=has_budgets)
         if billing is None:
             continue
         spending = server.spending or Spending()
@@ -62,7 +66,7 @@ def billing_warnings(short: ShortForm) -> Iterator[tuple[Path, str]]:
                 yield ("models", index, *path), f"{host} has no spending, {assumption}. {_ADVICE}"
 
 
-def _billing(server: Server, *, has_budgets: bool) -> Billing | None:
+def _billing(server: Server, model: str, *, has_budgets: bool) -> Billing | None:
     """Return what is known about the server's bills; None if nobody can bill its requests."""
     is_fallback = isinstance(server, Fallback)
     if server.spending is not None:
@@ -73,12 +77,21 @@ def _billing(server: Server, *, has_budgets: bool) -> Billing | None:
         return "priced" if has_budgets and has_always_needed_price else "if_listed"
     if not server.has_key:
         return None
-    return "if_listed" if has_budgets and is_fallback else "unknown"
+    return "if_listed" if has_budgets and _is_assumed_to_bill(server, model) else "unknown"
+
+
+def _is_assumed_to_bill(server: Server, model: str) -> bool:
+    """Return whether budgets limit *model* at a keyed server whose address is no known vendor's."""
+    if isinstance(server, Fallback):
+        return True
+    if server.ca_file or not parse_base_url(server.url).is_tls:
+        return False
+    return find_listing(_api_url(server), _listed_names(server, model)) is not None
 
 
 def _assumption(server: Server, model: str) -> str | None:
     """Say what budgets assume about *model* at *server*; None if they need not assume anything."""
-    billing = _billing(server, has_budgets=True)
+    billing = _billing(server, model, has_budgets=True)
     if billing == "unknown":
         return "so it is assumed to be free: its requests are unpriced, and budgets do not limit them"
     if billing != "if_listed":

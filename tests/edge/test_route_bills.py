@@ -119,7 +119,9 @@ async def test_an_unknown_server_is_unpriced_until_it_is_repriced(tmp_path, capf
     [
         ("servers", {"url": "https://api.openai.com", "ca_file": "ca.pem"}, "if_listed", None),
         ("servers", {"url": "https://api.openai.com", "ca_file": "ca.pem", "model": "new"}, "if_listed", "no listed price"),
-        ("servers", {"url": "https://gpu.example.com"}, "unknown", "assumed to be free"),
+        ("servers", {"url": "https://relay.example.com"}, "if_listed", "assumed to bill openai's prices"),
+        ("servers", {"url": "https://gpu.example.com", "model": "ours"}, "unknown", "assumed to be free"),
+        ("servers", {"url": "https://gpu.example.com", "ca_file": "ca.pem"}, "unknown", "assumed to be free"),
         ("servers", {"url": "http://relay.example.com"}, "unknown", "assumed to be free"),
         ("fallback", {"url": "http://relay.example.com"}, "if_listed", "assumed to bill openai's prices"),
     ],
