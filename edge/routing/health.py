@@ -12,7 +12,7 @@ gateway has no other tenant, nothing more can be learned, so that tenant may go 
 
 A refusal that blames the request, such as a 400 or 404, never counts against a server, however many tenants
 meet it. It can only start a probe. A sound server may refuse the probe too, so that counts only where the
-same probe has passed before.
+same probe has passed before, or where the server also refuses requests that cannot be at fault.
 
 A server that has claimed to be busy for a while, with nothing running there, is suspect as well.
 

@@ -70,6 +70,8 @@ LATE_ERROR = chunk({"id": "1", "error": {"code": 502}, "choices": [{"finish_reas
 UNKNOWN_WORDS = {
     "429": [response(429, body=b'[{"error": {"message": "Your project is past its monthly cap."}}]')],
     "400": [response(400, body=b'{"error": {"message": "Your location is not supported."}}')],
+    "400 in German": [response(400, body=b'{"error": {"message": "Konto gesperrt."}}')],
+    "a wrong URL": [response(404, body=b'{"detail": "Not Found"}')],
     "busy for ever": [response(503, body=b"server busy")],
     "an error as the body": [response(200, body=b'{"id": "1", "error": {"code": 502}}')],
     "an error after a comment": [STREAM_HEAD + COMMENT, LATE_ERROR + STREAM_END],
@@ -126,7 +128,7 @@ async def test_a_server_that_refuses_beside_one_long_request_is_only_busy(tmp_pa
 @in_virtual_time
 async def test_bad_requests_move_nobody(tmp_path, refuses_probes, status, path):
     async def answer(request, wire):
-        is_bad = b"bad" in request.body or (refuses_probes and b"good" not in request.body)
+        is_bad = b"bad" in request.body or (refuses_probes and b'"hi"' in request.body)
         await wire.send(response(status, body=b"This model has no such API.") if is_bad else OK)
 
     async with Office(tmp_path) as office:
@@ -155,6 +157,23 @@ async def test_a_server_that_refuses_what_it_used_to_accept_is_failing(tmp_path,
                 await asyncio.sleep(0.5)
             server.answer = lambda _, wire: wire.send(response(status))
     assert prompts(paid) == ["later"] * 3
+
+
+@in_virtual_time
+async def test_chat_requests_to_a_new_speech_server_move_nobody(tmp_path):
+    async def answer(request, wire):
+        if b"/audio/speech" not in request.line:
+            await wire.send(response(404))
+        else:
+            await wire.send(OK if b"good" in request.body else response(422))
+
+    async with Office(tmp_path) as office:
+        _, paid = await start(office, answer)
+        for _ in range(8):
+            await office.ask()
+            await asyncio.sleep(0.5)
+        assert (await office.ask("good", path=b"/v1/audio/speech")).status == 200
+    assert prompts(paid) == []
 
 
 KEY = b"sk-first/second"

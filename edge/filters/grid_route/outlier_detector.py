@@ -7,6 +7,7 @@ from typing import Final
 
 from edge.chain import Chain, Exchange, Reply
 from edge.filters.failure_policy import BY_CAUSE, final_result, has_begun_well, parse_retry_after
+from edge.filters.grid_route.blanket_refusal import read_refusal
 from edge.filters.grid_route.probe_request import ProbeTarget, api_of
 from edge.filters.grid_route.prober import Prober
 from edge.routing.avoidance import is_own
@@ -182,6 +183,9 @@ class OutlierDetector:
         retry_after_s = parse_retry_after(reply.get(b"retry-after") or b"", self._wall())
         cause = f"status {reply.status}" if reply.status >= 300 else "error event"
         self._record(exchange, result, cause, retry_after_s or 0.0)
+        prober = self._memory.probers.get(exchange.candidate or "")
+        if prober is not None and result is Result.REFUSED and runs_model(exchange.request, exchange.model):
+            prober.clients_refusal = read_refusal(reply.status, exchange.excerpt)
 
     def _note_progress(self, exchange: Exchange, *, is_complete: bool) -> None:
         key = exchange.candidate

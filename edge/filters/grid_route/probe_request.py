@@ -13,6 +13,7 @@ from edge.filters.grid_route.targets import RouteTarget
 from edge.wire.handler import Peer
 from edge.wire.pool import Cluster
 
+MODELS: Final = b"/models"
 _CHAT: Final = b"/chat/completions"
 _EMBEDDINGS: Final = b"/embeddings"
 _ONE_TOKEN: Final = {"messages": [{"role": "user", "content": "hi"}], "max_tokens": 1}
@@ -69,7 +70,9 @@ def api_of(path: bytes) -> bytes:
     return b""
 
 
-def build_probe(target: ProbeTarget, path: bytes, now: Callable[[], float]) -> tuple[Cluster, Request] | None:
+def build_probe(
+    target: ProbeTarget, path: bytes, now: Callable[[], float], *, has_input: bool = True
+) -> tuple[Cluster, Request] | None:
     """Return the probe with the server's credential, path and model name; None if the chain refuses it."""
     route_target = target.find()
     if route_target is None:
@@ -77,9 +80,10 @@ def build_probe(target: ProbeTarget, path: bytes, now: Callable[[], float]) -> t
     request = Request(path)
     request.method = b"POST"
     request.fields = {b"content-type": b"application/json", b"user-agent": b"praxis-edge-probe"}
-    if path.endswith(b"/messages"):
+    if target.path.endswith(b"/messages"):
         request.fields[b"anthropic-version"] = b"2023-06-01"
-    request.body = json.dumps({"model": target.model, **_BODIES[api_of(path)]}).encode()
+    members = _BODIES[api_of(path)] if has_input else {}
+    request.body = json.dumps({"model": target.model, **members}).encode()
     if route_target.is_hop:
         route_target.address_hop(request.fields, str(uuid.uuid4()))
     exchange = Exchange(target.chain, request, Peer(""), now)
@@ -90,4 +94,7 @@ def build_probe(target: ProbeTarget, path: bytes, now: Callable[[], float]) -> t
     for hook in (*forwarding.head, *forwarding.body):
         if hook(exchange) is not None:
             return None
+    if path.endswith(MODELS):  # only now, since the filters rename the model in a body
+        request.method = b"GET"
+        request.body = b""
     return None if exchange.upstream is None else (exchange.upstream, request)

@@ -10,6 +10,7 @@ from typing import Final
 
 from edge.chain import Chain
 from edge.filters.failure_policy import BY_CAUSE
+from edge.filters.grid_route.blanket_refusal import ControlRequests, Refusal, read_refusal
 from edge.filters.grid_route.probe_request import ProbeTarget, build_probe
 from edge.routing.error_text import event_result, status_result
 from edge.routing.health import BRIEFLY_S, AttemptReport, Result, ServerHealth, State
@@ -31,6 +32,7 @@ class Prober:
 
     load: None unless the filter routes by least-request.
     streams: otherwise, a live view of the open streams' stable IDs.
+    clients_refusal: the last refusal there that blamed a client's request.
     """
 
     def __init__(
@@ -43,6 +45,7 @@ class Prober:
     ) -> None:
         self.target = target
         self.load: Load | None = None
+        self.clients_refusal: Refusal | None = None
         self._key = target.stable_id
         self._registry = registry
         self._streams = streams
@@ -52,6 +55,7 @@ class Prober:
         self._current: OwnRequest | None = None
         # A late probe stays open, because Ollama stops loading a model when its client leaves.
         self._late: OwnRequest | None = None
+        self._controls: ControlRequests | None = None
         self._sent_at = 0.0
         self._count = 0
         self._pause_s = BRIEFLY_S
@@ -133,9 +137,22 @@ class Prober:
             if len(paths) > 1:
                 self._send(paths[1:], failure)
             else:
-                self._conclude(failure)
+                self._on_refused(failure, read_refusal(outcome, body))
         else:
-            self._conclude(self._judge_refusal(paths[0], outcome, error or body))
+            failure = self._judge_refusal(paths[0], outcome, error or body)
+            self._on_refused(failure, read_refusal(outcome, body))
+
+    def _on_refused(self, failure: AttemptReport, refusal: Refusal) -> None:
+        """Conclude, unless control requests can show that the server refuses everything."""
+        connector = self._outbound.connector
+        if failure.result is not Result.REFUSED or refusal != self.clients_refusal or connector is None:
+            self._conclude(failure)
+            return
+        self._controls = ControlRequests(refusal, partial(self._on_controls, failure))
+        self._controls.start(self.target, connector, self._now)
+
+    def _on_controls(self, failure: AttemptReport, result: Result) -> None:
+        self._conclude(replace(failure, result=result))
 
     def _judge_refusal(self, path: bytes, status: int, text: bytes) -> AttemptReport:
         """Classify an error. One that blames the probe counts only if the server used to accept it."""
@@ -163,6 +180,9 @@ class Prober:
             self._conclude(None, "could not be probed")
 
     def _on_late(self) -> None:
+        if self._controls is not None:
+            self._controls.give_up()
+            return
         if self._late is None:
             self._late, self._current = self._current, None
         self._conclude_silence()
@@ -206,6 +226,9 @@ class Prober:
         if self._current is not None:
             self._current.cancel()
             self._current = None
+        if self._controls is not None:
+            self._controls.cancel()
+            self._controls = None
         if failure is None and self._late is not None:
             self._late.cancel()
             self._late = None
