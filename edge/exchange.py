@@ -52,7 +52,6 @@ class Exchange(RequestState):
         "_resume_at",
         "_skip_fault",
         "configuration",
-        "left_at",
         "on_left",
         "spending_stop",
         "take_back",
@@ -66,8 +65,7 @@ class Exchange(RequestState):
         self._skip_fault: RemoteFault | None = None
         self._proceed: Callable[[Response | Cluster], None] | None = None
         self._resume_at = 0
-        self.left_at: float | None = None  # when the client left a request that goes on without it
-        self.on_left: Callable[[Exchange], None] | None = None  # grid_route: told at that moment
+        self.on_left: Callable[[Exchange], None] | None = None  # grid_route: see `outlive_client`
         self.spending_stop: LocalFault | None = None  # usage: see `skip_paid_api`
         self.take_back: Callable[[Exchange, Reply], bool] | None = None  # grid_route: see `takes_back`
 
@@ -154,7 +152,6 @@ class Exchange(RequestState):
             return False
         self.take_back = None
         self.next_upstream = None
-        self.left_at = self.clock()
         if self.on_left is not None:
             self.on_left(self)
         return True

@@ -68,7 +68,7 @@ class Spending(Caps):
     usd_per_month: the most that may be spent in a calendar month; unlimited if unset.
     account: the entry of `accounts` whose caps also count this spend.
     read_after_hang_up: read the answer to its end after the client has left, to get its usage. Set it for
-        an API that bills the whole answer anyway. If unset, only an answer that does not stream is awaited,
+        an API that bills the whole answer anyway. If false, only an answer that does not stream is awaited,
         and only under a cap or budget.
     """
 
@@ -78,7 +78,7 @@ class Spending(Caps):
     cache_write_price: UsdPerMillion | None = None
     long_cache_write_price: UsdPerMillion | None = None
     account: Name | None = None
-    read_after_hang_up: bool | None = None
+    read_after_hang_up: bool = False
 
     @property
     def typed_prices(self) -> dict[str, float]:

@@ -119,18 +119,32 @@ async def test_running_requests_count_towards_the_cap_and_the_rest_wait_for_our_
     assert (len(prompts(own)), len(prompts(paid))) == (4, 2)
 
 
+@pytest.mark.parametrize("stated", [{}, {"read_after_hang_up": False}])
 @in_virtual_time
-async def test_an_answer_that_its_client_left_is_awaited_without_blocking_the_cap(tmp_path):
+async def test_an_impatient_client_passes_a_cap_by_one_request(tmp_path, stated):
     async with Office(tmp_path) as office:
-        await office.add(spending=OUTPUT_PRICE | {"usd_per_day": 2})
+        paid = await office.add(spending=OUTPUT_PRICE | {"usd_per_day": 0.05} | stated)
         await office.start()
-        request = office.later("work 40")
+        for _ in range(3):
+            request = office.later("work 40")
+            await asyncio.sleep(1)
+            request.cancel()
+            await asyncio.sleep(16)
+    assert len(prompts(paid)) == 1
+    assert booked(tmp_path) == pytest.approx(0.07)
+
+
+@in_virtual_time
+async def test_a_silent_api_holds_a_reservation_until_the_timeout_and_costs_nothing(tmp_path):
+    async with Office(tmp_path) as office:
+        await office.add(spending=PRICE | {"usd_per_day": 0.05})
+        await office.start(timeout_secs=5)
+        request = office.later("work 100")
         await asyncio.sleep(1)
         request.cancel()
-        await asyncio.sleep(32)
-        assert (await asyncio.wait_for(office.ask(), 3)).status == 200
-        await asyncio.sleep(10)
-    assert booked(tmp_path) == pytest.approx(2 * 0.07)
+        await asyncio.sleep(5)
+        assert (await office.ask()).status == 200
+    assert booked(tmp_path) == pytest.approx(0.25)
 
 
 @pytest.mark.parametrize(

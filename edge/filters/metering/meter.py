@@ -102,7 +102,7 @@ class TokenMeter(UsageReader):
         has_first_name = ceiling is None and limits[0] > 0
         self._is_limit_binding = has_first_name or bool(ceiling)
         self._is_background = self.path.endswith(b"/responses") and members.get("background") is True
-        self._is_billed_whole = bool(tariff.spending.read_after_hang_up)
+        self._is_billed_whole = tariff.spending.read_after_hang_up
         return members
 
     def most_tokens(self) -> Tokens:

@@ -210,10 +210,9 @@ class Usage(_FilterMetadata):
         )
 
     def _send(self, exchange: Exchange, meter: TokenMeter, claim: Claim) -> None:
-        reads_on = claim.tariff.spending.read_after_hang_up
         # Nothing shows what an answer that does not stream has cost, unless the gateway waits for it.
-        awaits_answer = reads_on is None and not meter.streams and claim.is_limited and claim.reserved_usd > 0
-        exchange.outlives_client = bool(reads_on) or awaits_answer
+        awaits_answer = not meter.streams and claim.is_limited and claim.reserved_usd > 0
+        exchange.outlives_client = claim.tariff.spending.read_after_hang_up or awaits_answer
         self.journal.run(exchange, claim, partial(self._running_charge, exchange, meter, claim.tariff))
 
     def _running_charge(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> Charge:

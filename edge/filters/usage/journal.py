@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -17,7 +17,6 @@ from edge.money.transaction import Batch, CommitResult
 from edge.money.usage_file import Amounts, UsageKey
 
 _MAX_UNSAVED_ROWS: Final = 100_000
-_RESERVED_AFTER_HANG_UP_S: Final = 30.0
 _OTHER: Final = "*"
 
 
@@ -142,12 +141,9 @@ class Journal:
     def take_batch(self, wall: float) -> Batch:
         """Hand over what is to be written. `on_saved` or `on_unsaved` must follow."""
         reservations: list[Reservation] = []
-        for exchange, running in self._running.items():
+        for running in self._running.values():
             charge = self._update_charge(running)
-            claim = running.claim
-            if _is_long_abandoned(exchange, claim):
-                claim = replace(claim, reserved_usd=0.0)
-            reservations += claim.running(running.day, charge.usd)
+            reservations += running.claim.running(running.day, charge.usd)
         self._readers, self._next_readers = self._next_readers, []
         entries, self._entries = self._entries, Entries()
         return Batch(
@@ -210,10 +206,3 @@ class Journal:
     def _ask_to_save(self) -> None:
         if self.save_soon is not None:
             self.save_soon()
-
-
-def _is_long_abandoned(exchange: Exchange, claim: Claim) -> bool:
-    """Return whether a request gives up its reservation, so that a silent API cannot block a budget."""
-    if exchange.left_at is None or claim.tariff.spending.read_after_hang_up:
-        return False
-    return exchange.clock() - exchange.left_at > _RESERVED_AFTER_HANG_UP_S
