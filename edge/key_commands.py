@@ -14,6 +14,7 @@ from edge.key_store import (
     create_key,
     expiry_time,
     list_keys,
+    may_have_other_edges,
     revoke_keys,
 )
 from edge.money.usage_file import UsageFileError, read_totals
@@ -29,6 +30,10 @@ def edit_keys(args: argparse.Namespace, config: Path) -> int:
     if args.action == "revoke":
         count = revoke_keys(file, args.tenant, args.id)
         sys.stderr.write(f"Removed {count} {'key' if count == 1 else 'keys'} from {file}.\n")
+        site_config = file.absolute().parent.parent / "edge.yaml"  # a site keeps its keys in secrets/
+        if any(may_have_other_edges(each, os.environ) for each in (config, site_config)):
+            advice = f"revoke it there too, or copy {file.name} to them"
+            sys.stderr.write(f"praxis-edge: warning: other edges keep accepting the key: {advice}\n")
         return 0
     expires = None if args.expires is None else expiry_time(args.expires, time.time())
     key = create_key(file, args.tenant, expires, args.models)

@@ -56,6 +56,18 @@ def configured_key_file(config: Path, environ: Mapping[str, str]) -> Path:
     return Path(files.pop())
 
 
+def may_have_other_edges(config: Path, environ: Mapping[str, str]) -> bool:
+    """Return whether the gateway belongs to a grid or has a store. An unreadable file says neither."""
+    try:
+        gateway = load_partial(config, environ).gateway
+    except ConfigRejected:
+        return False
+    for chain in gateway.filter_chains:
+        if any(entry.options.get("overlay_file") for entry in chain.filters):
+            return True
+    return gateway.store is not None
+
+
 def configured_models(config: Path, environ: Mapping[str, str]) -> set[str] | None:
     """Return the models that clients can name; None if the configuration is unreadable or does not say."""
     try:

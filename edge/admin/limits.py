@@ -85,6 +85,6 @@ def _caps_to_check(chain: Chain) -> Iterator[tuple[str, str]]:
 
 def _describe(cluster: str, model: str) -> str:
     if cluster == ANY_EXTERNAL:
-        return f"the cap of {model} in usage.paid matches no route to an external API"
-    advice = "name the provider's routingClusterRef, or use usage.paid"
+        return f"the cap of {model} in usage.paid matches no route to an external API that is up"
+    advice = "unless its provider is down, name its routingClusterRef, or use usage.paid"
     return f"the cap of {model} at the cluster {cluster} matches no route: {advice}"

@@ -15,6 +15,7 @@ trustGridSites: false       # provider: admit every site that the GridNetwork's 
 trustedPeers: []            # provider: DNS names of other gateways to admit; set one of the two
 credentialSecrets: []       # Secrets that InferenceProviders name in auth.secretRef
 
+# A `usage` entry runs after routing instead. Its `file` must be in /tmp, and ends with the pod.
 filters: []                 # run before routing, such as rate_limit or model_authorization
 routing:                    # edge, consumer: options of the grid_route filter
   spread: least_request
@@ -26,6 +27,7 @@ shutdownSeconds: 120        # then open streams have this long to finish
 service:
   type: ""                  # default: ClusterIP for a consumer, otherwise LoadBalancer
   annotations: {}
+  readiness: false          # also serve /readyz on port 9903, for a balancer in front of several sites
   loadBalancerClass: ""
   loadBalancerIP: ""
   loadBalancerSourceRanges: []

@@ -31,6 +31,7 @@ EDGE_PORT: Final = 9443
 _OPERATOR_ADMIN_PORT: Final = 9900
 _EDGE_ADMIN_PORT: Final = 9901
 _EDGE_STATUS_PORT: Final = 9902
+_EDGE_READINESS_PORT: Final = 9903
 _PROVIDER_ADMIN_PORT: Final = 9911
 LOOPBACK_OF_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 (binds nothing)
 
@@ -180,11 +181,13 @@ filter_chains:
         file: {usage_file}
         request_usage: ["*"]
         request_external_usage: false
+        spend_path: /v1/spend
       - filter: credential_inject
       - filter: load_balancer
 {_topology(_EDGE_TOPOLOGY_FOLDER)}
 admin:
   address: "{_local_address(host, _EDGE_ADMIN_PORT)}"
+  readiness_address: "{join(host.listen, _EDGE_READINESS_PORT)}"  # /readyz, for a load balancer
   status:
     address: "{_local_address(host, _EDGE_STATUS_PORT)}"
     tls:

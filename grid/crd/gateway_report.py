@@ -39,8 +39,10 @@ class GatewayReport(ResourceModel):
 
     @property
     def obstacles(self) -> tuple[str, ...]:
-        """The reasons for not being ready that concern every model."""
-        return tuple(reason for reason in self.not_ready if reason != NotReady.NO_COVERAGE)
+        """The reasons for not being ready that stop every model. A draining gateway still serves."""
+        return tuple(
+            reason for reason in self.not_ready if reason not in (NotReady.NO_COVERAGE, NotReady.DRAINING)
+        )
 
 
 def gateway_report(status: GatewayStatus | None, offered: Sequence[Candidate]) -> GatewayReport:

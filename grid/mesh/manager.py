@@ -43,7 +43,10 @@ log = logging.getLogger("grid.reconcile.meshing")  # the released value of the `
 PASS_S: Final = 1.0
 ISOLATED_S: Final = 10.0
 """Report NobodyAnswers after this long without a live peer. The usual cause is a key mismatch."""
-_ISOLATED = "no other site responds: check that the seeds are reachable and that keys and gridIds match"
+_ISOLATED = (
+    "no other site responds: check that the seeds are reachable, that keys and gridIds match, and that this "
+    "site's gossip port takes inbound UDP and TCP, which behind NAT needs port forwards"
+)
 
 
 @dataclass(slots=True)

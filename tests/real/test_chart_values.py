@@ -256,3 +256,13 @@ def test_a_gateway_has_the_paths_and_the_size_limit_of_the_short_form(limit):
     assert config["topology"]["cluster_defaults"]["read_timeout_ms"] == inference.TIMEOUT_S * 1000
     for found in (filters["json_body_field"]["max_body_bytes"], config["body_limits"]["max_request_bytes"]):
         assert repr(found) == repr(limit or inference.MAX_REQUEST_BYTES)  # helm may print a float
+
+
+def test_an_edge_takes_usage_options_after_routing_and_can_expose_its_readiness():
+    given = {"filter": "usage", "request_usage": []}
+    objects = rendered("edge", {"site": "a", "filters": [given], "service": {"readiness": True}})
+    filters = gateway(objects, "10.1.2.3").filter_chains[0].filters
+    assert [each.filter for each in filters].index("usage") == len(filters) - 3
+    assert filters[-3].options == {"request_usage": [], "request_external_usage": False}
+    assert [port["port"] for port in objects["Service", "one"]["spec"]["ports"]] == [8443, 9903]
+    assert "readiness" not in objects["Service", "one"]["spec"]

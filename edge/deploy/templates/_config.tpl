@@ -31,6 +31,9 @@ listeners:
   - name: {{ first . }}
     address: "{{ last . }}:{{ include "gateway.port" $ }}"
     filter_chains: [main]
+    {{- if not $provider }}
+    stream_keepalive_ms: {{ int $inference.streamKeepaliveMs }}
+    {{- end }}
     {{- if $edge }}
     tls:
       certificates: [{cert_path: /etc/praxis/public/tls.crt, key_path: /etc/praxis/public/tls.key}]
@@ -62,8 +65,16 @@ filter_chains:
       - {filter: api_key_auth, file: /etc/praxis/keys/api-keys.json}
       {{- end }}
       - {filter: json_body_field, field: model, header: X-Model, max_body_bytes: {{ $maxBytes }}}
+      {{- $usage := dict }}
+      {{- if $edge }}
+      {{- $usage = dict "filter" "usage" "request_usage" (list "*") "request_external_usage" false }}
+      {{- end }}
       {{- range .Values.filters }}
+      {{- if eq (toString .filter) "usage" }}
+      {{- range $option, $value := . }}{{ $_ := set $usage $option $value }}{{ end }}
+      {{- else }}
       - {{ toJson . }}
+      {{- end }}
       {{- end }}
       {{- if $provider }}
       - filter: provider_route
@@ -86,6 +97,9 @@ filter_chains:
         {{- end }}
       - filter: circuit_breaker
         clusters: [{name: "*", consecutive_failures: 10, recovery_window_secs: 2}]
+      {{- end }}
+      {{- with $usage }}
+      - {{ toJson . }}
       {{- end }}
       - filter: credential_inject
       - filter: load_balancer

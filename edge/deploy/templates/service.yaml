@@ -7,7 +7,11 @@ metadata:
 spec:
   type: {{ .Values.service.type | default ($consumer | ternary "ClusterIP" "LoadBalancer") }}
   selector: {grid.praxis-proxy.io/gateway: {{ include "gateway.name" . | quote }}}
-  ports: [{name: api, port: {{ include "gateway.port" . }}, targetPort: api}]
+  ports:
+    - {name: api, port: {{ include "gateway.port" . }}, targetPort: api}
+    {{- if .Values.service.readiness }}
+    - {name: health, port: 9903, targetPort: health}
+    {{- end }}
   {{- include "praxis.serviceFields" . | indent 2 }}
 {{- if (.Values.status).enabled }}
 ---

@@ -113,7 +113,7 @@ class GridRoute(_FilterMetadata):
         routing = _build_state(
             options, view, file.accepted if file else OverlayStore(), restrictions, context
         )
-        if affinity and affinity.shared:
+        if affinity and affinity.is_shared(has_store=context.store is not None):
             routing.shared = _share_bindings(routing, context)
         if options.spread == "least_request":
             routing.balancing = _build_balancing(options, context)

@@ -83,14 +83,15 @@ class AffinityOptions(StrictModel):
     enabled: bind sessions to candidates.
     session_header: the request header with the session ID.
     secret_file: the key that hashes sessions: at least 16 bytes, used verbatim including any newline.
-    previous_secret_file: keeps existing bindings valid during a rotation.
+    previous_secret_file: a second key, whose bindings and response IDs are also accepted, for a rotation.
     algorithm: the hash that places new sessions.
     max_session_id_bytes: a session ID of more bytes gets 400.
     ttl_secs: seconds that an unused binding lasts.
     max_entries: bindings kept in memory; further sessions are routed by hash alone.
     creations_per_second: new bindings per second for one tenant; further sessions are routed by hash alone.
     creation_burst: new bindings that one tenant may create at once.
-    shared: share bindings with other gateways through the top-level `store`.
+    shared: share bindings with other gateways through the top-level `store`. If unset, they are shared
+        whenever there is one.
     """
 
     enabled: bool = True
@@ -103,7 +104,11 @@ class AffinityOptions(StrictModel):
     max_entries: Annotated[int, Field(ge=1, le=1_000_000)] = 20_000
     creations_per_second: Annotated[float, Field(gt=0, le=1e6)] = 50
     creation_burst: Annotated[int, Field(ge=1, le=1_000_000)] = 1_000
-    shared: bool = False
+    shared: bool | None = None
+
+    def is_shared(self, *, has_store: bool) -> bool:
+        """Return whether bindings go through the store."""
+        return has_store if self.shared is None else self.shared
 
     @property
     def limits(self) -> BindingLimits:

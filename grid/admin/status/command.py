@@ -13,8 +13,8 @@ from pathlib import Path
 from grid.admin.folder import AdminError, GridFolder
 from grid.admin.status.diagnosis import Diagnosis, diagnose
 from grid.admin.status.machine import read_machine
-from grid.admin.status.models import lacks_answers, models_to_probe
-from grid.admin.status.probe import EdgeClient, edge_client
+from grid.admin.status.models import lacks_answers, models_to_probe, second_names
+from grid.admin.status.probe import EdgeClient, ProbeFailure, edge_client
 from grid.admin.status.snapshot import Snapshot
 from grid.folder import layout
 
@@ -62,7 +62,7 @@ def _sources(options: StatusOptions, now: Callable[[], datetime]) -> list[_Sourc
         for folder in options.folders:
             roots = [root for root in _site_folders(folder) if options.site in (None, root.absolute().name)]
             if roots:
-                return [_Source(partial(read_machine, root), root) for root in roots]
+                return [_Source(partial(read_machine, root, now()), root) for root in roots]
         if options.site is not None:
             raise AdminError(
                 f"{options.folders[0] / options.site} is no site of this machine; "
@@ -85,7 +85,7 @@ def _probed(source: _Source, options: StatusOptions) -> Snapshot:
     try:
         client = _edge_client(snapshot, source, options)
         client.check_key()
-        failures = {model: client.failure(model) for model in models}
+        failures = _ask_each(client, models, second_names(snapshot))
     except AdminError as error:
         snapshot.problems.append(f"not probed: {error}")
         return snapshot
@@ -97,6 +97,20 @@ def _probed(source: _Source, options: StatusOptions) -> Snapshot:
         snapshot = source.read()
     snapshot.failed_probes = {model: failure for model, failure in failures.items() if failure}
     return snapshot
+
+
+def _ask_each(
+    client: EdgeClient, models: list[str], first_names: dict[str, str]
+) -> dict[str, ProbeFailure | None]:
+    """Probe the sorted *models*, except those that have just answered under their first name."""
+    failures: dict[str, ProbeFailure | None] = {}
+    answered: set[str] = set()
+    for model in models:
+        if first_names.get(model) not in answered:
+            failures[model] = client.failure(model)
+            if failures[model] is None:
+                answered.add(model)
+    return failures
 
 
 def _edge_client(snapshot: Snapshot, source: _Source, options: StatusOptions) -> EdgeClient:

@@ -9,6 +9,7 @@ from grid.admin.certificates import key_id, pem
 from grid.admin.status.models import model_rows
 from grid.admin.status.rows import OK, UNSEEN, ModelRow, SiteRow, Verdict, false_conditions
 from grid.admin.status.snapshot import GatewayView, Snapshot
+from grid.contract.status import NotReady
 from grid.crd.base import Condition
 from grid.crd.network import GridNetwork
 from grid.crd.site import GridSite
@@ -54,6 +55,8 @@ def _gateway_problems(gateway: GatewayView, models: Iterable[ModelRow]) -> Itera
         yield f"the {gateway.name} gateway is not running: {gateway.if_silent}"
     elif report.obstacles:
         yield f"the {gateway.name} gateway is not ready: {'; '.join(report.obstacles)}"
+    elif NotReady.DRAINING in report.not_ready:
+        yield f"the {gateway.name} gateway is not ready: draining; `DELETE /drain` at its admin port ends it"
     elif report.missing_routes:
         yield f"the {gateway.name} gateway is not ready: it cannot route all of its required_models"
     elif report.not_ready and not any(

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import closing
 from dataclasses import replace
+from datetime import datetime, timedelta
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
+from typing import Any
 
 import yaml
+from cryptography import x509
 
 from grid.admin.folder import AdminError
 from grid.admin.host_documents import LOOPBACK_OF_WILDCARD
@@ -26,12 +29,13 @@ from grid.kube.api import CONFIG_MAP
 from grid.mesh.addresses import join, split
 
 _TIMEOUT_S = 5.0
+_CERTIFICATE_WARNING = timedelta(days=7)
 _MAX_BYTES = 1 << 24
 _CONFIG_REJECTED = "praxis_config_rejected 1.0"
 _DEFAULT_ADMIN_ADDRESS = "127.0.0.1:9090"
 
 
-def read_machine(root: Path) -> Snapshot:
+def read_machine(root: Path, now: datetime) -> Snapshot:
     """Raises AdminError."""
     try:
         variables = read_variables(root)
@@ -56,7 +60,7 @@ def read_machine(root: Path) -> Snapshot:
         snapshot.problems += [f"not applied: {reason}" for reason in reasons]
         _add_objects(snapshot, objects)
     for name in ("provider", "edge"):
-        _ask_gateway(snapshot, name, root / f"{name}.yaml")
+        _ask_gateway(snapshot, name, root / f"{name}.yaml", now)
     return snapshot
 
 
@@ -69,16 +73,18 @@ def _add_objects(snapshot: Snapshot, objects: Mapping[ObjectKey, StoredObject]) 
         snapshot.add_gateway(status, documents.get(key, {}))
 
 
-def _ask_gateway(snapshot: Snapshot, name: str, config: Path) -> None:
+def _ask_gateway(snapshot: Snapshot, name: str, config: Path, now: datetime) -> None:
     """Ask at the gateway's admin port, which is more recent than the operator's record."""
     try:
         settings = yaml.safe_load(config.read_bytes())
         if name == "edge":
             snapshot.edge_url = _url_of(settings["listeners"][0])
+            snapshot.problems += _ending_certificates(settings["listeners"][0], config.parent, now)
         address = str(settings["admin"]["address"])
+        readiness = str(settings["admin"].get("readiness_address"))
     except (FileNotFoundError, KeyError):  # the site has no such gateway, or it has no admin port
         return
-    except (OSError, TypeError, ValueError, IndexError, RecursionError, yaml.YAMLError):
+    except (OSError, AttributeError, TypeError, ValueError, IndexError, RecursionError, yaml.YAMLError):
         snapshot.problems.append(f"{config} cannot be read; `praxis-edge -t -c {config}` says why")
         return
     if "${" in address:  # only the gateway's own environment has the value
@@ -94,10 +100,35 @@ def _ask_gateway(snapshot: Snapshot, name: str, config: Path) -> None:
         snapshot.problems.append(f"the {name} gateway is not running: {if_silent}")
     elif not views and status is not None and status.not_ready:
         snapshot.problems.append(f"the {name} gateway is not ready: {'; '.join(status.not_ready)}")
+    if status is not None and _is_silent(readiness):
+        snapshot.problems.append(f"not applied: restart the {name} gateway to serve /readyz at {readiness}")
     metrics = _get(address, "/metrics") if status is not None else None
     if metrics is not None and _CONFIG_REJECTED in metrics[1].splitlines():
         why = f"the {name} gateway refused an edit; `praxis-edge -t -c {config}` says why"
         snapshot.problems.append(f"not applied: {why}")
+
+
+def _is_silent(address: str) -> bool:
+    """Return whether *address* is a fixed one of this machine at which nothing answers."""
+    place = None if "${" in address else split(address)
+    if place is None or not place[1]:
+        return False
+    host, port = place
+    return _get(join(LOOPBACK_OF_WILDCARD.get(host, host), port), "/readyz") is None
+
+
+def _ending_certificates(listener: Mapping[str, Any], folder: Path, now: datetime) -> Iterator[str]:
+    """Name the listener's certificates that end within a week, or for short-lived ones within a day."""
+    for entry in (listener.get("tls") or {}).get("certificates", ()):
+        try:
+            path = folder / entry["cert_path"]
+            certificate = x509.load_pem_x509_certificate(path.read_bytes())
+        except (OSError, KeyError, ValueError):  # the gateway reports a file that it cannot use
+            continue
+        end = certificate.not_valid_after_utc
+        is_short_lived = end - certificate.not_valid_before_utc < 4 * _CERTIFICATE_WARNING
+        if end - now < (timedelta(days=1) if is_short_lived else _CERTIFICATE_WARNING):
+            yield f"the public certificate {path} is valid only until {end:%Y-%m-%d %H:%M} UTC; replace it"
 
 
 def _add_limits(snapshot: Snapshot, gateway: tuple[str, str], status: GatewayStatus | None) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping
 
 from grid.admin.status.offers import Offer, offers
@@ -24,11 +25,16 @@ _MEANINGS = {
 
 
 def model_rows(snapshot: Snapshot, sites: Mapping[str, Verdict]) -> Iterator[ModelRow]:
-    for offer in offers(snapshot):
+    listed = offers(snapshot)
+    rows_of = Counter((offer.name, offer.site) for offer in listed)
+    for offer in listed:
         verdict = _verdict(offer, snapshot, sites.get(offer.site))
         failure = snapshot.failed_probes.get(offer.name)
         if failure and verdict.state not in OUT_OF_USE:
             verdict = _with_failed_probe(verdict, failure)
+        if rows_of[offer.name, offer.site] > 1:
+            provider = f"(provider {offer.provider or offer.cluster})"
+            verdict = Verdict(verdict.state, f"{verdict.cause} {provider}".lstrip())
         yield ModelRow(offer.name, offer.site, verdict, offer.phase, offer.drain)
 
 
@@ -40,6 +46,23 @@ def models_to_probe(snapshot: Snapshot) -> list[str]:
         offered.update(gateway.overlay.unavailable_models)
     in_use = {offer.name for offer in offers(snapshot) if offer.verdict.state != "drained"}
     return sorted(offered & in_use)
+
+
+def second_names(snapshot: Snapshot) -> dict[str, str]:
+    """Map each `MODEL:latest` to `MODEL` if the same providers serve both, so that one probe is enough.
+
+    A name whose requests have failed is left out, because only an answer under that name ends the failure.
+    """
+    providers: dict[str, set[tuple[str, str]]] = {}
+    for offer in offers(snapshot):
+        providers.setdefault(offer.name, set()).add((offer.site, offer.provider or offer.cluster))
+    failing = {row.name for row in model_rows(snapshot, {}) if row.verdict.is_wrong}
+    found = {}
+    for name in providers.keys() - failing:
+        short = name.removesuffix(":latest")
+        if short != name and providers.get(short) == providers[name]:
+            found[name] = short
+    return found
 
 
 def lacks_answers(snapshot: Snapshot, models: set[str]) -> bool:

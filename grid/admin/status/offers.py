@@ -21,6 +21,7 @@ class Offer:
     why_closed: why gateways may send it no new sessions.
     unlisted: set if its server does not list this model, which the server may still know by an alias.
     not_routed: why no request can name it, or "".
+    provider: the name of its InferenceProvider, if that is known.
     """
 
     name: str
@@ -32,6 +33,7 @@ class Offer:
     why_closed: str = ""
     unlisted: str = ""
     not_routed: str = ""
+    provider: str = ""
 
 
 def offers(snapshot: Snapshot) -> list[Offer]:
@@ -74,6 +76,7 @@ def _own_offers(provider: InferenceProvider) -> Iterator[Offer]:
                 why_closed=failing.get("MetricsRead") or failing.get("OpenToNewWork", ""),
                 unlisted=failing.get("ModelsListed", "") if unlisted is None or name in unlisted else "",
                 not_routed="" if name in routed else not_routed,
+                provider=provider.metadata.name,
             )
 
 
@@ -110,6 +113,7 @@ def _gossiped_offers(provider: GossipedProvider, site: str) -> Iterator[Offer]:
             provider.drain,
             _ask_at(site),
             not_routed=not_routed,
+            provider=provider.name,
         )
 
 

@@ -32,7 +32,7 @@ The same file is in both charts. `helm upgrade --reuse-values` ignores values.ya
 
 {{- /* The fields of a Service's spec that `service` sets, as YAML. */}}
 {{- define "praxis.serviceFields" }}
-{{- range $key, $value := omit .Values.service "type" "annotations" "split" }}
+{{- range $key, $value := omit .Values.service "type" "annotations" "split" "readiness" }}
 {{- if $value }}
 {{ $key }}: {{ toJson $value }}
 {{- end }}

@@ -18,7 +18,7 @@
 {{- else if $hasBudget }}
 {{- fail (printf "gridNetwork.budgetPolicy needs %s.status.enabled: true, so that the operator can read the spend" $gateway) }}
 {{- end }}
-{{- $hasPrices = or $hasPrices (toJson (list $values.filters $values.config) | contains `"prices":`) }}
+{{- $hasPrices = or $hasPrices (toJson (list $values.filters $values.config) | regexMatch `"(prices|paid|spending)":`) }}
 {{- $refs = append $refs $ref }}
 {{- end }}
 {{- end }}

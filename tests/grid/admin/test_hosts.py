@@ -3,16 +3,19 @@
 import shlex
 import subprocess
 import sys
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 import yaml
+from cryptography import x509
 
 from edge.config.load import load_partial
+from edge.main import main as edge_main
 from edge.reports import configured_usage_file
 from grid.admin import certificates
 from grid.admin.main import main
+from grid.admin.status.machine import read_machine
 from grid.folder.declared import read_declared
 from tests.grid.kit.chart_sites import render
 
@@ -87,6 +90,21 @@ def test_usage_is_kept_outside_the_state_unless_a_folder_has_it_there(capsys):
     assert configured_usage_file(config, {}).samefile(older)
 
 
+@pytest.mark.parametrize("flags", ["-c sites/east/edge.yaml", "--keys-file sites/east/secrets/api-keys.json"])
+def test_revoking_a_key_at_a_site_names_the_other_edges(capfd, flags):
+    admin("init east --host 127.0.0.1")
+    assert edge_main(["key", "revoke", "admin", *flags.split()]) == 0
+    assert "other edges keep accepting the key" in capfd.readouterr().err
+
+
+@pytest.mark.parametrize(("days_left", "is_named"), [(0.5, True), (20, False)])
+def test_status_names_a_public_certificate_that_ends_soon(days_left, is_named):
+    admin("init east --host 127.244.89.1")
+    end = x509.load_pem_x509_certificate((SITES / "east/public.crt").read_bytes()).not_valid_after_utc
+    problems = read_machine(SITES / "east", end - timedelta(days=days_left)).problems
+    assert any("public.crt is valid only until" in each for each in problems) == is_named
+
+
 def test_git_would_commit_no_key():
     subprocess.run(["git", "init", "-q"], check=True)
     admin("init east --host 10.0.0.1")
@@ -112,10 +130,9 @@ def test_a_machine_has_the_resources_and_filters_of_the_chart():
     for name in ("edge", "provider"):
         texts = (SITES / f"east/{name}.yaml").read_text(), chart["ConfigMap", name]["data"]["praxis.yaml"]
         chains = [yaml.safe_load(text)["filter_chains"][0]["filters"] for text in texts]
-        # A pod has no disk that would keep a usage file.
-        assert [each["filter"] for each in chains[0] if each["filter"] != "usage"] == [
-            each["filter"] for each in chains[1]
-        ]
+        assert [each["filter"] for each in chains[0]] == [each["filter"] for each in chains[1]]
+        keepalives = {yaml.safe_load(text)["listeners"][0].get("stream_keepalive_ms") for text in texts}
+        assert len(keepalives) == 1
         waits = [yaml.safe_load(text)["topology"]["cluster_defaults"] for text in texts]
         assert waits[0] == waits[1]
 

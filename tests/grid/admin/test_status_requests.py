@@ -3,6 +3,7 @@
 import os
 from contextlib import contextmanager
 
+import httpx
 import pytest
 import yaml
 
@@ -65,6 +66,27 @@ def test_a_model_that_the_probes_key_may_not_use_is_not_probed(east, tmp_path):
     (tmp_path / "key").write_text(key)
     flags = ["--dir", east.folder, "--probe", "--key-file", tmp_path / "key"]
     await_status(flags, 0, "m east ok Available none not probed: the key got status 403")
+
+
+def test_a_draining_edge_tells_its_balancer_and_keeps_its_models(east):
+    with httpx.Client(trust_env=False, timeout=30) as client:
+        assert client.get(f"http://{east.address}:9903/readyz").status_code == 200
+        client.post(f"http://{east.address}:9901/drain")
+        try:
+            assert client.get(f"http://{east.address}:9903/readyz").status_code == 503
+            await_status(["--dir", east.folder], 1, "m east ok", "not ready: draining")
+        finally:
+            client.delete(f"http://{east.address}:9901/drain")
+
+
+def test_a_new_readiness_address_asks_for_a_restart(east):
+    config = east.folder / "edge.yaml"
+    before = config.read_text()
+    config.write_text(before.replace(":9903", ":9904"))
+    try:
+        await_status(["--dir", east.folder], 1, "restart the edge gateway")
+    finally:
+        config.write_text(before)
 
 
 @pytest.mark.parametrize("breakage", BREAKAGES)

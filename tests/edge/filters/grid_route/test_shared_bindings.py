@@ -31,7 +31,7 @@ def route(folder, first="east", **affinity):
     put(folder / "overlay.json", current(sorted(offered, key=lambda each: each["rank"])))
     (folder / "one").write_text("1" * 32)
     (folder / "two").write_text("2" * 32)
-    options = {"secret_file": "one", "shared": True, **affinity}
+    options = {"secret_file": "one", **affinity}
     return {"filter": "grid_route", "overlay_file": "overlay.json", "affinity": options}
 
 
@@ -182,5 +182,5 @@ async def test_a_stored_response_stream_is_both_rewritten_and_metered(tmp_path) 
 
 def test_shared_needs_a_store(tmp_path) -> None:
     with pytest.raises(ConfigRejected) as rejected:
-        built(write(tmp_path, gateway_config([route(tmp_path)], {"east": 1}, None)))
+        built(write(tmp_path, gateway_config([route(tmp_path, shared=True)], {"east": 1}, None)))
     assert "needs the top-level `store`" in str(rejected.value.problems[0])
