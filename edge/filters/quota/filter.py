@@ -17,12 +17,12 @@ from edge.chain import WAIT, Exchange, Reply, Response, Traits, refuse
 from edge.filters.context import FilterContext
 from edge.filters.metering.fields import with_usage
 from edge.filters.metering.meter import TokenMeter
+from edge.filters.metering.pricing import add_to_spend, final_charges, total_usd
 from edge.filters.metering.usage_event import UsageEventRemover
 from edge.filters.quota.options import Limits, Options
 from edge.filters.quota.state import UNLIMITED, Allowance, Usage, WindowCounts
 from edge.filters.quota.sync import QuotaSync, probe
 from edge.filters.quota.worker_counts import WorkerCounts
-from edge.filters.usage.pricing import add_to_spend, final_charges, total_usd
 from edge.money.model_prices import ModelPrices
 from edge.money.tenant_spend import SpendCounter
 from edge.telemetry.metrics import EdgeMetrics

@@ -22,11 +22,11 @@ from edge.chain import WAIT, Chain, Exchange, Response, Traits, recheck, refuse
 from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.metering.fields import with_usage
 from edge.filters.metering.meter import TokenMeter
+from edge.filters.metering.pricing import add_to_spend, final_charges, most_usd, running_charge, total_usd
 from edge.filters.metering.usage_event import UsageEventRemover
 from edge.filters.usage.answers import PASSING_REFUSALS, refusal_at_cap, spend_response
 from edge.filters.usage.journal import Journal
 from edge.filters.usage.options import Options, read_budgets, read_tariffs
-from edge.filters.usage.pricing import add_to_spend, final_charges, most_usd, running_charge, total_usd
 from edge.filters.usage.recent_prompts import prompt_blocks
 from edge.filters.usage.transcript import PlainTranscript, ask_for_json
 from edge.money.caps import Admission, Claim

@@ -11,8 +11,8 @@ from dataclasses import replace
 from typing import Final
 
 from edge.chain import Exchange
+from edge.filters.metering.media import IMAGES, MEDIA_ROUTES, most_units, usual_units, with_media_parts
 from edge.filters.metering.meter import TokenMeter
-from edge.filters.usage.media import IMAGES, MEDIA_ROUTES, most_units, usual_units, with_media_parts
 from edge.money.charges import Basis, Charge
 from edge.money.price_list import SPECIAL_TIERS, TEXT_UNITS, PriceList
 from edge.money.tenant_spend import SpendCounter
