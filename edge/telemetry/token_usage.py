@@ -32,6 +32,7 @@ USAGE_HINT: Final = b"_tokens"
 
 _BATCH_BYTES: Final = 8 * 1024
 _MAX_PARSED: Final = 1024 * 1024  # a larger body or event is scanned as it passes
+_ENDING_BYTES: Final = 1024
 _BRACE: Final = 0x7B
 _BRACKET: Final = 0x5B
 _ERROR_EVENT_NAMES: Final = (b"error", b"response.failed")
@@ -47,6 +48,7 @@ class UsageReader(BodyObserver):
     reported_usd: the cost, if the API reported one.
     is_priced_upstream, is_free_upstream: set by the `usage` filter.
     report_texts: for pricing, the body, or the first and the last event that have usage.
+    plain_ending: for pricing, the end of a body that is not JSON, such as subtitles.
     was_scanned: the report was in a text too large to keep, so only its `usage` is known.
     has_final_report: `tokens` is more than the opening report of a stream.
     is_running_total: that report came beside a choice that had not finished.
@@ -67,6 +69,7 @@ class UsageReader(BodyObserver):
         self.is_priced_upstream = False
         self.is_free_upstream = False
         self.was_scanned = False
+        self.plain_ending = b""
         self.report_texts: list[bytes] = []
         self.has_final_report = False
         self.is_running_total = False
@@ -137,6 +140,8 @@ class UsageReader(BodyObserver):
         if not self.has_begun:
             self.has_begun = _has_content(data)
         if self._is_stream:
+            if self.is_priced_upstream:
+                self.plain_ending = self.plain_ending[-_ENDING_BYTES:] + data[-_ENDING_BYTES:]
             data = self._read_lines(data + b"\n" if is_last else data)
         if self._scanner is None and len(data) > _MAX_PARSED:
             self._scanner = UsageScanner()

@@ -154,6 +154,25 @@ async def test_prices_of_zero_do_not_hide_a_reported_cost_also_after_a_restart(t
 
 
 @in_virtual_time
+async def test_a_chat_search_that_has_no_listed_fee_is_unpriced(tmp_path):
+    async with Office(tmp_path) as office:
+        server = {"model": "gpt-4o-search-preview", "spending": LISTED}
+        await start(office, reporting(prompt_tokens=1000), server)
+        await office.ask(web_search_options={})
+        spent = await today(office)
+    assert (spent["usd"], spent["unpriced_requests"]) == (0.0025, 1)
+
+
+@pytest.mark.parametrize("cue", [b"1\n00:09:58,000 --> 00:10:00,000", b"WEBVTT\n\n09:58.000 --> 10:00.000"])
+@in_virtual_time
+async def test_a_small_recording_lasts_as_long_as_its_subtitles(tmp_path, cue):
+    async with Office(tmp_path) as office:
+        await start(office, response(200, body=cue + b"\nhi\n"), {"model": "whisper-1", "spending": LISTED})
+        await office.send(ROUTES["whisper"].request(office.key))
+        assert (await today(office))["usd"] == pytest.approx(0.06)
+
+
+@in_virtual_time
 async def test_moderation_needs_neither_a_model_nor_a_budget(tmp_path):
     async with Office(tmp_path) as office:
         server = {"model": "omni-moderation-latest", "spending": {"input_price": 0, "output_price": 0}}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from typing import Final
 
 from edge.filters.metering.request_cost import RequestCost
@@ -12,6 +13,8 @@ SPEECH: Final = b"/audio/speech"
 RECORDINGS: Final = (b"/audio/transcriptions", b"/audio/translations")
 IMAGES: Final = (b"/images/generations", b"/images/edits", b"/images/variations")
 MEDIA_ROUTES: Final = (SPEECH, *RECORDINGS, *IMAGES)
+
+_CUE_END: Final = re.compile(rb" --> (?:(\d\d):)?(\d\d):(\d\d)[,.]\d{3}")
 
 # Usual amounts, for estimates. Those of audio follow from OpenAI's prices by the token and by the minute.
 _SPOKEN_TOKENS_PER_CHARACTER: Final = 1.4
@@ -61,6 +64,15 @@ def with_media_parts(units: Units, path: bytes, request: RequestCost) -> Units:
         seconds = units.get("input_audio_seconds") or units.get("audio_seconds", 0)
         units = units | {"audio_seconds": seconds, "input_audio_seconds": seconds}
     return implied | units
+
+
+def subtitle_seconds(text: bytes) -> int:
+    """Return when the last cue in SRT or WebVTT text ends, or 0. The recording is at least that long."""
+    cues = _CUE_END.findall(text)
+    if not cues:
+        return 0
+    hours, minutes, seconds = cues[-1]
+    return int(hours or 0) * 3600 + int(minutes) * 60 + int(seconds)
 
 
 def _recording(seconds: float) -> Units:

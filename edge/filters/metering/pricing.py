@@ -11,7 +11,14 @@ from dataclasses import replace
 from typing import Final
 
 from edge.chain import Exchange
-from edge.filters.metering.media import IMAGES, MEDIA_ROUTES, most_units, usual_units, with_media_parts
+from edge.filters.metering.media import (
+    IMAGES,
+    MEDIA_ROUTES,
+    most_units,
+    subtitle_seconds,
+    usual_units,
+    with_media_parts,
+)
 from edge.filters.metering.meter import TokenMeter
 from edge.money.charges import Basis, Charge
 from edge.money.price_list import SPECIAL_TIERS, TEXT_UNITS, PriceList
@@ -86,7 +93,9 @@ def final_charges(
         estimated.usd = max(0.0, cost.usd - reported.usd)
 
     is_unreported_image = meter.tokens is None and meter.path.endswith(IMAGES) and cost.usd > 0
-    has_unseen_calls = meter.was_scanned and request.hosted_calls > 0 and cost.usd > 0
+    has_unseen_calls = cost.usd > 0 and _hides_tool_calls(meter, report.units)
+    if has_unseen_calls and "requests" in prices.rates(0, wall).per_unit:  # that fee covers them
+        has_unseen_calls = False
     if not cost.is_complete or meter.is_unanswered or has_unseen_calls or is_unreported_image:
         (estimated if meter.tokens is None else reported).unpriced_requests = 1
 
@@ -118,7 +127,8 @@ def _unreported_units(meter: TokenMeter, estimated: Charge, reported: Units) -> 
     request = meter.request_cost
     units: Units = {}
     if meter.tokens is None and meter.path.endswith(MEDIA_ROUTES) and not meter.is_unanswered:
-        seconds = reported.get("input_audio_seconds", request.audio_seconds)
+        likely_seconds = max(request.audio_seconds, subtitle_seconds(meter.plain_ending))
+        seconds = reported.get("input_audio_seconds", likely_seconds)
         units = usual_units(meter.path, replace(request, audio_seconds=seconds))
         estimated.input_tokens += int(units.get("input_tokens", 0))
         estimated.output_tokens = int(units["output_tokens"])
@@ -127,9 +137,16 @@ def _unreported_units(meter: TokenMeter, estimated: Charge, reported: Units) -> 
     return units | _units_of(estimated)
 
 
+def _hides_tool_calls(meter: TokenMeter, units: Units) -> bool:
+    """Return whether hosted tools may have run uncounted. A chat completion does not list their calls."""
+    if not meter.request_cost.hosted_calls:
+        return False
+    return meter.was_scanned or (meter.path.endswith(b"/completions") and "web_searches" not in units)
+
+
 def _has_details(meter: TokenMeter, units: Units, tier: Tier) -> bool:
     """Return whether a price list could need more than the request's token totals to price it."""
-    if meter.was_scanned and meter.request_cost.hosted_calls:
+    if _hides_tool_calls(meter, units):
         return True
     if meter.is_unanswered or meter.request_cost.wants_audio or meter.path.endswith(MEDIA_ROUTES):
         return True
