@@ -129,3 +129,11 @@ def test_a_misspelt_program_is_named_after_it_has_replaced_the_right_one(forge):
     said = forge("up", check=1).stderr
     assert "'slep' was not found" in said
     assert "nothing was changed" not in said
+
+
+def test_up_lets_a_job_use_all_of_its_restarts(forge):
+    command = ["sh", "-c", "echo >>tries; [ $(wc -l <tries) = 7 ]"]
+    job = {"name": "release", "command": command, "job": True, "restart": "on-failure", "maxRestarts": 6}
+    write_lab(forge.folder, services=[job])
+    forge("up")
+    assert (forge.folder / "tries").read_text() == "\n" * 7

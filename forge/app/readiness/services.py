@@ -98,7 +98,11 @@ class ServiceTarget:
         live = self._inspect()
         if live is None:
             return Program(controller=Verdict(Cause.ENDED, "the service no longer exists"))
-        max_restarts = _MAX_COMPOSE_RESTARTS if self._resource.compose_defaults else MAX_RESTARTS
+        max_restarts = MAX_RESTARTS
+        if self._resource.compose_defaults:
+            max_restarts = _MAX_COMPOSE_RESTARTS
+        elif self._desired.lifetime is Lifetime.JOB and self._resource.max_restarts:
+            max_restarts = self._resource.max_restarts + 1  # its own policy ends the attempts
         state = replace(_state_of(live, self._host), max_restarts=max_restarts, builds=self._builds)
         if live.phase is not Phase.RUNNING:
             return Program([state])
