@@ -62,7 +62,7 @@ def sweep(rounds: Rounds, console: Console, options: SweepOptions) -> None:
         with raise_on_signal(console.note_from_signal), _warnings_shown(console):
             with closing(ProgressDisplay(console)) as progress:
                 rounds.begin(progress, console.note)
-            rounds.await_jobs(options.timing.recovery_s)
+            result.possible_jobs = rounds.await_setup(options.timing.recovery_s, console.note)
             result.survey = rounds.survey
             with open_probe() as probe:
                 _run_rounds(rounds, console, options, probe, result)

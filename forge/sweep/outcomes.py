@@ -84,12 +84,14 @@ class SweepResult:
         survey: What decided the renewal between rounds.
         intervals: The requests outside the rows.
         final_problem: Why the lab did not work after the last round, if so.
+        possible_jobs: The services that may still have been setting the lab up when the rounds began.
     """
 
     rows: list[Row] = field(default_factory=list)
     survey: LabSurvey = field(default_factory=LabSurvey)
     intervals: Sequence[Interval] = ()
     final_problem: str = ""
+    possible_jobs: Sequence[str] = ()
 
     @property
     def late_failures(self) -> list[Interval]:

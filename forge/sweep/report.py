@@ -106,6 +106,11 @@ def findings(result: SweepResult, hold_s: float) -> Iterator[str]:
         yield f"{len(judged)} of {len(rows)} faults were judged."
     if result.final_problem:
         yield f"The lab worked before the sweep, and does not work now: {_printable(result.final_problem)}"
+    if result.possible_jobs:
+        yield (
+            f"Unknown whether the lab was fully set up: {', '.join(result.possible_jobs)} had not ended. "
+            "In forge.yaml, give a set-up job `job: true`, and a service that keeps running `job: false`."
+        )
     for late in result.late_failures:
         yield f"{late.failed} of {late.requests} requests failed {late.name}, without a fault; raise --rest."
     if result.final_problem or result.late_failures or any(row.outcome is Outcome.NOT_JUDGED for row in rows):
@@ -134,6 +139,7 @@ def sweep_json(result: SweepResult) -> dict[str, Any]:
         "betweenRounds": {"action": result.survey.renewal.value, "reason": renewal_line(result.survey)},
         "intervals": [asdict(interval) for interval in result.intervals],
         "problemAfterSweep": result.final_problem or None,
+        "possibleJobs": list(result.possible_jobs),
     }
 
 

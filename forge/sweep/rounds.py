@@ -20,13 +20,17 @@ from forge.app.faults import renewal
 from forge.app.live_services import observe_services
 from forge.app.logs.bundle import workload_logs
 from forge.app.up import RunOptions
-from forge.errors import ForgeError
+from forge.errors import ForgeError, Unhealthy
 from forge.plan.faults import FaultTarget
 from forge.plan.renewal import LabSurvey, Renewal
 from forge.plan.values import Phase
 from forge.spec.services import Service
 from forge.sweep.workloads import list_items, restart_obstacles, running_workloads
 
+_HALF_STARTED = (
+    "the sweep has stopped the lab and could not start all of it again. It repeats each job, so a job must "
+    "also succeed when its work is already done. Correct the service, and run `praxis-forge up`"
+)
 _LOG_TAIL = 1000
 _POLL_S = 0.3
 _STAY_UP_S = 0.5
@@ -91,6 +95,24 @@ class Rounds:
         observed = observe_services(self._located, is_quick=True).live
         return {name for name, live in observed.items() if live.phase in phases}
 
+    def await_setup(self, timeout_s: float, note: Callable[[str], None]) -> list[str]:
+        """Wait for each service that may be a set-up job to end or to listen. Return those that do neither.
+
+        `up` waits only for declared jobs, and a fault before the end of another would meet a half-made lab.
+        """
+        deadline = time.monotonic() + timeout_s
+        spec = self.lab.spec()
+        running = renewal.possible_jobs(self._located, spec, self.jobs)
+        if running:
+            note(
+                f"waiting up to {timeout_s:g} s for what may be a set-up job: {', '.join(running)}. "
+                "To skip this, give a service that keeps running `job: false` in forge.yaml"
+            )
+        while running and time.monotonic() < deadline:
+            time.sleep(_POLL_S)
+            running = renewal.possible_jobs(self._located, spec, self.jobs)
+        return running
+
     def await_jobs(self, timeout_s: float) -> set[str]:
         """Wait for the `jobs`, which `up` leaves running if nothing needs them. Return the unfinished."""
         deadline = time.monotonic() + timeout_s
@@ -116,7 +138,11 @@ class Rounds:
     def start(self, on_event: OnEvent | None = None, stay_up_s: float = math.inf) -> None:
         """Start what a renewal has ended, with `up`."""
         runner = Runner(self._located, replace(self._runner.options, stay_up_s=stay_up_s))
-        runner.apply(partial(stop.start, self._located), on_event)
+        try:
+            runner.apply(partial(stop.start, self._located), on_event)
+        except Unhealthy as error:
+            error.hint = "; ".join(filter(None, (_HALF_STARTED, error.hint)))
+            raise
         if self._workloads:
             runner.change(partial(renewal.await_workloads, self._located, self._workloads))
         self.is_halted = False

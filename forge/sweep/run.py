@@ -30,6 +30,7 @@ from forge.errors import (
 from forge.plan import readiness
 from forge.plan.crashes import ServiceRun
 from forge.plan.faults import FaultMode
+from forge.plan.lifetimes import IF_A_JOB
 from forge.plan.renewal import Renewal
 from forge.plan.reports.status import Health
 from forge.plan.values import Phase
@@ -193,7 +194,7 @@ class Sweep:
             raise
         except ForgeError as error:
             pause(self._traffic)
-            problem = self._mask(str(error))
+            problem = self._mask("; ".join(filter(None, (str(error), error.hint))))
         self._has_met_a_fault = bool(problem)
         return problem
 
@@ -295,7 +296,9 @@ class Sweep:
             if row.key.kind != "service" or row.live is None:
                 continue
             if ServiceRun(row.live).is_dead:
-                return f"{row.key} is not running"
+                may_be_a_job = row.live.exit_code == 0 and not self._has_met_a_fault
+                advice = f": it exited with 0; {IF_A_JOB}" if may_be_a_job else ""
+                return f"{row.key} is not running{advice}"
             if row.live.restarts:
                 program = readiness.Program([readiness.service_state(row.live)])
                 verdict = readiness.judge(program, asked_at, self._min_uptime_s)

@@ -13,10 +13,13 @@ from forge import delete
 from forge.app.faults import workloads
 from forge.app.faults.inject import locked_context
 from forge.app.lab import Lab
+from forge.app.live_services import observe_services
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.shutdown import Shutdown, service_dependencies
 from forge.app.up import RunListener, RunOptions, plan
 from forge.app.user_folders import folder_in_use
+from forge.host.system.container_ports import has_listener
+from forge.host.system.cpu_waits import is_in_container
 from forge.host.written_files import is_scratch
 from forge.plan.deletion_policy import SWEEP, DeletionPolicy
 from forge.plan.faults import API_VERSION, FaultTarget
@@ -27,7 +30,8 @@ from forge.plan.renewal import LabSurvey, Renewal, written_volumes
 from forge.plan.step_traits import runs_a_command
 from forge.plan.values import Key, Phase
 from forge.retry import Deadline
-from forge.spec.services import Service
+from forge.spec.model import EnvironmentSpec
+from forge.spec.services import Lifetime, Service
 from forge.threads import parallel_map
 
 _COMMAND = "praxis-forge fault sweep"
@@ -74,6 +78,24 @@ def _obstacles(prepared: PreparedPlan, *, keeps_data: bool) -> Iterator[str]:
     for key, desired in prepared.desired_state.resources.items():
         if runs_a_command(desired):
             yield f"the command of {key} would not run again"
+
+
+def possible_jobs(lab: Lab, spec: EnvironmentSpec, completed_before: Collection[str]) -> list[str]:
+    """Name the running services that are not declared servers, and have completed before or do not listen."""
+    found = observe_services(lab, is_quick=True)
+    lifetimes = spec.lifetimes
+    names = []
+    for service in spec.services:
+        live = found.live.get(service.name)
+        if live is None or not live.is_active or lifetimes[service.name] is Lifetime.SERVER:
+            continue
+        listeners = found.host.listeners(live.key)
+        is_listening = bool(listeners)
+        if listeners is None and live.pid and service.network != "host":
+            is_listening = is_in_container(live.pid, live.id) and has_listener(live.pid)
+        if service.name in completed_before or not is_listening:
+            names.append(service.name)
+    return names
 
 
 def halt(

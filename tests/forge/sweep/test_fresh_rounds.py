@@ -6,6 +6,7 @@ import httpx
 import pytest
 
 from forge.api import open_lab
+from forge.host.system.container_ports import has_listener
 from forge.plan.renewal import written_volumes
 from forge.plan.values import Key
 from forge.spec.services import Service
@@ -119,12 +120,66 @@ def test_a_restart_with_data_is_graceful_and_runs_the_jobs_again(tmp_path):
     hand_back = "trap 'echo returned >>log; exit' TERM; echo taken >>log; while :; do sleep 0.1; done"
     with proxy_lab(tmp_path) as forge:
         setup = {"name": "setup", "command": ["sh", "-c", "echo ran >>runs"], "dependsOn": ["proxy"]}
-        add_services(tmp_path, setup, {"name": "worker", "command": ["sh", "-c", hand_back]})
+        add_services(tmp_path, setup, {"name": "worker", "command": ["sh", "-c", hand_back], "job": False})
         forge("up")
         _, done = sweep_rows(forge, *QUICK, "pause:b")
         assert done.returncode == 0
         assert (tmp_path / "runs").read_text().split() == ["ran"] * 3
         assert (tmp_path / "log").read_text().split() == ["taken", "returned"] * 2 + ["taken"]
+
+
+@pytest.mark.slow
+def test_no_fault_comes_before_the_end_of_an_undeclared_job(tmp_path):
+    """The slow job makes the request depend on the replica. Only a worker can be mistaken for it."""
+    services = [
+        {"name": "replica", "command": "sh -c 'echo $$ >pid; exec python3 -m http.server 18431'"},
+        {"name": "setup", "command": "sh -c '[ -e strict ] || sleep 5; touch strict'"},
+        {"name": "worker", "command": "sleep 600"},
+    ]
+    request = "--command=[ ! -e strict ] || kill -0 $(cat pid)"
+    with embedded_lab(tmp_path, {"services": services}, {}) as forge:
+        rows, done = sweep_rows(forge, *QUICK[:-1], request, "--recovery=8s", "--expect=*", "kill:replica")
+    assert rows["kill:replica"]["outcome"] == "down"
+    assert "fully set up: worker had not ended" in done.stdout
+
+
+@pytest.mark.slow
+def test_a_set_up_service_that_ends_during_the_baseline_is_told_how_to_be_a_job(tmp_path):
+    setup = {
+        "name": "setup",
+        "command": "sh -c 'until [ -e asked ]; do sleep 0.1; done'",
+        "healthCheck": {"type": "exec", "command": ["true"]},
+    }
+    with embedded_lab(tmp_path, {"services": [setup]}, {}) as forge:
+        done = forge("fault", "sweep", "--command=touch asked", "--rest=4s", "--recovery=1s", check=6)
+    assert "service/setup is not running: it exited with 0; if it is meant to end" in done.stderr
+
+
+@pytest.mark.slow
+def test_a_sweep_says_that_it_has_repeated_a_job_that_works_only_once(tmp_path):
+    services = [
+        {"name": "setup", "command": "mkdir data"},
+        {"name": "web", "command": "sleep 600", "dependsOn": {"setup": {"condition": "completed"}}},
+    ]
+    with embedded_lab(tmp_path, {"services": services}, {}) as forge:
+        forge("up")
+        done = forge("fault", "sweep", "--command=true", check=6)
+    assert "the sweep has stopped the lab" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("table", "address", "state", "expected"),
+    [
+        ("tcp", "00000000:1538", "0A", True),
+        ("tcp6", f"{0:032}:1538", "0A", True),
+        ("tcp", "0B00007F:9C41", "0A", False),  # Docker's resolver
+        ("tcp", "020012AC:9C41", "01", False),  # a client's connection
+    ],
+)
+def test_only_a_containers_own_listener_shows_a_server(tmp_path, table, address, state, expected):
+    (tmp_path / "7/net").mkdir(parents=True)
+    (tmp_path / "7/net" / table).write_text(f"sl local remote st\n 0: {address} 00000000:0000 {state} 0:0\n")
+    assert has_listener(7, tmp_path) is expected
 
 
 @pytest.mark.slow
