@@ -113,7 +113,10 @@ class Adapters:
         return ContainerLinks(self._state_dir, Engine(self._runtime), self._tool_images)
 
     def _tool_images(self) -> tuple[str, ...]:
-        """A fault must end even if forge.yaml does not load. Forge then finds an image by itself."""
+        """Return the lab's images that may have the network tools for a fault.
+
+        A fault must end even if forge.yaml does not load. Forge then finds an image by itself.
+        """
         try:
             return tool_images(self._lab.load().environment)
         except ForgeError:

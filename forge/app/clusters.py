@@ -35,6 +35,8 @@ from forge.state.model import State
 
 @dataclass(frozen=True, slots=True)
 class RecordedClusters:
+    """The clusters in a lab's state, with the adapters that reach them."""
+
     state: State
     adapters: resource_kind.LabAdapters
     recorded: Mapping[Key, Recorded]

@@ -63,6 +63,8 @@ class _Write:
 
 
 class _ClusterPreview:
+    """Computes the changes to one cluster's objects that `plan --diff` shows."""
+
     def __init__(self, prepared: PreparedPlan, cluster: str, kube: Kube, verbs: Mapping[Key, Verb]) -> None:
         self._desired = prepared.plan.desired
         self._kube = kube

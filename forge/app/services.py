@@ -156,7 +156,10 @@ def execute(
 def running_service(
     lab: Lab, name: str, open_host: labs.HostFactory = labs.open_host
 ) -> tuple[Host, Observed]:
-    """Raises UsageError FG0408 for an unknown service, or FG0409 if it is not running."""
+    """Return a running service by its name, and its host.
+
+    Raises UsageError FG0408 for an unknown service, or FG0409 if it is not running.
+    """
     found = observe_services(lab, open_host)
     (instance,) = select_services(found, [name])
     if instance.phase is not Phase.RUNNING:

@@ -88,7 +88,10 @@ def _skip_deleted_clusters(changes: dict[Key, Change], observed: Mapping[Key, Ob
 
 
 def _loses_contents(verb: Verb, cluster: Observed | None) -> bool:
-    """An `existing` cluster still needs its cleanup, unless the lab brought it up and it is gone."""
+    """Whether a cluster's objects go with it, and so need no removal of their own.
+
+    An `existing` cluster still needs its cleanup, unless the lab brought it up and it is gone.
+    """
     if verb not in (Verb.REMOVE, Verb.REPLACE):
         return False
     if cluster is None or not cluster.kept:

@@ -69,7 +69,10 @@ def encode(link: LinkResource) -> str:
 
 
 def decode(settings: str) -> LinkResource:
-    """Raises ValueError or TypeError if *settings* did not come from `encode`."""
+    """Read a link from the text that its record stores.
+
+    Raises ValueError or TypeError if *settings* did not come from `encode`.
+    """
     first, second, forward, backward = json.loads(settings)
     return LinkResource(
         str(Key.parse(first)), str(Key.parse(second)), impairment(forward), impairment(backward)

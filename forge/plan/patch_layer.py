@@ -50,6 +50,8 @@ class FileChange:
 
 @dataclass(frozen=True, slots=True)
 class LayerEntry:
+    """One file, directory or whiteout of an image layer."""
+
     path: str
     file: ImageFile
     content: bytes = b""
@@ -147,7 +149,10 @@ def _bytecode_of(path: str, children: Mapping[str, list[str]]) -> list[str]:
 
 
 def _attributes(change: FileChange, image: Mapping[str, ImageFile]) -> ImageFile:
-    """An edited file keeps its owner and mode. A new one gets the owner of its directory."""
+    """Return the owner and mode that a changed file gets in the image.
+
+    An edited file keeps its owner and mode. A new one gets the owner of its directory.
+    """
     if change.path in image:
         return image[change.path]
     directory = _nearest_directory(change.path, image)

@@ -46,6 +46,8 @@ class Clock:
 
 
 class Decision(Enum):
+    """What a wait does next about one program. GIVE_UP names it as not ready, without failing the run."""
+
     DONE = auto()
     WAIT = auto()
     GIVE_UP = auto()

@@ -23,6 +23,8 @@ MAX_RESTARTS = 3
 
 
 class State(StrEnum):
+    """The readiness of a program, in the three words that users see."""
+
     READY = "ready"
     NOT_READY = "not ready"
     FAILED = "failed"

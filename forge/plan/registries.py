@@ -66,7 +66,10 @@ class LocalRegistry:
     address: str
 
     def route(self, reference: str) -> RegistryRoute:
-        """The repository starts with the image's own registry, so that equal paths of two stay apart."""
+        """Return an image's references in this registry, for the host and for the nodes.
+
+        The repository starts with the image's own registry, so that equal paths of two stay apart.
+        """
         host, _, path = qualify(reference).partition("/")
         name = f"{_repository(host)}/{path}"
         return RegistryRoute(f"127.0.0.1:{self.port}/{name}", f"{self.address}/{name}")
@@ -116,7 +119,10 @@ def cached_host(volume: str) -> str:
 
 
 def _cache_volume(cache: Cache) -> str:
-    """A cache serves without a login, so only labs with the same upstream and user name share one."""
+    """Return the name of a pull-through cache's volume.
+
+    A cache serves without a login, so only labs with the same upstream and user name share one.
+    """
     source = hashlib.sha256(f"{cache.upstream} {cache.username}".encode()).hexdigest()[:12]
     return f"{CACHE_VOLUMES}{cache.host.replace(':', '_')}.{source}"
 

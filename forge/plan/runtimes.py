@@ -48,5 +48,8 @@ _EMBEDDED = RuntimeTraits(
 
 
 def traits_of(runtime: str) -> RuntimeTraits:
-    """Docker and Podman are alike."""
+    """Return what a runtime can do.
+
+    Docker and Podman are alike.
+    """
     return _EMBEDDED if runtime == "embedded" else _ENGINE

@@ -13,6 +13,8 @@ from forge.plan.values import Action, Change, Condition, Desired, Key, Need, Obs
 
 
 class Task(StrEnum):
+    """A reload, restart or wait that a run schedules beside the plan's actions."""
+
     RELOAD = "reload"  # copy a live update into the programs that reload it, before the image has it
     REPAIR = "repair"  # restart a step's broken workloads, for which the step would wait in vain
     AWAIT_REPAIR = "await-repair"

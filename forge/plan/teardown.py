@@ -14,7 +14,10 @@ from forge.spec.rules.graph import without_cycles
 def with_teardown_order(
     actions: Sequence[Action], observed: Mapping[Key, Observed], recorded: Mapping[Key, Recorded]
 ) -> tuple[Action, ...]:
-    """If there are such removals, empty all clusters in one row, newest first, before removing the rest."""
+    """Order the removals so that undo commands still find the parts of the lab that they need.
+
+    If there are such removals, empty all clusters in one row, newest first, before removing the rest.
+    """
     verbs = {action.change.key: action.change.verb for action in actions}
     removed = [key for key, verb in verbs.items() if verb is Verb.REMOVE]
 

@@ -114,7 +114,7 @@ class Desired:
         captures_secrets: Its captures are stored apart from the state.
         settings: Text to record, for commands that must know the resource without reading forge.yaml.
         is_server: It must keep running, so it has not completed if it exits with 0.
-        depends_on: That of a service, those that it ends before.
+        depends_on: The services in a service's `dependsOn`. It ends before them.
         lifetime: Whether a service is meant to end. It says more than `is_server`, which is a released name.
     """
 
@@ -174,7 +174,7 @@ class Observed:
         needs_lab: Removing it takes the rest of the lab, because it is a step with an undo command, or a
             cluster whose kubeconfig a step writes.
         unpaused: The processes of a paused service that run nevertheless.
-        size: That of a named volume, in bytes; 0 if it has none, and None if this host could not give it one.
+        size: A named volume's size in bytes; 0 if it has none, and None if this host could not give it one.
     """
 
     key: Key
@@ -222,11 +222,11 @@ class Recorded:
         ready: It passed its health gate since it last started.
         stopped: By `service stop`.
         expires_at: Unix seconds when it must be renewed, if ever.
-        pending: The step must run again even if nothing changes.
+        pending: A step must run again even if nothing changes. A service's health gate waits for the
+            lab's faults to end.
         secret: Its captures are stored apart from the state.
-        resume: It ran until the lab's `stop`.
-        settings: As in `Desired`. A service is `pending` if its health gate waits for the lab's faults to
-            end.
+        resume: The next `up` starts it, because it ran until the lab's `stop` or a sweep restarts the lab.
+        settings: As in `Desired`.
         refused: What its last run did not delete, because the plan had not named it.
         depends_on: As in `Desired`; None from an earlier release.
         left_as: RUNNING if a run left the service so, and COMPLETED for a set-up container; see lifetimes.py.

@@ -38,7 +38,10 @@ PLAIN_GET = RequestShape()
 def request_shape(
     method: str | None, headers: Sequence[str], data: Sequence[str], binary: Sequence[str], *, insecure: bool
 ) -> RequestShape:
-    """Raises UsageError FG0941, which quotes no header and no body, because they may hold a secret."""
+    """Turn curl's `-X`, `-H`, `-d`, `--data-binary` and `-k` into the sweep's request.
+
+    Raises UsageError FG0941, which quotes no header and no body, because they may hold a secret.
+    """
     if method is not None and not re.fullmatch(_WORD, method):
         raise _unusable("--request is not an HTTP method", "write one such as POST or PUT")
     parts = [*map(_form_data, data), *map(_content, binary)]

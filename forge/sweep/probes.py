@@ -24,7 +24,10 @@ class RequestFailed(Exception):
 
 
 def parse_url(text: str) -> httpx.URL:
-    """Raises UsageError FG0941, without quoting the URL, which may have a password."""
+    """Parse the value of `--url`.
+
+    Raises UsageError FG0941, without quoting the URL, which may have a password.
+    """
     try:
         url = httpx.URL(text)
     except httpx.InvalidURL:

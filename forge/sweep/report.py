@@ -36,7 +36,10 @@ class Table:
         return self._line("FAULT", "RESULT".ljust(_RESULT_WIDTH), "FAILED", "MEDIAN", "SLOWEST")
 
     def lines(self, row: Row) -> Iterator[str]:
-        """A row that was not even tried does not repeat the reason of the row above it."""
+        """Yield a row's line of the table, and then its notes.
+
+        A row that was not even tried does not repeat the reason of the row above it.
+        """
         result = self._style.paint(result_text(row).ljust(_RESULT_WIDTH), _colour(row))
         figures = (failed_text(row), latency_text(row.median_s), latency_text(row.slowest_s))
         yield self._line(str(row.experiment), result, *figures)
@@ -191,5 +194,8 @@ def latency_text(seconds: float | None) -> str:
 
 
 def _printable(text: str) -> str:
-    """A command's output may have control characters, which a terminal obeys."""
+    """Replace control characters with spaces.
+
+    A command's output may have control characters, which a terminal obeys.
+    """
     return "".join(character if character.isprintable() else " " for character in text)

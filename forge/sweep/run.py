@@ -312,7 +312,10 @@ def _failures(requests: Sequence[Request]) -> list[Request]:
 
 
 def _deserves_second_try(row: Row) -> bool:
-    """An outage is a surprise if something could have taken over, and `--expect` does not name it."""
+    """Whether a row is a surprising outage, which the sweep confirms with another round.
+
+    An outage is a surprise if something could have taken over, and `--expect` does not name it.
+    """
     return row.outcome is Outcome.DOWN and row.experiment.has_twin and not row.experiment.is_outage_expected
 
 

@@ -80,7 +80,10 @@ def _kinds(target: TargetType) -> list[FaultKind]:
 
 
 def _of_service(service: Service, label: str, *, has_twin: bool) -> Iterator[Experiment]:
-    """A killed container keeps its files, apart from those in memory."""
+    """Yield the faults of one service, and mark those that would delete its data.
+
+    A killed container keeps its files, apart from those in memory.
+    """
     path = data_in_memory(service)
     for kind in _kinds(TargetType.SERVICE):
         loss = f"it would delete the data in the tmpfs at {path}" if path and kind.ends_processes else ""

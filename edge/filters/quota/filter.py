@@ -120,7 +120,11 @@ class Quota(_FilterMetadata):
         return self._admit(exchange, may_ask=True)
 
     def _admit(self, exchange: Exchange, *, may_ask: bool) -> Response | None:
-        """may_ask: reservations elsewhere may have ended, so ask the store before they refuse a request."""
+        """Reserve the request's share of its quotas, or return the refusal.
+
+        Args:
+            may_ask: Reservations elsewhere may have ended, so ask the store before they refuse a request.
+        """
         tenant = exchange.tenant or ""
         allowance, usage, sync = self.tenants.get(tenant, self.default), None, self.sync
         costs_nothing = is_free(exchange.request)

@@ -63,7 +63,10 @@ def parse_target(name: str) -> FaultTarget:
 
 
 def target_type(context: FaultContext, name: str) -> TargetType:
-    """Raises UsageError FG0780 for a service or a cluster that the lab does not have."""
+    """Return whether a fault's target is a service, a cluster or a workload.
+
+    Raises UsageError FG0780 for a service or a cluster that the lab does not have.
+    """
     if parse_target(name).type is TargetType.WORKLOAD:
         return TargetType.WORKLOAD
     return TargetType(recorded_key(context, name).kind)

@@ -75,7 +75,10 @@ def end_expired(lab: Lab, names: Collection[str], request: RunOptions = DEFAULTS
 
 
 def _timed(lab: Lab, names: Collection[str]) -> list[Fault]:
-    """A lab that is stopped or going down has none: `start` ends every fault."""
+    """Return the named faults that are to end by themselves.
+
+    A lab that is stopped or going down has none: `start` ends every fault.
+    """
     state = lab.store.read()
     last = state.last_operation if state else None
     is_going = last is not None and (last.command, last.outcome) == ("down", "running")

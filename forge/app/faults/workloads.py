@@ -338,7 +338,10 @@ def _await_restored(kube: Kube, fault: Fault, context: ApplyContext, *, faults_r
 
 
 def await_available(target: FaultTarget, context: ApplyContext, timeout_s: float | None = None) -> None:
-    """Raises Unhealthy FG0782, or Interrupted FG0406."""
+    """Wait until a workload's pods are available.
+
+    Raises Unhealthy FG0782, or Interrupted FG0406.
+    """
     reported, begun = "", time.monotonic()
     updates = context.kube(target.cluster).watch(
         API_VERSION,

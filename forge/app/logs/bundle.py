@@ -195,7 +195,10 @@ def _is_current(row: ResourceStatus) -> bool:
 
 
 def _namespaces(adapters: Adapters, state: State, cluster: str) -> list[str]:
-    """In an existing cluster, only namespaces that the lab uses."""
+    """Return the namespaces whose logs and events are exported.
+
+    In an existing cluster, only namespaces that the lab uses.
+    """
     if adapters.clusters.driver(cluster) is not Driver.EXISTING:
         return [found["metadata"]["name"] for found in adapters.kube(cluster).find("namespaces", None)]
     return state.used_namespaces(cluster)

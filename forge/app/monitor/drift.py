@@ -49,7 +49,10 @@ def read_drift(lab: Lab, state: State) -> Drift:
 
 
 def _edited(report: LabStatus, adapters: LabAdapters) -> Iterator[Edit]:
-    """`status` names only the step, which may have applied many workloads."""
+    """Find the workloads that were changed outside Forge.
+
+    `status` names only the step, which may have applied many workloads.
+    """
     held = faulted_uids(report.faults)
     clusters = (row.live for row in report.rows if row.key.kind == "cluster" and row.live)
     running = {live.key.name for live in clusters if live.phase is Phase.RUNNING}

@@ -85,7 +85,10 @@ class WatchedFiles:
         self._config_stamp = stamps
 
     def _learn_secrets(self) -> None:
-        """A run generates and captures secrets, so they are read with each change of the state."""
+        """Read the values that the page must mask.
+
+        A run generates and captures secrets, so they are read with each change of the state.
+        """
         loaded = self._loaded
         self.spec, self.config_error = None, loaded if isinstance(loaded, ForgeError) else None
         if isinstance(loaded, Loaded):

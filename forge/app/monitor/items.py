@@ -41,7 +41,10 @@ class LabObservations:
     drift: Drift | None
 
     def names(self, kind: str) -> list[str]:
-        """In the order of forge.yaml, and then those that it no longer has."""
+        """Return the names of the lab's clusters or services.
+
+        In the order of forge.yaml, and then those that it no longer has.
+        """
         declared: list[str] = []
         if self.spec is not None:
             entries = self.spec.clusters if kind == "cluster" else self.spec.services

@@ -47,6 +47,8 @@ class Item:
 
 @dataclass(frozen=True, slots=True)
 class RunningAction:
+    """An action that a command is applying now, and since when."""
+
     key: str
     verb: str
     since: float
@@ -113,6 +115,8 @@ class Snapshot:
 
 @dataclass(frozen=True, slots=True)
 class ItemEvent:
+    """One event of an item on the page, such as a Kubernetes Event."""
+
     at: float
     text: str
     warning: bool = False

@@ -56,7 +56,10 @@ class NodeBuilds:
         return self._ids.get(short_reference(reference), frozenset())
 
     def image_id(self, reported: str) -> str:
-        """A kubelet reports `NAME@DIGEST` in place of the id, if the node knows the image by a digest."""
+        """Return the image id behind what a pod's status reports.
+
+        A kubelet reports `NAME@DIGEST` in place of the id, if the node knows the image by a digest.
+        """
         if self._cluster is not None and "@" in reported and reported not in self._resolved:
             found = self._lab.images.on_nodes(self._cluster, [reported])
             self._resolved[reported] = found.get(reported, reported)

@@ -125,7 +125,10 @@ class ServiceTarget:
         return Unhealthy("FG0402", what, why=verdict.reason, hint=hint, changed=True, detail=lines)
 
     def _take_result(self) -> None:
-        """At most one failure counts per interval, so fast polling does not use up `retries`."""
+        """Record the result of the background health check, if it has ended.
+
+        At most one failure counts per interval, so fast polling does not use up `retries`.
+        """
         if self._check is None or self._probing is None or not self._probing.done():
             return
         self._result = self._probing.result()
@@ -139,7 +142,10 @@ class ServiceTarget:
             self.failures += 1
 
     def _inspect(self) -> Observed | None:
-        """An inspection starts a process, so it is done less often while only probes fail."""
+        """Return the service as the runtime reports it, or None if it is gone.
+
+        An inspection starts a process, so it is done less often while only probes fail.
+        """
         before = self._live
         if self._check is not None and before is not None and before.phase is Phase.RUNNING:
             may_decide = (
@@ -157,7 +163,10 @@ class ServiceTarget:
         return self._live
 
     def _with_exit_judged(self, live: Observed) -> Observed:
-        """A set-up container may end once it has passed its check."""
+        """Mark an exit with 0 as a failure if the service must keep running.
+
+        A set-up container may end once it has passed its check.
+        """
         if live.phase is Phase.COMPLETED and self._desired.lifetime is Lifetime.SERVER_OR_SETUP:
             if self._probing is not None:
                 wait([self._probing])
@@ -195,7 +204,10 @@ class ServiceTarget:
 
 
 def _state_of(live: Observed, host: Host) -> ContainerState:
-    """An uptime that the user has set is taken as it is, however busy the machine."""
+    """Describe a service for the readiness judge, with the time that it has waited for a CPU.
+
+    An uptime that the user has set is taken as it is, however busy the machine.
+    """
     return replace(service_state(live), cpu_wait_s=0.0 if is_uptime_configured() else host.cpu_wait_s(live))
 
 

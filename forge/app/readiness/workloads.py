@@ -81,7 +81,10 @@ class WorkloadTarget:
         return program
 
     def _allowed_images(self, live: Object) -> Mapping[str, Collection[str]]:
-        """Other kinds are not restarted for a new build, and are only named."""
+        """Return the image ids that each container of a restartable workload may run.
+
+        Other kinds are not restarted for a new build, and are only named.
+        """
         if self.builds is None or self.ref.kind not in KINDS:
             return {}
         containers = live["spec"].get("template", {}).get("spec", {}).get("containers", ())

@@ -193,7 +193,10 @@ class RunWaits:
         return expected if is_changed else replace(expected, patience_s=SHORT_PATIENCE_S)
 
     def _workloads(self, keys: Collection[Key]) -> Iterator[Awaited]:
-        """A workload that several steps write belongs to the last."""
+        """Yield a wait for each workload of these steps.
+
+        A workload that several steps write belongs to the last.
+        """
         records = self._journal.state.resources
         held = faulted_uids(self._journal.state.faults)
         for cluster in self._prepared.desired_state.clusters.values():

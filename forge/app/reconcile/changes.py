@@ -140,7 +140,10 @@ def _steps_that_run(changes: Iterable[Change]) -> dict[Key, None]:
 def _requested_replacements(
     arguments: Collection[str], desired: Mapping[Key, Desired], observed: Mapping[Key, Observed]
 ) -> set[Key]:
-    """A missing service or cluster is simply created. A step's objects may exist although it never ran."""
+    """Return the resources that the arguments of `--replace` name.
+
+    A missing service or cluster is simply created. A step's objects may exist although it never ran.
+    """
     keys = set()
     for text in arguments:
         key = _replaceable(text, desired)

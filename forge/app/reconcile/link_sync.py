@@ -38,7 +38,10 @@ class LinkSync:
             self._journal.remove_fault(fault)
 
     def after(self, change: Change) -> None:
-        """A cluster or service that starts has lost its rules, and its peers may know an old address."""
+        """Apply the links and network faults again if this change has started one of their ends.
+
+        A cluster or service that starts has lost its rules, and its peers may know an old address.
+        """
         has_started = change.key.kind in links.END_KINDS and change.verb not in (Verb.REMOVE, Verb.WAIT)
         if has_started and change.key in self._topology().ends:
             self.apply((change.key,))

@@ -76,7 +76,10 @@ class RunMasking:
             raise
 
     def mask_error(self, key: Key, error: ForgeError) -> None:
-        """An error's own sentences keep unclassified values, such as a port in use."""
+        """Mask the lab's secrets in a resource's error, in place.
+
+        An error's own sentences keep unclassified values, such as a port in use.
+        """
         known = deepcopy(self.secrets())
         if key.cluster is not None and isinstance(error, Unhealthy) and error.detail:  # a pod's log
             with suppress(ForgeError):

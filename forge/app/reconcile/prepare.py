@@ -197,7 +197,10 @@ def _requested_state(
 def _with_faults_ended(
     resources: Mapping[Key, Desired], faults: tuple[Fault, ...], only: tuple[Key, ...]
 ) -> dict[Key, Desired]:
-    """A whole run ends every fault, and a partial one those that it names."""
+    """Return the desired resources, changed so that the plan restores the faults' targets.
+
+    A whole run ends every fault, and a partial one those that it names.
+    """
     restored = with_faults_restored(faults, resources, partial=bool(only))
     restored = with_other_faults_kept(faults, restored, only)
     # A fault that its timer ended while this command waited for the lock is no error.

@@ -85,7 +85,10 @@ class ServiceWaits:
                 yield Awaited(ports, Expectation(patience_s), is_changed)
 
     def _builds(self, service: Desired) -> Collection[str]:
-        """A partial run may start the image that ran before."""
+        """Return the image ids that a service may run, or none if any will do.
+
+        A partial run may start the image that ran before.
+        """
         lab = self._prepared.factories.adapters(self._prepared.plan.runtime)
         for image in (need.key for need in service.needs if need.key.kind == "image"):
             if not self._prepared.partial:

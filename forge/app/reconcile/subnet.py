@@ -13,7 +13,10 @@ from forge.state.model import State
 
 
 def with_reserved_subnet(prepared: PreparedPlan, plan_again: Callable[[State], PreparedPlan]) -> PreparedPlan:
-    """If another lab was faster, a new lab plans again. One that had the range raises FG0509."""
+    """Claim an embedded lab's loopback subnet, and return the plan to apply.
+
+    If another lab was faster, a new lab plans again. One that had the range raises FG0509.
+    """
     runtime = prepared.plan.runtime
     subnet = prepared.desired_state.allocation.subnet
     if subnet is None or not prepared.plan.actions or not traits_of(runtime).uses_loopback:

@@ -18,6 +18,8 @@ _ENTRY = "made by commands"
 
 
 class MadeWorkloads:
+    """Remembers which workloads each step's command has created, as with `kubectl apply`."""
+
     def __init__(self, store: InputDigests) -> None:
         self._store = store
 

@@ -79,7 +79,10 @@ class PodUpdates:
         )
 
     def _has_copy(self, kube: Kube, workload: ObservedWorkload) -> bool:
-        """A container that has started since the copy may have the earlier image."""
+        """Whether all of a workload's containers have received the live update's files.
+
+        A container that has started since the copy may have the earlier image.
+        """
         pods = pods_of(kube, workload.live)
         for one in workload.changed:
             containers = in_place.reloadable_containers(workload.live, pods, one.name)

@@ -223,7 +223,10 @@ class WorkloadRestarts:
         return self.pod_updates.reload_targets(kube, self._observed.values(), reference)
 
     def _refuse_stale(self, workload: ObservedWorkload) -> None:
-        """Raises OperationFailed FG0855, because the restarted pods would run the old image."""
+        """Refuse a restart for an image that the nodes would not pull again.
+
+        Raises OperationFailed FG0855, because the restarted pods would run the old image.
+        """
         for one in workload.changed:
             if one.kind == IMAGE and one.name in self._pushed and one.name in _cached_images(workload.live):
                 raise OperationFailed(

@@ -20,6 +20,8 @@ class Container(NamedTuple):
 
 
 class Containers(Protocol):
+    """Copies files into running containers and signals them, for live updates."""
+
     def copy(
         self, containers: Collection[Container], layer: Sequence[LayerEntry], signals: Collection[str]
     ) -> str:

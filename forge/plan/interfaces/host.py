@@ -82,6 +82,8 @@ class EngineMachine:
 
 
 class Host(Protocol):
+    """The runtime that holds a lab's networks, volumes and services: an engine, or local processes."""
+
     @property
     def runtime(self) -> str:
         """The runtime's name, such as `docker` or `embedded`."""

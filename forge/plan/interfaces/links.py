@@ -10,6 +10,8 @@ from forge.plan.values import Key
 
 
 class Links(Protocol):
+    """Applies delay, loss and partitions to the traffic between clusters and services."""
+
     def prepare(self, paths: Paths) -> None:
         """Get what the paths of a fault or a link need. Raises ForgeError if that is impossible."""
         ...

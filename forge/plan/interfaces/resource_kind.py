@@ -194,6 +194,8 @@ class LabAdapters(Protocol):
 
 
 class ResourceKind(Protocol):
+    """What the planner and the executor need of one kind of resource, such as networks."""
+
     @property
     def KIND(self) -> str:  # noqa: N802 - a constant of the module
         """The `Key.kind` of these resources, such as `network` or `service`."""

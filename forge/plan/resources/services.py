@@ -21,6 +21,8 @@ class NetworkMode(StrEnum):
 
 
 class RestartPolicy(StrEnum):
+    """When a service that has exited is started again, as in Docker."""
+
     NO = "no"
     ON_FAILURE = "on-failure"
     ALWAYS = "always"
@@ -81,6 +83,8 @@ class CopiedFile:
 
 
 class ProbeType(StrEnum):
+    """How a health check tests a service. IMAGE uses the image's own HEALTHCHECK."""
+
     TCP = "tcp"
     HTTP = "http"
     EXEC = "exec"

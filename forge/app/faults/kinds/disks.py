@@ -40,7 +40,10 @@ class PowerLoss(FaultKind):
     acts_on_volumes = True
 
     def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
-        """The last action applies them all, so that the services die together."""
+        """Validate the targets, and return a fault and its action for each.
+
+        The last action applies them all, so that the services die together.
+        """
         observed = _observe(context)
         services = _services(context, observed, request.names)
         volumes: dict[Key, Observed] = {}
@@ -74,7 +77,10 @@ class PowerLoss(FaultKind):
             raise _unsuitable(self.mode, service, why, hint)
 
     def restore(self, fault: Fault, context: RestoreContext) -> None:
-        """Nothing brings the data back. The plan starts the service, like any that is down."""
+        """End the fault, and remove it from the state.
+
+        Nothing brings the data back. The plan starts the service, like any that is down.
+        """
         context.journal.remove_fault(fault)
 
     def lapse(self, fault: Fault, lab: LabView) -> str:
@@ -144,7 +150,10 @@ class DiskFull(FaultKind):
         return injections
 
     def restore(self, fault: Fault, context: RestoreContext) -> None:
-        """A volume that services share stays full until the last of their faults ends."""
+        """End the fault, and remove it from the state.
+
+        A volume that services share stays full until the last of their faults ends.
+        """
         journal = context.journal
         host = context.applying.host
         with _freeing:
@@ -211,7 +220,10 @@ def _services(
 
 
 def _require_running(context: FaultContext, service: Observed) -> None:
-    """An engine has already flushed the disk of a service that is down."""
+    """Refuse a power loss of a service that does not run.
+
+    An engine has already flushed the disk of a service that is down.
+    """
     for fault in context.state.faults:
         if fault.key == service.key:
             why = f"it is {fault.mode.outcome} by `fault {fault.mode}`"
@@ -243,7 +255,10 @@ def _require_every_user(
     services: Sequence[Observed],
     volumes: Sequence[Observed],
 ) -> None:
-    """A volume cannot lose power under a process that lives on."""
+    """Refuse a power loss if a running service that is no target mounts one of the volumes.
+
+    A volume cannot lose power under a process that lives on.
+    """
     for key, other in observed.items():
         is_alive = other.phase in (Phase.RUNNING, Phase.STARTING) or other.detail == PAUSED
         if key.kind != "service" or other in services or not is_alive:

@@ -101,7 +101,10 @@ class HaltingFault(FaultKind):
         return fault, lambda recorded: self.halt_workload(recorded, context.apply_context(name))
 
     def restore(self, fault: Fault, context: RestoreContext) -> None:
-        """A workload's new generation is recorded, so that it is no drift."""
+        """End the fault, and remove it from the state.
+
+        A workload's new generation is recorded, so that it is no drift.
+        """
         journal = context.journal
         if retry_transient(partial(self.restore_workload, fault, context), context.applying) is not None:
             refs: set[ObjectRef] = set()
@@ -114,7 +117,10 @@ class HaltingFault(FaultKind):
         return service_lapse(fault, lab)
 
     def missing_evidence(self, fault: Fault, lab: LabView) -> str:  # noqa: ARG002 - the record has it
-        """A service or a cluster that does not run is refused, so only a workload can have had no process."""
+        """Return why the fault has had nothing to act on, or an empty string.
+
+        A service or a cluster that does not run is refused, so only a workload can have had no process.
+        """
         return "none of its pods was running" if fault.had_no_pods else ""
 
 

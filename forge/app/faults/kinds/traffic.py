@@ -34,7 +34,10 @@ class TrafficFault(FaultKind):
         """Return what happens to each packet. Raises UsageError FG0783 for a value that is out of range."""
 
     def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
-        """The last action applies them all, so that a side is cut off at once."""
+        """Validate the targets, and return a fault and its action for each.
+
+        The last action applies them all, so that a side is cut off at once.
+        """
         options = request.traffic
         impairment = self.impairment(options)
         ends = _on_lab_network(context)
@@ -62,7 +65,9 @@ class TrafficFault(FaultKind):
         return ""
 
     def missing_evidence(self, fault: Fault, lab: LabView) -> str:
-        """A fault around the target that the requests enter must have met some traffic with a peer.
+        """Return why the fault has had nothing to act on, or an empty string.
+
+        A fault around the target that the requests enter must have met some traffic with a peer.
 
         Any other target, and the way to a named peer, may simply be something that they do not need.
         """
@@ -89,7 +94,10 @@ def _on_lab_network(context: FaultContext) -> list[Key]:
 
 
 def _prepare_links(context: FaultContext, request: FaultRequest, faults: list[Fault]) -> None:
-    """Raises ToolMissing if this machine cannot impair their paths."""
+    """Get the tools that these network faults need.
+
+    Raises ToolMissing if this machine cannot impair their paths.
+    """
     paths = {str(fault): fault.traffic.paths for fault in faults if fault.traffic}
     shapes_in_kernel = traits_of(context.state.runtime).shapes_in_kernel
     if shapes_in_kernel:
