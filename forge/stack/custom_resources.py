@@ -61,6 +61,14 @@ def says_ready(resource: Object) -> bool:
     return any((one.get("type"), one.get("status")) == ("Ready", "True") for one in _conditions(resource))
 
 
+def run_phase(resource: Object) -> str:
+    """Return a workflow's phase. Argo states it, and Tekton has a `Succeeded` condition instead."""
+    for condition in _conditions(resource):
+        if condition.get("type") == "Succeeded":
+            return {"True": "Succeeded", "Unknown": "Running"}.get(str(condition.get("status")), "Failed")
+    return str(_status(resource).get("phase", ""))
+
+
 def _is_behind(report: Object, resource: Object) -> bool:
     observed = report.get("observedGeneration")
     return isinstance(observed, int) and observed != resource["metadata"].get("generation", observed)

@@ -7,20 +7,30 @@ import pytest
 
 from forge.api import open_lab
 from tests.forge.kit import operands
+from tests.kit.eventually import eventually
 from tests.real.stack_lab import MANIFEST
 
 pytestmark = pytest.mark.apiserver
 
 
-def test_what_the_lab_owns_is_judged_except_the_jobs_of_a_cronjob(lab, monkeypatch):
+@pytest.fixture
+def uid(lab):
+    """The UID of the lab's Database. Its CRD belongs to no lab, since the tests share a cluster."""
+    lab.write("crd.json", json.dumps(operands.CRD))
+    lab.run(f"kubectl apply -f {lab.forge.folder}/crd.json")
+    established = '.status.conditions[?(@.type=="Established")].status'
+    eventually(lambda: lab.get("crd/databases.example.test", established), lambda said: said == "True")
+    lab.use_context(lab.namespace)
+    lab.write("m.yaml", json.dumps(operands.database("db")))
+    lab.up(MANIFEST)
+    return lab.get("databases.example.test/db", ".metadata.uid")
+
+
+def test_what_the_lab_owns_is_judged_except_the_jobs_of_a_cronjob(lab, uid, monkeypatch):
     def create(document):
         lab.write("made.json", json.dumps(document))
         lab.run(f"kubectl create -f {lab.forge.folder}/made.json")
 
-    lab.use_context(lab.namespace)
-    lab.write("m.yaml", json.dumps(operands.listed(operands.CRD, operands.database("db"))))
-    lab.up(MANIFEST)
-    uid = lab.get("databases.example.test/db", ".metadata.uid")
     job = operands.job("stranger", "true")
     create(job)
     schedule = {"schedule": "@yearly", "suspend": True, "jobTemplate": {"spec": job["spec"]}}
@@ -45,3 +55,36 @@ def test_what_the_lab_owns_is_judged_except_the_jobs_of_a_cronjob(lab, monkeypat
         assert "latest generation" in shown["Database"].reason
         assert shown["Pod"].name == "db-1"
         assert not monitor.details(shown["Database"].id).problem
+
+
+def test_an_operator_may_retry_a_failure_and_roll_its_own_pods(lab, uid):
+    def create(document):
+        lab.write("made.json", json.dumps(operands.owned(document, "db", uid)))
+        lab.run(f"kubectl create -f {lab.forge.folder}/made.json")
+
+    def report(name, **status):
+        lab.write("status.json", json.dumps({"status": status}))
+        lab.run(f"kubectl patch {name} --type=merge --patch-file={lab.forge.folder}/status.json")
+
+    database = "databases.example.test/db"
+    lab.run("kubectl wait --for=create serviceaccount/default --timeout=90s")
+    job = operands.job("migrate-1", "false", activeDeadlineSeconds=1)
+    create(job)
+    lab.run("kubectl wait --for=condition=Failed job/migrate-1 --timeout=90s")
+    report(database, phase="Succeeded", conditions=[{"type": "Ready", "status": "True"}])
+    failure = lab.forge("up", "--timeout=1", check=6).stderr
+
+    create(operands.job("migrate-2", "true", completions=0))
+    create({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "try-1"}, **job["spec"]["template"]})
+    report("pod/try-1 --subresource=status", phase="Failed")
+    lab.forge("up", "--wait")
+    assert "delete job/migrate-1" in failure
+
+    labels = {"app": "db"}
+    template = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "old"}]}}
+    spec = {"selector": {"matchLabels": labels}, "template": template, "updateStrategy": {"type": "OnDelete"}}
+    create({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"}, "spec": spec})
+    lab.run("kubectl wait --for=create pod/db-0 --timeout=90s")
+    lab.run("kubectl set image statefulset/db c=new")
+    lab.run("kubectl wait --for=jsonpath={.status.observedGeneration}=2 statefulset/db --timeout=90s")
+    assert "not ready within 1 s" in lab.forge("up", "--wait", "--timeout=1", check=6).stderr

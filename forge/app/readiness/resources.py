@@ -12,7 +12,7 @@ from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
 from forge.plan.readiness import Cause, Program, Verdict
 from forge.plan.values import Key, Recorded
-from forge.stack.custom_resources import is_custom, judge_resource, reports_generation
+from forge.stack.custom_resources import is_custom, judge_resource, reports_generation, says_ready
 from forge.stack.pod_status import diagnostics
 
 
@@ -29,12 +29,14 @@ class ResourceTarget:
         owner: The step.
         settled_at: Returns the Unix time until which its operator may not have acted yet. Before that, its
             status counts only if it names the generation that it is about.
+        has_parts: Returns whether it owns workloads. More may follow, unless its status also says `Ready`.
     """
 
     lab: LabAdapters
     owner: Key
     ref: ObjectRef
     settled_at: Callable[[], float] = lambda: 0.0
+    has_parts: Callable[[], bool] = lambda: False
 
     def __str__(self) -> str:
         return f"{self.ref} in {self.owner.cluster}"
@@ -44,7 +46,8 @@ class ResourceTarget:
         live = unless_refused(lambda: kube.get(*self.ref.address))
         if live is None:
             return Program()
-        if time.time() < self.settled_at() and not reports_generation(live):
+        is_final = reports_generation(live) and (says_ready(live) or not self.has_parts())
+        if time.time() < self.settled_at() and not is_final:
             return Program(controller=Verdict(Cause.TOO_NEW, "its operator may not have acted yet"))
         return Program(controller=judge_resource(live))
 

@@ -55,6 +55,7 @@ class Awaited:
     Attributes:
         is_only_observed: It is watched only because a crashing one may need it.
         parts: The workloads that it owns.
+        progressed_at: When it appeared or became ready during the wait, in Unix seconds.
     """
 
     target: Target
@@ -65,6 +66,7 @@ class Awaited:
     decision: Decision = Decision.WAIT
     first_seen: dict[tuple[str, float], float] = field(default_factory=dict)
     parts: list[Awaited] = field(default_factory=list)
+    progressed_at: float = 0.0
 
 
 Search = Callable[[bool], Sequence[Awaited] | None]
@@ -127,7 +129,8 @@ class Waits:
         def pending() -> str:
             unready = [one for one in awaited if one.decision is not Decision.DONE]
             poll(unready)
-            if len(unready) < len(awaited) and not _is_open(awaited):
+            may_be_stale = len(unready) < len(awaited) or any(one.parts for one in awaited)
+            if may_be_stale and not _is_open(awaited):
                 poll(awaited)  # those that were ready earlier may have ended meanwhile
             appeared = search(not _is_open(awaited))
             if appeared:
@@ -139,7 +142,8 @@ class Waits:
                 if one.decision is Decision.FAIL_UNLESS_OTHERS_START and not self._busy:
                     one.decision = Decision.FAIL
             on_poll()
-            must_search_again = appeared is None and time.time() < began + timeout_s
+            is_incomplete = appeared is None or any(one.progressed_at for one in appeared)
+            must_search_again = is_incomplete and time.time() < began + timeout_s
             return "waiting" if _is_open(awaited) or must_search_again else ""
 
         try:
@@ -166,6 +170,8 @@ class Waits:
         one.verdict = judge(replace(program, containers=containers), now, min_uptime_s)
         if one.verdict.cause is not Cause.NONE:
             return
+        if was_waiting:
+            one.progressed_at = now
         if was_waiting and containers and one.is_changed and one.target.owner.kind == "step":
             self.workload_ready_at = now
         if was_at_work or (was_waiting and containers):  # a Job or a custom resource has no containers

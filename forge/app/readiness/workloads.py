@@ -5,18 +5,23 @@ from __future__ import annotations
 import time
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from forge.app.readiness.builds import PULL_POLICY_HINT, NodeBuilds
+from forge.app.workloads import unless_refused
 from forge.errors import Unhealthy
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object, ObjectRef
-from forge.plan.readiness import Cause, Program, Verdict
+from forge.plan.readiness import Cause, Program, Verdict, judge
 from forge.plan.resources import ForwardResource
 from forge.plan.values import Key
+from forge.stack.custom_resources import is_custom
 from forge.stack.deleted_jobs import deleted_job_program, finished_job
+from forge.stack.jobs import has_finished
 from forge.stack.pod_status import creation_refusal, diagnostics, pods_of
 from forge.stack.readiness import program_of
+from forge.stack.retries import is_job_replaced, judge_failed_pod
 from forge.stack.rollout import KINDS
 
 _EVENT_DELAY_S = 2.0
@@ -43,6 +48,7 @@ class WorkloadTarget:
     _objects: Sequence[Object] = field(default=(), repr=False)
     _pods: Sequence[Object] = field(default=(), repr=False)
     _missed_at: float = 0.0
+    _is_gone: bool = False
 
     def __str__(self) -> str:
         return f"{self.ref} in {self.owner.cluster}"
@@ -52,6 +58,7 @@ class WorkloadTarget:
         live = kube.get(*self.ref.address)
         if live is not None and self.ref.is_job:
             self.lab.job_history(str(self.owner.cluster)).note(live)
+        self._is_gone = live is None
         if live is None or live["metadata"].get("deletionTimestamp"):
             return self._deleted_job(kube) if self.ref.is_job else Program()
         self._objects = [live]
@@ -60,17 +67,43 @@ class WorkloadTarget:
         if program.controller.cause is Cause.STARTING and not self._pods:
             reason = creation_refusal(kube, live) or program.controller.reason
             program = replace(program, controller=Verdict(Cause.STARTING, reason))
+        if self.root is not None:
+            program = self._as_operand(kube, live, program)
         containers = []
         for one in program.containers:
             image_id = self.builds.image_id(one.image_id) if self.builds and one.builds else one.image_id
             containers.append(replace(one, image_id=image_id))
         return replace(program, containers=containers, reloaded_at=self.reloaded_at)
 
+    def _as_operand(self, kube: Kube, live: Object, program: Program) -> Program:
+        """Allow for what an operator does itself: it replaces old pods, and retries what has failed."""
+        if program.controller.cause is Cause.HELD:
+            reason = f"its operator has yet to replace its pods: {program.controller.reason}"
+            return replace(program, controller=Verdict(Cause.STARTING, reason))
+        verdict = judge(program)
+        if verdict.cause is not Cause.ENDED or (owner := self._owning_resource(kube, live)) is None:
+            return program
+        if self.ref.kind == "Pod":
+            return Program(controller=judge_failed_pod(verdict, owner))
+        if self.ref.is_job and has_finished(live):
+            jobs = [seen.job for seen in self.lab.job_history(str(self.owner.cluster)).all()]
+            jobs += unless_refused(partial(kube.select, "jobs.batch", self.ref.namespace)) or ()
+            if is_job_replaced(live, owner, jobs):
+                return Program()
+        return program
+
+    def _owning_resource(self, kube: Kube, live: Object) -> Object | None:
+        for one in live["metadata"].get("ownerReferences") or ():
+            if is_custom(one["apiVersion"]):
+                read = partial(kube.get, one["apiVersion"], one["kind"], self.ref.namespace, one["name"])
+                return unless_refused(read)
+        return None
+
     def _deleted_job(self, kube: Kube) -> Program:
         history = self.lab.job_history(str(self.owner.cluster))
         if self.root is not None:  # an operator may delete a Job that it no longer needs
             job = finished_job(kube, history, self.ref)
-            return Program() if job is None else program_of(job, ())
+            return Program() if job is None else self._as_operand(kube, job, program_of(job, ()))
         if not self.ref.is_self_deleting and not self._objects:  # by a later step, or else it is drift
             return Program()
         program = deleted_job_program(kube, history, self.ref, self.owner)
@@ -108,7 +141,13 @@ class WorkloadTarget:
             return PULL_POLICY_HINT
         if self.ref.is_job and self.root is None and verdict.cause is Cause.ENDED:
             return f"to run it again: praxis-forge up --replace {self.owner}"
-        return f"run: praxis-forge cluster kubectl {self.owner.cluster} -- -n {self.ref.namespace} get pods"
+        kubectl = f"praxis-forge cluster kubectl {self.owner.cluster} -- -n {self.ref.namespace}"
+        if self.root is not None and self.ref.kind in ("Job", "Pod") and verdict.cause is Cause.ENDED:
+            if self._is_gone:
+                return f"the Job is gone; its failure counts until a retry completes or you edit {self.root}"
+            name = f"{self.ref.kind.lower()}/{self.ref.name}"
+            return f"if this failure no longer matters: {kubectl} delete {name}"
+        return f"run: {kubectl} get pods"
 
 
 @dataclass(eq=False)

@@ -246,7 +246,7 @@ class RunWaits:
         operands = Operands(
             self._lab, steps, expected, self._planned, faulted_uids(self._journal.state.faults)
         )
-        awaited += operands.resources(self.waits, reaction_s=self._stay_up_s)
+        awaited += operands.resources(self.waits, reaction_s=self._stay_up_s, timeout_s=self._timeout_s)
         return operands.new_workloads
 
     def _made_by(self, step: Key, restarts: WorkloadRestarts) -> Collection[ObjectRef]:

@@ -49,24 +49,31 @@ class Operands:
         self._workloads: dict[tuple[Key, tuple[str, ...]], WorkloadTarget] = {}
         self._next_search_at = 0.0
 
-    def resources(self, waits: Waits, reaction_s: float) -> Iterator[Awaited]:
+    def resources(self, waits: Waits, reaction_s: float, timeout_s: float) -> Iterator[Awaited]:
         """Yield the applied custom resources.
 
         An operator gets *reaction_s* to act after a write, and again after a changed workload has come up,
-        since that may be the operator. A resource that is unchanged and owns nothing needs no such time.
+        since that may be the operator. It gets the same after each workload that it has made, since it may
+        work in stages: a database, a migration, then a server. A resource that is unchanged and owns nothing
+        needs no such time.
         """
+        timeout_at = time.time() + timeout_s  # an operator may never stop making Jobs
 
         def settled_at(ref: ObjectRef, record: Recorded) -> float:
+            moments = [min(part.progressed_at, timeout_at) for part in self._resources[ref.uid].parts]
             if record.key in self._changed:
-                return max(record.at, waits.workload_ready_at) + reaction_s
-            return waits.workload_ready_at + reaction_s if self._resources[ref.uid].parts else 0.0
+                moments.append(record.at)
+            return max(waits.workload_ready_at, *moments) + reaction_s if moments else 0.0
+
+        def has_parts(ref: ObjectRef) -> bool:
+            return bool(self._resources[ref.uid].parts)
 
         for records in self._steps.values():
             last_writer: dict[ObjectRef, Recorded] = {}
             for record in records:
                 last_writer |= dict.fromkeys(resources_of(record), record)
             for ref, record in last_writer.items():
-                target = ResourceTarget(self._lab, record.key, ref)
+                target = ResourceTarget(self._lab, record.key, ref, has_parts=partial(has_parts, ref))
                 expected = self._expected(record.key)
                 if expected.may_fail:
                     target.settled_at = partial(settled_at, ref, record)
@@ -77,6 +84,7 @@ class Operands:
         """Return the owned workloads that have appeared since the last call, or None if an API is down."""
         if not is_last_poll and time.monotonic() < self._next_search_at:
             return []
+        appeared_at = time.time() if self._next_search_at else 0.0  # the first search finds old ones
         self._next_search_at = time.monotonic() + _SEARCH_EVERY_S
         try:
             by_cluster = parallel_map(OwnedWorkloads.find, self._searches, 4)
@@ -93,6 +101,7 @@ class Operands:
                 elif owned.ref.uid not in self._held:
                     self._workloads[name] = WorkloadTarget(self._lab, owned.step, owned.ref, root=owned.root)
                     awaited = Awaited(self._workloads[name], self._expected(owned.step), is_changed=False)
+                    awaited.progressed_at = appeared_at
                     new.append(awaited)
                     if owned.root.uid in self._resources:
                         self._resources[owned.root.uid].parts.append(awaited)
