@@ -121,7 +121,7 @@ def changed_files(history: ImageHistory, sources: LiveSources) -> tuple[str, ...
 
 def rules_for(path: str, rules: Sequence[LiveRule]) -> list[LiveRule]:
     """Return the rules that map a path of the build context: those with the longest source that holds it."""
-    holding = [rule for rule in rules if _holds(rule.source, path)]
+    holding = [rule for rule in rules if _contains_path(rule.source, path)]
     if any(DockerIgnore.parse("\n".join(rule.exclude)).excludes(path) for rule in holding if rule.exclude):
         return []
     longest = max((len(rule.source) for rule in holding), default=0)
@@ -137,5 +137,5 @@ def concerns(restart: Iterable[str], user: str) -> bool:
     return any(fnmatchcase(user, pattern) for pattern in restart)
 
 
-def _holds(source: str, path: str) -> bool:
+def _contains_path(source: str, path: str) -> bool:
     return source in ("", path) or path.startswith(f"{source}/")

@@ -19,9 +19,9 @@ from forge.sweep.selection import Experiment
 from forge.sweep.workloads import (
     Workload,
     list_items,
+    loss_when_scaled_down,
     loss_with_memory,
     loss_with_pod,
-    loss_with_pods,
     running_workloads,
 )
 
@@ -106,7 +106,7 @@ def _of_workload(workload: Workload) -> Iterator[Experiment]:
                 continue
             skip_reason = _SHARED_CLUSTER
         elif kind.ends_processes:
-            skip_reason = (loss_with_pod if hits_one_pod else loss_with_pods)(workload.manifest)
+            skip_reason = (loss_with_pod if hits_one_pod else loss_when_scaled_down)(workload.manifest)
         whole = Experiment(kind.mode.value, target, target, skip_reason)
         if not hits_one_pod:
             yield whole

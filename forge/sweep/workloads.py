@@ -59,7 +59,7 @@ def running_workloads(lab: Lab, items: Sequence[Item]) -> list[Workload]:
     return found
 
 
-def loss_with_pods(workload: Object) -> str:
+def loss_when_scaled_down(workload: Object) -> str:
     """Say which data goes when a workload is scaled to zero, if any."""
     retention = workload["spec"].get("persistentVolumeClaimRetentionPolicy") or {}
     if retention.get("whenScaled") == "Delete":

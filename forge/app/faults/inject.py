@@ -71,7 +71,7 @@ def inject(  # noqa: PLR0913 - the options of every fault command
     limit = Deadline(cancel, timeout_s)
     with locked_context(lab, command, listener, limit, grace_s, request) as context:
         for name in asked.names:
-            _check_target(kind, context, name)
+            _require_supported_target_type(kind, context, name)
         injections = kind.injections(context, asked)
 
         def record(fault: Fault) -> Fault:
@@ -104,7 +104,7 @@ def _check_settings(kind: FaultKind, request: FaultRequest, duration_s: float | 
             raise refused(kind.mode, f"it does not take `{setting}`")
 
 
-def _check_target(kind: FaultKind, context: FaultContext, name: str) -> None:
+def _require_supported_target_type(kind: FaultKind, context: FaultContext, name: str) -> None:
     found = target_type(context, name)
     if found not in kind.targets:
         supported = " and ".join(f"{one}s" for one in kind.targets)

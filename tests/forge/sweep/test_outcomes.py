@@ -16,7 +16,7 @@ from forge.sweep.outcomes import Outcome, Row, SweepResult, judge, of_both_tries
 from forge.sweep.page import opening_html
 from forge.sweep.report import Table, junit_xml, result_text, summary_lines, sweep_json
 from forge.sweep.selection import Experiment, select
-from forge.sweep.workloads import loss_with_memory, loss_with_pods
+from forge.sweep.workloads import loss_when_scaled_down, loss_with_memory
 
 KILL = Experiment("kill", "service/db", "db", aliases=("my_db",))
 STEP_S = 0.25
@@ -191,4 +191,4 @@ def test_which_faults_delete_a_workloads_data(volume, mount, retention, losses):
     pod = {"containers": [{"volumeMounts": [{"name": "v", **mount}]}], "volumes": [{"name": "v", **volume}]}
     spec = {"template": {"spec": pod}, "persistentVolumeClaimRetentionPolicy": {"whenScaled": retention}}
     workload = {"metadata": {"name": "db"}, "spec": spec}
-    assert [bool(loss_with_pods(workload)), bool(loss_with_memory(workload))] == losses
+    assert [bool(loss_when_scaled_down(workload)), bool(loss_with_memory(workload))] == losses
