@@ -12,6 +12,8 @@ from hatch_build import _bundled_files
 from tests.kit.guides import ROOT, first_lab
 from tests.kit.installed import installed
 
+pytestmark = pytest.mark.slow
+
 TEMPLATES = sorted(path.parent.name for path in ROOT.glob("environments/*/forge.yaml"))
 
 

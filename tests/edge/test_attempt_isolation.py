@@ -16,6 +16,8 @@ from tests.kit.backends import OK, backend, closed_ports
 from tests.kit.certs import Authority, server_context
 from tests.kit.overlays import candidate, document, encoded
 
+pytestmark = pytest.mark.slow
+
 UNSENT = b"HTTP/1.1 503 Unavailable\r\nx-ai-provider-unsent: 1\r\ncontent-length: 0\r\n\r\n"
 ERROR = b"HTTP/1.1 500 Error\r\ncontent-length: 0\r\n\r\n"
 KINDS = ("authorization", "x-api-key", "x-other-key", "keyless", "hop")

@@ -21,6 +21,8 @@ from tests.edge.kit.two_hops import BODY, CHAT, response
 from tests.kit.backends import closed_ports
 from tests.kit.eventually import soon
 
+pytestmark = pytest.mark.slow
+
 FORM = b"Content-Type: multipart/form-data; boundary=cut"
 GZIP = b"Content-Encoding: gzip"
 MODEL = b'Content-Disposition: form-data; name="model"\r\n\r\nshared-model'

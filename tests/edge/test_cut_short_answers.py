@@ -16,6 +16,8 @@ from tests.edge.kit.two_hops import response
 from tests.edge.kit.vendor import PRICES, Vendor
 from tests.kit.backends import backend
 
+pytestmark = pytest.mark.slow
+
 CENT_A_TOKEN = {"input_price": 0, "output_price": 10_000}
 CAP = 1
 LIMITS = {b"chat/completions": "max_tokens", b"messages": "max_tokens", b"responses": "max_output_tokens"}
@@ -53,7 +55,6 @@ async def hang_up_after(seconds, office, **fields):
 @pytest.mark.parametrize(
     "seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 20))]
 )
-@pytest.mark.slow
 @in_virtual_time
 async def test_the_bill_keeps_to_the_cap_and_the_books_to_the_bill(tmp_path, seed, bills_whole):
     chance = random.Random(seed)

@@ -18,6 +18,8 @@ from tests.grid.kit.gossiped_providers import announce
 from tests.kit.overlays import candidate
 from tests.kit.ports import dead_port
 
+pytestmark = pytest.mark.slow
+
 MCP = [{"filter": "mcp"}]
 GRANTS = [{"filter": "model_authorization", "default": ["*"], "tools": {"acme": ["a*", "shared-model"]}}]
 CALL = b'{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"add"}}'

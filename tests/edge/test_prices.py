@@ -23,6 +23,8 @@ from tests.edge.kit.short_form_gateway import Office, in_virtual_time
 from tests.edge.kit.two_hops import response
 from tests.kit.backends import backend
 
+pytestmark = pytest.mark.slow
+
 # An answer has 11 input and 7 output tokens, and so costs 0.25 USD.
 PRICE = {"input_price": 10_000, "output_price": 20_000}
 WALL = 1_790_000_000

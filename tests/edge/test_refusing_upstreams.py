@@ -10,6 +10,8 @@ from tests.edge.kit.short_form_gateway import Office, in_virtual_time, prompts
 from tests.edge.kit.two_hops import response
 from tests.kit.backends import OK, backend
 
+pytestmark = pytest.mark.slow
+
 REFUSALS = {
     "a bad key": response(401, body=b'{"error": {"code": "invalid_api_key"}}'),
     "OpenRouter": response(402, body=b'{"error": {"message": "Insufficient credits."}}'),

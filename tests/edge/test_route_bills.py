@@ -18,6 +18,8 @@ from tests.edge.kit.two_hops import response
 from tests.edge.kit.vendor_routes import ROUTES, WORK_S, RouteVendor
 from tests.kit.backends import always, backend
 
+pytestmark = pytest.mark.slow
+
 LISTED = {"usd_per_month": 1000}
 REQUESTS = 5
 

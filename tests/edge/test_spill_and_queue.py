@@ -13,6 +13,8 @@ from tests.kit.eventually import soon
 from tests.kit.overlays import candidate, current, put
 from tests.kit.ports import dead_port
 
+pytestmark = pytest.mark.slow
+
 LOG = {"filter": "access_log"}
 BREAKER = {
     "filter": "circuit_breaker",
@@ -101,7 +103,6 @@ async def test_an_edge_that_states_no_ceiling_is_never_refused(hops):
     assert [(await task).status for task in tasks] == [200] * 3
 
 
-@pytest.mark.slow
 async def test_a_request_waits_for_a_slot_that_another_edge_holds(hops):
     held = Held()
     near = await hops.add_provider(held)

@@ -14,6 +14,8 @@ from edge.wire.messages import Reply
 from tests.edge.kit.two_hops import TwoHops, response
 from tests.kit.overlays import candidate
 
+pytestmark = pytest.mark.slow
+
 PATH = b"/v1/responses"
 CODEC = ResponseIdCodec([AffinitySecret(bytes(32))])
 

@@ -25,6 +25,8 @@ from edge.tls import (
 from tests.kit.certs import Authority, Leaf, client_context
 from tests.kit.eventually import soon
 
+pytestmark = pytest.mark.slow
+
 
 @asynccontextmanager
 async def _serving(tls: ListenerTls) -> AsyncIterator[int]:

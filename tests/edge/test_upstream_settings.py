@@ -13,6 +13,8 @@ from tests.edge.kit.two_hops import response
 from tests.edge.test_short_form_gateway import Team
 from tests.kit.backends import backend
 
+pytestmark = pytest.mark.slow
+
 
 @in_virtual_time
 async def test_an_azure_deployment_keeps_its_version_and_takes_its_key_as_api_key(tmp_path):

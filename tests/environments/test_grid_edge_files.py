@@ -16,6 +16,8 @@ from tests.e2e.kit.grid_labs import ROOT, add_from_readme, copied
 from tests.forge.kit.fake_host import FakeHost, Machine
 from tests.kit import release
 
+pytestmark = pytest.mark.slow
+
 
 def planned(config, state):
     """The fingerprint of every resource in a first plan."""
@@ -37,7 +39,6 @@ def clusters(plan):
     return {key: value for key, value in plan.items() if key.startswith("cluster/")}
 
 
-@pytest.mark.slow
 def test_a_region_gets_what_the_others_have(tmp_path):
     config, before, added = grow(tmp_path, "regions")
     assert added == {
@@ -48,7 +49,6 @@ def test_a_region_gets_what_the_others_have(tmp_path):
         assert "provider-south" in [site["name"] for site in cluster.properties["sites"]]
 
 
-@pytest.mark.slow
 def test_an_edge_gets_what_the_others_have_and_is_admitted(tmp_path):
     config, before, added = grow(tmp_path, "edges")
     assert added == {key.replace("eu-west", "us-south") for key in before if "eu-west" in key}

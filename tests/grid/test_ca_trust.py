@@ -25,6 +25,8 @@ from tests.grid.mesh import test_signed_state as gossip
 from tests.grid.reconcile.decide import test_discovery as discovery
 from tests.kit.certs import Authority
 
+pytestmark = pytest.mark.slow
+
 VERIFIED, UNSIGNED, REJECTED = SignatureResult
 EAST, WEST = "east.grid.internal", "west.grid.internal"
 

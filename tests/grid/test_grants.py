@@ -17,6 +17,8 @@ from grid.seal.grant import DESCRIPTION, NO_GRANT, Grant, parse_grant
 from tests.grid.kit.chart_sites import admin
 from tests.grid.kit.joined_sites import JoinedSite, converge
 
+pytestmark = pytest.mark.slow
+
 PROVIDER = {"providerKind": "vllm", "backendKind": "local", "endpoint": "http://a", "models": [{"name": "m"}]}
 
 

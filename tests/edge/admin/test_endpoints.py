@@ -12,6 +12,8 @@ from edge.version import BUILD, version
 from tests.edge.kit.in_process_gateway import Edge, edge, write
 from tests.kit import backends
 
+pytestmark = pytest.mark.slow
+
 TEXT = """
 admin: {{address: "127.0.0.1:0"{more}}}
 listeners:

@@ -23,6 +23,8 @@ from tests.grid.kit.resources import gateway, network, site
 from tests.kit.certs import Authority, Leaf, client_context
 from tests.kit.overlays import candidate, current, put
 
+pytestmark = pytest.mark.slow
+
 TEXT = """
 admin:
   address: "127.0.0.1:0"

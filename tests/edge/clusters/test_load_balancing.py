@@ -18,6 +18,8 @@ from tests.kit import backends
 from tests.kit.backends import Backend, Received, Wire
 from tests.kit.eventually import soon
 
+pytestmark = pytest.mark.slow
+
 TEXT = """
 listeners:
   - {{name: main, address: "127.0.0.1:0", filter_chains: [main]}}

@@ -18,6 +18,8 @@ from edge.config.problems import ConfigRejected
 from edge.server.build import build
 from tests.edge.kit.in_process_gateway import outside
 
+pytestmark = pytest.mark.slow
+
 GOOD = """
 shutdown_timeout_secs: 10
 admin: {address: "127.0.0.1:9901", verbose: true}
@@ -119,7 +121,6 @@ def test_the_file_is_good(tmp_path: Path) -> None:
     assert found(GOOD, tmp_path) == []
 
 
-@pytest.mark.slow
 @given(st.lists(st.sampled_from(FAULTS), min_size=1, unique=True))
 def test_every_planted_error_is_reported_with_its_line(
     tmp_path_factory: pytest.TempPathFactory, faults: list[Fault]
@@ -254,7 +255,6 @@ def test_errors_reported_by_one_run(
     assert [line.replace(str(tmp_path), "PLACE") for line in found(text, tmp_path)] == expected
 
 
-@pytest.mark.slow
 @given(st.lists(st.sampled_from(FAULTS), max_size=3, unique=True))
 def test_a_configuration_patched_for_further_validation_is_never_used(faults: list[Fault]) -> None:
     text = planted(faults)

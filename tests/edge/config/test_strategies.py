@@ -10,6 +10,8 @@ from edge.config.load import LoadedConfig, load
 from edge.config.problems import ConfigRejected
 from tests.edge.kit.in_process_gateway import built, write
 
+pytestmark = pytest.mark.slow
+
 TEXT = """
 listeners:
   - {{name: main, address: "127.0.0.1:0", filter_chains: [main]}}

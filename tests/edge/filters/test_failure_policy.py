@@ -15,6 +15,8 @@ from tests.kit.certs import Authority
 from tests.kit.eventually import soon
 from tests.kit.overlays import candidate
 
+pytestmark = pytest.mark.slow
+
 BREAKER = {
     "filter": "circuit_breaker",
     "clusters": [{"name": "site-0", "consecutive_failures": 2, "recovery_window_secs": 600}],

@@ -28,6 +28,8 @@ from tests.kit.backends import backend
 from tests.kit.eventually import soon
 from tests.kit.ports import dead_port
 
+pytestmark = pytest.mark.slow
+
 KEYS = {"RS256": rsa.generate_private_key(65537, 2048), "ES256": ec.generate_private_key(ec.SECP256R1())}
 DISCOVERY = "/.well-known/openid-configuration"
 ENTRY = "{issuer: URL, audiences: [a]}"

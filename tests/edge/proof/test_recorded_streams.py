@@ -16,6 +16,8 @@ from tests.kit import backends
 from tests.kit.backends import Received, Wire
 from tests.plugins.skips import CORPUS
 
+pytestmark = pytest.mark.slow
+
 STREAMS = CORPUS / "data" / "streams"
 
 TEXT = """

@@ -8,6 +8,8 @@ from edge.routing.affinity import AffinitySecret
 from edge.routing.prefix import read_prompt
 from tests.edge.kit.routing import SECRET
 
+pytestmark = pytest.mark.slow
+
 SYSTEM, USER = {"role": "system", "content": "Be brief."}, {"role": "user", "content": "Why?"}
 LATER = [{"role": "assistant", "content": "Because."}, {"role": "user", "content": "And?"}]
 LONG = "x" * 9000

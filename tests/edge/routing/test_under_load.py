@@ -6,7 +6,10 @@ import pytest
 
 from tests.edge.routing.load_scenes import SLOTS, Grid, LeastConnections, Scene, p95, play
 
-pytestmark = pytest.mark.parametrize("seed", [1, *(pytest.param(n, marks=pytest.mark.slow) for n in (2, 3))])
+pytestmark = [
+    pytest.mark.parametrize("seed", [1, *(pytest.param(n, marks=pytest.mark.slow) for n in (2, 3))]),
+    pytest.mark.slow,
+]
 LOCAL = {"load": (0.2, 0.7), "beside_first": True}
 
 

@@ -9,6 +9,7 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import httpx
+import pytest
 import uvloop
 
 from edge.server.overload import measure
@@ -20,6 +21,8 @@ from tests.kit.backends import Received, Wire
 from tests.kit.certs import Authority, client_context, server_context
 from tests.kit.eventually import soon
 from tests.kit.ports import dead_port
+
+pytestmark = pytest.mark.slow
 
 PROXY = """
 listeners:

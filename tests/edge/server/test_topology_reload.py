@@ -13,6 +13,8 @@ from tests.edge.kit.in_process_gateway import built, edge
 from tests.kit.certs import Authority, client_context
 from tests.kit.topologies import backend, credential, hop, route, topology
 
+pytestmark = pytest.mark.slow
+
 CONFIG = """
 listeners:
   - name: main

@@ -12,6 +12,8 @@ from tests.edge.kit.model_servers import STREAM_HEAD, chunk, now
 from tests.edge.kit.short_form_gateway import Office, in_virtual_time, prompts
 from tests.kit.backends import backend
 
+pytestmark = pytest.mark.slow
+
 STREAMS = pytest.mark.parametrize("stream", [False, True], ids=["whole", "streamed"])
 
 
@@ -260,7 +262,6 @@ async def test_waiting_requests_are_sent_away_at_shutdown(tmp_path, within_s):
     assert [(reply.status, reply.fields[b"retry-after"]) for reply in replies] == [(503, b"1")] * 3
 
 
-@pytest.mark.slow
 @in_virtual_time
 async def test_a_batch_of_500_is_served(tmp_path):
     raise_descriptor_limit()

@@ -15,6 +15,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from edge.simulator.process import SimulatorProcess
 from tests.kit import simulators
 
+pytestmark = pytest.mark.slow
+
 QUESTION: list[openai.types.chat.ChatCompletionMessageParam] = [
     {"role": "user", "content": "count to three, please"}
 ]

@@ -21,6 +21,8 @@ from tests.kit import backends
 from tests.kit.backends import Received, Wire
 from tests.kit.eventually import soon
 
+pytestmark = pytest.mark.slow
+
 USAGE = b'"usage":{"prompt_tokens":7,"total_tokens":12,"completion_tokens":5}'
 EVENTS = (
     b'data: {"choices":[{"delta":{"content":"a"}}],"usage":null}\n\n',

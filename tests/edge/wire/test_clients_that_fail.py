@@ -16,6 +16,8 @@ from tests.kit.backends import OK, Answer, Received, Wire, backend, echo
 from tests.kit.eventually import soon
 from tests.kit.ports import dead_port
 
+pytestmark = pytest.mark.slow
+
 STREAM = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n"
 
 
@@ -214,7 +216,6 @@ async def test_a_slow_request_gets_408_and_is_closed(sent: bytes, status: int) -
         assert await raw.rest() == b""
 
 
-@pytest.mark.slow
 async def test_an_idle_connection_is_closed_without_a_word() -> None:
     async with backend(OK) as upstream, gateway(cluster(upstream.port), limits=SLOW) as edge:
         async with client(edge.port) as raw:

@@ -19,6 +19,8 @@ from tests.forge.kit.fake_host import Machine
 from tests.forge.kit.fake_lab import HEAD
 from tests.forge.spec.reading import told
 
+pytestmark = pytest.mark.slow
+
 
 class DiskAdapters(FakeAdapters):
     @property

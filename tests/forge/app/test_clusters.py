@@ -11,6 +11,8 @@ from forge.errors import NotOurs, OperationFailed
 from tests.forge.kit.fake_adapters import FakeClusterLab
 from tests.forge.kit.fake_host import Killed, Machine
 
+pytestmark = pytest.mark.slow
+
 METALLB = Path(__file__).parents[2] / "kind" / "metallb.yaml"
 SPEC = """\
 apiVersion: forge.praxis.dev/v1alpha1
@@ -47,7 +49,6 @@ def clean(lab: FakeClusterLab) -> None:
     assert lab.inventory() == set()
 
 
-@pytest.mark.slow
 def test_up_creates_everything_and_is_idempotent(lab: FakeClusterLab) -> None:
     assert lab.up()[1].is_complete
     calls = list(lab.fleet.calls)
@@ -60,7 +61,6 @@ def test_up_creates_everything_and_is_idempotent(lab: FakeClusterLab) -> None:
     assert lab.fleet.calls == calls
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("at", ["before", "halfway", "after"])
 @pytest.mark.parametrize("call", CALLS)
 def test_up_resumes_after_any_kill_and_down_leaves_nothing(lab: FakeClusterLab, call: str, at: str) -> None:
@@ -116,7 +116,6 @@ def test_an_unresponsive_cluster_is_started_and_keeps_its_identity(lab: FakeClus
     assert "start_cluster east" in lab.fleet.calls
 
 
-@pytest.mark.slow
 def test_a_deleted_cluster_is_recreated_with_its_contents(lab: FakeClusterLab) -> None:
     lab.up()
     del lab.fleet.clusters["forge-west"]
@@ -127,7 +126,6 @@ def test_a_deleted_cluster_is_recreated_with_its_contents(lab: FakeClusterLab) -
     assert lab.up()[1].is_complete
 
 
-@pytest.mark.slow
 def test_a_foreign_cluster_with_the_same_name_aborts_before_any_change(lab: FakeClusterLab) -> None:
     other = FakeClusterLab(lab.folder / "other", Machine())
     other.fleet, other.apis = lab.fleet, lab.apis
@@ -141,7 +139,6 @@ def test_a_foreign_cluster_with_the_same_name_aborts_before_any_change(lab: Fake
     assert "clusterPrefix" in refused.value.hint
 
 
-@pytest.mark.slow
 def test_adding_nodes_recreates_the_cluster_and_its_contents(lab: FakeClusterLab) -> None:
     lab.up()
     before = lab.fleet.clusters["forge-west"].id

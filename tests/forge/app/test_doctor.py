@@ -8,6 +8,8 @@ from forge.plan.interfaces.host import EngineMachine
 from tests.forge.kit.fake_host import FakeHost
 from tests.forge.kit.fake_lab import HEAD, FakeLab, file
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def lab(tmp_path, monkeypatch):

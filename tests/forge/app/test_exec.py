@@ -8,6 +8,8 @@ from forge.errors import UsageError
 from tests.forge.kit.fake_adapters import FakeClusterLab
 from tests.forge.kit.fake_host import Machine
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def lab(tmp_path, monkeypatch):
@@ -135,7 +137,6 @@ MINT = {
 }
 
 
-@pytest.mark.slow
 def test_a_secret_capture_reaches_commands_and_not_the_state(lab):
     token = "{{ captures.east.token }}"
     use = {"type": "exec", "command": sh('echo "$T-$(cat)" >>log'), "env": {"T": token}, "stdin": token}
@@ -192,7 +193,6 @@ def test_a_command_must_deliver(lab, fields, code, why):
     assert (error.code, why in error.why) == (code, True)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("choice", "names"), [("all", "main w1 w2"), ("workers", "w1 w2"), ("first-control-plane", "main")]
 )

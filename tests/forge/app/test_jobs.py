@@ -14,6 +14,8 @@ from forge.render.style import Style
 from tests.forge.kit.compose import write_files
 from tests.forge.kit.fake_lab import FakeLab, file
 
+pytestmark = pytest.mark.slow
+
 COMPOSE = "composeDefaults: true"
 CHECK = "healthCheck: {type: exec, command: [ok]}"
 ENDS = "args: [exit, '0']"

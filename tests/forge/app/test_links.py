@@ -25,6 +25,8 @@ from tests.forge.kit.fake_host import Machine
 from tests.forge.kit.fake_lab import HEAD
 from tests.forge.spec.reading import told
 
+pytestmark = pytest.mark.slow
+
 AB = {"between": ["a", "b"], "delay": "40ms", "loss": "2%"}
 DECLARED = {"a>b": "40ms delay, 2% loss", "b>a": "40ms delay, 2% loss"}
 ON_NETWORK = {"image": "app:1", "network": "environment"}
@@ -73,7 +75,6 @@ def restore(lab, *names):
     assert fault.restore(lab.lab, names, lab.listener, lab.cancel, request=lab.request)[1].is_complete
 
 
-@pytest.mark.slow
 def test_links_are_planned_updated_and_removed(lab):
     assert up(lab, AB) == ["create link/a:b: not found; 40ms delay, 2% loss each way"]
     assert (up(lab, AB), paths(lab)) == ([], DECLARED)
@@ -86,7 +87,6 @@ def test_links_are_planned_updated_and_removed(lab):
     assert paths(lab) == {}
 
 
-@pytest.mark.slow
 def test_status_sees_drift_and_up_repairs_it(lab):
     up(lab, AB)
     lab.fleet.paths = {}
@@ -96,7 +96,6 @@ def test_status_sees_drift_and_up_repairs_it(lab):
     assert paths(lab) == DECLARED
 
 
-@pytest.mark.slow
 def test_start_and_down_handle_links(lab):
     up(lab, AB)
     pause.stop(lab.lab, lab.notes.append, lab.cancel, lab.request)
@@ -109,7 +108,6 @@ def test_start_and_down_handle_links(lab):
     assert "apply_links" not in lab.fleet.calls
 
 
-@pytest.mark.slow
 def test_a_restarted_service_gets_its_links_and_faults_again(lab):
     up(lab, {"between": ["db", "web"], "delay": "5ms"})
     inject(lab, "partition", "db", peers=("a",), direction=Direction.IN)
@@ -118,7 +116,6 @@ def test_a_restarted_service_gets_its_links_and_faults_again(lab):
     assert paths(lab) == {"db>web": "5ms delay", "web>db": "5ms delay", "a>db": "100% loss"}
 
 
-@pytest.mark.slow
 def test_faults_add_to_a_link_and_restore_to_it(lab):
     up(lab, AB)
     assert inject(lab, "delay", "a", peers=("b",), delay_s=0.1) == ["delay:a:b"]
@@ -133,7 +130,6 @@ def test_faults_add_to_a_link_and_restore_to_it(lab):
     assert (paths(lab), fault.active_faults(lab.lab)) == (DECLARED, ())
 
 
-@pytest.mark.slow
 def test_two_sides_are_cut_at_once_and_up_heals_them(lab):
     up(lab, AB)
     lab.fleet.calls.clear()
@@ -144,7 +140,6 @@ def test_two_sides_are_cut_at_once_and_up_heals_them(lab):
     assert (paths(lab), fault.active_faults(lab.lab)) == (DECLARED, ())
 
 
-@pytest.mark.slow
 def test_restoring_traffic_starts_nothing_and_applies_no_edit(lab):
     up(lab, AB)
     inject(lab, "delay", "a", delay_s=1)
@@ -215,7 +210,6 @@ def expire(lab):
     lab.lab.store.write(replace(state, faults=tuple(replace(one, until=1.0) for one in state.faults)))
 
 
-@pytest.mark.slow
 def test_an_overdue_fault_fails_status_until_it_is_ended(lab):
     up(lab, AB)
     inject(lab, "delay", "a", delay_s=1)

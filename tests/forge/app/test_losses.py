@@ -14,6 +14,8 @@ from forge.plan.faults import FaultMode
 from tests.forge.kit.fake_adapters import FakeClusterLab
 from tests.forge.kit.fake_host import Machine
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def lab(tmp_path):
@@ -187,7 +189,6 @@ def test_a_restore_after_an_edit_only_ends_the_fault(lab, edit):
     assert lab.plan() == ""
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("command", "code"), [("up", "FG0875"), ("start", "FG0874")])
 def test_a_service_keeps_the_data_that_it_wrote_after_the_plan(lab, command, code):
     service = {"name": "db", "image": "app:1", "args": ["serve"]}

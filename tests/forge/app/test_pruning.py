@@ -14,6 +14,8 @@ from tests.forge.kit.fake_host import Killed, Machine
 from tests.forge.kit.fake_kube_api import FakeCluster
 from tests.forge.kit.kube_contract import thing
 
+pytestmark = pytest.mark.slow
+
 SPEC = """\
 apiVersion: forge.praxis.dev/v1alpha1
 kind: Environment
@@ -234,7 +236,6 @@ class TestAHelmRelease:
     def releases(self, helm: Path) -> set[str]:
         return {path.name.removeprefix("release-") for path in helm.glob("release-*")}
 
-    @pytest.mark.slow
     def test_is_uninstalled_when_its_step_is_removed(self, lab: FakeClusterLab, helm: Path) -> None:
         assert self.up(lab, "op, namespace: sys", "web")
         assert self.releases(helm) == {"sys-op", "default-web"}
@@ -243,7 +244,6 @@ class TestAHelmRelease:
         assert self.up(lab)
         assert self.releases(helm) == set()
 
-    @pytest.mark.slow
     def test_stays_owned_after_a_retry(self, lab, helm):
         fail_once = "first = not release.exists(); release.touch(); sys.exit(int(first))"
         (helm / "helm").write_text((helm / "helm").read_text().replace("release.touch()", fail_once))
@@ -257,13 +257,11 @@ class TestAHelmRelease:
         assert self.releases(helm) == set()
         assert not (lab.folder / ".forge" / "state.json").exists()
 
-    @pytest.mark.slow
     def test_is_replaced_when_renamed(self, lab: FakeClusterLab, helm: Path) -> None:
         assert self.up(lab, "op")
         assert self.up(lab, "web")
         assert self.releases(helm) == {"default-web"}
 
-    @pytest.mark.slow
     @pytest.mark.parametrize(
         "after",
         [

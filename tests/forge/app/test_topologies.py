@@ -18,9 +18,7 @@ from tests.plugins.skips import CORPUS
 TOPOLOGIES = CORPUS / "data" / "topologies"
 FILES = sorted(TOPOLOGIES.rglob("forge*.yaml"))
 
-pytestmark = [
-    pytest.mark.corpus,
-]
+pytestmark = [pytest.mark.corpus, pytest.mark.slow]
 
 
 @pytest.mark.parametrize("file", FILES, ids=lambda path: str(path.relative_to(TOPOLOGIES)))

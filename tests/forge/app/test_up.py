@@ -20,6 +20,8 @@ from tests.forge.kit.fake_host import Killed, Thing
 from tests.forge.kit.fake_lab import FakeLab, checked, file
 from tests.kit.eventually import eventually
 
+pytestmark = pytest.mark.slow
+
 WEB = "name: web, network: environment, dependsOn: [db], " + checked(8080)
 DB = "name: db, network: environment, args: [serve, '0.05'], " + checked(5432)
 
@@ -146,7 +148,6 @@ def _stop(lab: FakeLab, mutation: str) -> None:
         lab.machine.containers["lab-db"].stopped = True
 
 
-@pytest.mark.slow
 def test_an_exit_is_seen_while_a_probe_hangs(lab: FakeLab) -> None:
     lab.machine.probes.clear()
     lab.write(file("name: db, args: [exit, '4', '0.2'], " + checked(1)))
@@ -358,7 +359,6 @@ def _killed(lab: FakeLab, command: str, point: int) -> bool:
     return False
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("when", ["before", "after"])
 def test_killed_around_every_host_change(tmp_path: Path, when: str) -> None:
     """As above, but killed between a host change and its journal entry."""

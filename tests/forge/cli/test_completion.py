@@ -12,6 +12,8 @@ import pytest
 from forge.cli.main import run
 from tests.forge.kit.fake_lab import FakeLab, file
 
+pytestmark = pytest.mark.slow
+
 FILE = (
     file("name: web", "name: worker")
     + """\

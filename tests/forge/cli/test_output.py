@@ -18,6 +18,8 @@ import pytest
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.forge.kit.praxis_forge import Forge
 
+pytestmark = pytest.mark.slow
+
 FILE = (
     "apiVersion: forge.praxis.dev/v1alpha1\nkind: Environment\nmetadata: {name: output}\n"
     "spec:\n  runtime: {provider: embedded}\n  images: [{name: 'app:1', process: []}]\n"
@@ -86,7 +88,6 @@ def test_global_flags_work_before_and_after_the_command(lab: Forge, before: bool
     assert json.loads(lab(*words).stdout)["data"]["counts"]["create"] == 3
 
 
-@pytest.mark.slow
 def test_every_flag_has_a_variable(lab: Forge) -> None:
     elsewhere = Forge(
         Path("/"), {**lab.env, "FORGE_CONFIG": str(lab.folder / "forge.yaml"), "FORGE_OUTPUT": "json"}
@@ -132,7 +133,6 @@ def test_problems_become_annotations_on_github_actions(lab: Forge) -> None:
         assert "::error" not in lab(*command, check=2).stderr
 
 
-@pytest.mark.slow
 def test_the_dry_runs_touch_nothing(lab: Forge) -> None:
     assert "3 to create" in lab("up", "--dry-run").stdout
     assert not (lab.folder / ".forge").exists()
@@ -141,7 +141,6 @@ def test_the_dry_runs_touch_nothing(lab: Forge) -> None:
     assert lab.data("status")["ok"]
 
 
-@pytest.mark.slow
 def test_progress_prints_one_timestamped_stderr_line_per_transition(lab: Forge) -> None:
     done = lab("up")
     lines = done.stderr.splitlines()
@@ -149,7 +148,6 @@ def test_progress_prints_one_timestamped_stderr_line_per_transition(lab: Forge) 
     assert "critical path: network/lab -> service/one -> service/two" in done.stdout
 
 
-@pytest.mark.slow
 def test_colour_follows_the_variables(lab: Forge) -> None:
     assert "\033[" not in lab("plan").stdout
     forced = Forge(lab.folder, {**lab.env, "NO_COLOR": "", "FORCE_COLOR": "1"})
@@ -226,7 +224,6 @@ def test_explain_prints_the_page_of_a_code(tmp_path: Path) -> None:
     assert forge("explain", "FG9999", check=2).stderr.startswith("error[FG0413]")
 
 
-@pytest.mark.slow
 def test_a_broken_pipe_is_not_an_error(lab: Forge) -> None:
     process = subprocess.Popen(
         [sys.executable, "-m", "forge", "explain"],

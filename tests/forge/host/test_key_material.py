@@ -22,6 +22,8 @@ from forge.plan.values import Phase
 from tests.forge.host.disk_material import DiskMaterialHarness
 from tests.forge.kit.material_contract import CA, DAY, TOKEN, WEB, F, G, MaterialContract
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def desk(tmp_path: Path) -> DiskMaterialHarness:
@@ -228,7 +230,6 @@ def test_openssl_accepts_the_certificates(desk: DiskMaterialHarness) -> None:
 MISHAPS = ("san", "usage", "lose leaf", "lose file", "spoil", "lose ca", "renew", "remove", "follow", "again")
 
 
-@pytest.mark.slow
 @given(st.lists(st.sampled_from(MISHAPS), max_size=6))
 @settings(max_examples=25, suppress_health_check=[HealthCheck.function_scoped_fixture])
 def test_leaf_changes_never_affect_the_ca(
@@ -284,7 +285,6 @@ def fits(certificate: bytes, key: bytes) -> None:
     assert load_pem_x509_certificate(certificate).public_key() == public
 
 
-@pytest.mark.slow
 def test_a_reader_never_sees_a_mismatched_key_during_rotation(made: DiskMaterialHarness) -> None:
     """Read continuously through the `..data` symlink while the leaf is reissued repeatedly."""
     folder, ended, seen = Path(made.leaf().directory), threading.Event(), set()
@@ -477,7 +477,6 @@ def _killed(monkeypatch: pytest.MonkeyPatch, point: int) -> Callable[[], int]:
     return lambda: count
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("what", ["first", "renamed", "issued again", "moved", "secret again"])
 def test_killed_at_any_point_the_next_run_converges(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, what: str

@@ -12,6 +12,8 @@ from tests.forge.kit.fake_adapters import FakeClusterLab
 from tests.forge.kit.fake_host import Machine
 from tests.forge.kit.fake_lab import HEAD, FakeLab, file
 
+pytestmark = pytest.mark.slow
+
 DB = file("name: db, volumes: [{name: rows, target: /data}]") + "  volumes: [{name: rows, keep: %s}]\n"
 CLAIM = "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: rows}\n"
 MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\n"
@@ -52,7 +54,6 @@ def test_down_deletes_no_volume_that_a_broken_file_may_keep(lab, text, left):
     assert list(lab.machine.volumes) == left
 
 
-@pytest.mark.slow
 def test_a_volume_dropped_from_the_file_stays_until_down(lab):
     lab.write(DB % "false")
     lab.up()

@@ -17,6 +17,8 @@ from forge.errors import LockHeld, OperationFailed
 from forge.state.lock import host_directory, locked, sweep
 from tests.kit import release
 
+pytestmark = pytest.mark.slow
+
 HOLD = """
 import sys
 from pathlib import Path

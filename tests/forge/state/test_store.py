@@ -17,6 +17,8 @@ from forge.plan.values import Key, Owner, Recorded, RecordPhase
 from forge.state.model import Operation, State
 from forge.state.store import StateStore
 
+pytestmark = pytest.mark.slow
+
 STATE = State(Owner("lab", "1"))
 
 

@@ -15,6 +15,8 @@ from tests.forge.kit.praxis_forge import processes_left
 from tests.kit.eventually import eventually
 from tests.kit.ports import dead_port, free_port
 
+pytestmark = pytest.mark.slow
+
 SWEEP = (
     "fault",
     "sweep",
@@ -61,7 +63,6 @@ def test_an_expected_outage_passes(forge):
     assert "<td>unknown" not in page
 
 
-@pytest.mark.slow
 def test_rows_after_a_lab_that_never_recovered_are_not_judged(forge):
     """The command stands for a client that stays broken once it has seen a fault."""
     forge("up")
@@ -76,7 +77,6 @@ def test_rows_after_a_lab_that_never_recovered_are_not_judged(forge):
     }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, pytest.param(signal.SIGTERM, marks=pytest.mark.long)])
 def test_a_signal_restores_the_lab(forge, number):
     with forge.running(*SWEEP, URL, "kill:primary", "--hold=10m") as sweep:
@@ -88,7 +88,6 @@ def test_a_signal_restores_the_lab(forge, number):
     forge("status")
 
 
-@pytest.mark.slow
 def test_a_failing_baseline_ends_the_sweep_and_shows_no_password(forge):
     done = forge(*SWEEP, f"--url=http://me:hunter2@127.0.0.1:{dead_port()}/", "--recovery=100ms", check=6)
     assert "FG0940" in done.stderr

@@ -17,6 +17,8 @@ from tests.forge.kit.praxis_forge import Forge, processes_with
 from tests.kit.eventually import eventually
 from tests.kit.ports import sockets_of
 
+pytestmark = pytest.mark.slow
+
 LAB = """\
 apiVersion: forge.praxis.dev/v1alpha1
 kind: Environment

@@ -20,6 +20,8 @@ from grid.admin.main import main
 from grid.seal.chain import CaIdentity, trusted_until
 from tests.kit.guides import blocks
 
+pytestmark = pytest.mark.slow
+
 HOME, AWAY = Path("home"), Path("away")
 GOSSIP_KEY = HOME / "_ca/secrets/gossip.key"
 NEW_KEY = codecs.BOM_UTF8 + bytes(29)

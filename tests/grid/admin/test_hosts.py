@@ -19,6 +19,8 @@ from grid.admin.status.machine import read_machine
 from grid.folder.declared import read_declared
 from tests.grid.kit.chart_sites import render
 
+pytestmark = pytest.mark.slow
+
 SITES = Path("sites")
 NETWORK = SITES / "east/resources/network.yaml"
 
@@ -69,7 +71,6 @@ def test_a_machine_gets_a_unit_and_a_configuration_for_each_part(flags, gateways
     assert files() == before
 
 
-@pytest.mark.slow
 def test_the_gateways_are_valid_before_the_operator_has_run():
     admin("init east --host 127.0.0.1")
     for name in ("edge", "provider"):

@@ -13,6 +13,8 @@ from hypothesis import strategies as st
 from grid.contract.digest import content_digest, stable_id
 from tests.kit.overlays import candidate, document
 
+pytestmark = pytest.mark.slow
+
 GOLDEN = Path(__file__).parents[2] / "golden"
 STABLE_IDS = json.loads((GOLDEN / "stable-ids.json").read_text(encoding="utf-8"))["vectors"]
 DOCUMENTS = json.loads((GOLDEN / "digest-documents.json").read_text(encoding="utf-8"))["vectors"]

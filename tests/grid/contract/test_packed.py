@@ -28,6 +28,8 @@ from grid.contract.topology import (
 )
 from tests.kit.overlays import candidate, document, encoded
 
+pytestmark = pytest.mark.slow
+
 
 def with_packed(text, digest):
     consumer = {"gateway": "edge", "site": "edge", **({"packed_digest": digest} if digest else {})}

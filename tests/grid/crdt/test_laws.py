@@ -15,6 +15,8 @@ from grid.crdt.orset import Context, OrSet
 from grid.crdt.snapshot import Capability, Share, Snapshot
 from tests.grid.crdt.strategies import gcounters, histories, lwws, shares, snapshots
 
+pytestmark = pytest.mark.slow
+
 KINDS: dict[str, st.SearchStrategy[list[Any]]] = {
     "lww": lwws(),
     "gcounter": gcounters(),

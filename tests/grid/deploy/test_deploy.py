@@ -42,10 +42,7 @@ async def api(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Embedde
         yield running
 
 
-pytestmark = [
-    pytest.mark.needs("kubectl"),
-    pytest.mark.asyncio(loop_scope="module"),
-]
+pytestmark = [pytest.mark.needs("kubectl"), pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
 
 
 async def kubectl(api: EmbeddedApi, *arguments: str) -> tuple[int, str]:
@@ -74,7 +71,6 @@ async def account(api: EmbeddedApi, name: str, folder: Path) -> KubeClient:
     return await connect("", str(file))
 
 
-@pytest.mark.slow
 async def test_applied_again_nothing_changes(api: EmbeddedApi) -> None:
     code, said = await kubectl(api, "apply", "-k", str(DEPLOY))
     assert code == 0

@@ -16,6 +16,8 @@ from grid.kube.api import CONFIG_MAP, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDE
 from grid.reconcile.main import main
 from tests.grid.kit.chart_sites import admin
 
+pytestmark = pytest.mark.slow
+
 NAMESPACE = "grid-system"
 NEEDED = essentials("east", NAMESPACE)
 LEDGER = {"spendLedger": {"sites": [{"site": "east", "microUsd": {"admin": 7}}]}}
@@ -150,7 +152,6 @@ async def test_a_write_that_cannot_be_stored_is_not_served(root):
             await follower.api.get(GRID_SITE, "west")
 
 
-@pytest.mark.slow
 async def test_a_watch_that_falls_behind_must_list_again(root):
     with closing(FolderApi(root)) as api:
         version = (await api.list(CONFIG_MAP)).resource_version

@@ -17,6 +17,8 @@ from tests.grid.kit.embedded_api import SYSTEM, embedded_api, prepare
 from tests.grid.kit.fake_kube import FakeKube
 from tests.grid.kit.resources import site
 
+pytestmark = pytest.mark.slow
+
 DEADLINE_S = 30.0
 
 
@@ -64,7 +66,6 @@ def test_paths(kind: ResourceKind, arguments: tuple[str, ...], path: str) -> Non
     assert kind.path(*arguments) == path
 
 
-@pytest.mark.slow
 async def test_an_applied_object_can_be_read(kube: KubeApi) -> None:
     await kube.apply(CONFIG_MAP, config_map())
     found = await kube.get(CONFIG_MAP, "a", SYSTEM)
@@ -72,7 +73,6 @@ async def test_an_applied_object_can_be_read(kube: KubeApi) -> None:
     assert found["metadata"]["resourceVersion"]
 
 
-@pytest.mark.slow
 async def test_an_identical_apply_keeps_the_resource_version(kube: KubeApi) -> None:
     first = await kube.apply(CONFIG_MAP, config_map())
     again = await kube.apply(CONFIG_MAP, config_map())
@@ -88,7 +88,6 @@ async def test_an_immutable_object_cannot_be_changed(kube: KubeApi) -> None:
     assert (await kube.apply(CONFIG_MAP, config_map(value="2")))["data"] == {"key": "2"}
 
 
-@pytest.mark.slow
 async def test_a_missing_object_is_not_found(kube: KubeApi) -> None:
     with pytest.raises(KubeError) as fault:
         await kube.get(CONFIG_MAP, "a", SYSTEM)

@@ -15,6 +15,8 @@ from aiohttp.test_utils import RawTestServer
 from grid.kube.api import CONFIG_MAP, KubeError, WatchEvent
 from grid.kube.client import KubeClient, connect
 
+pytestmark = pytest.mark.slow
+
 
 @contextlib.asynccontextmanager
 async def answering(folder: Path, *answers: bytes) -> AsyncIterator[tuple[KubeClient, list[str]]]:

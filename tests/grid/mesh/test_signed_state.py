@@ -15,6 +15,8 @@ from grid.swim.tuning import MAX_PAYLOAD
 from tests.grid.kit.observed_states import NOW, capacity
 from tests.grid.mesh.signing import pin, self_signed
 
+pytestmark = pytest.mark.slow
+
 KEY = load_signing_key(*self_signed("east"))
 NEXT_KEY = load_signing_key(*self_signed("east", ec.generate_private_key(ec.SECP256R1())))
 WEST_KEY = load_signing_key(*self_signed("west"))

@@ -24,6 +24,8 @@ from grid.scoring.rank import RankingPolicy, RoutingOrder
 from grid.scoring.signals import Signals
 from tests.grid.kit.offers import EAST, EDGE_EAST, EDGE_WEST, WEST, offer
 
+pytestmark = pytest.mark.slow
+
 GOLDEN = Path(__file__).parents[2] / "golden"
 NOW = 1_784_980_800.0
 GEOGRAPHY = RankingPolicy()

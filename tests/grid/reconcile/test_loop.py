@@ -37,6 +37,8 @@ from tests.grid.kit.resources import gateway, network, provider, site
 from tests.grid.reconcile.null_mesh import NullMesh
 from tests.kit.eventually import soon
 
+pytestmark = pytest.mark.slow
+
 SYSTEM = "grid-system"
 NAME = "grid-overlay-production-edge-us-east"
 
@@ -106,7 +108,6 @@ async def running(
                 task.cancel()
 
 
-@pytest.mark.slow
 async def test_the_loop_converges_and_then_stops_writing(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
         await soon(lambda: operator.status(GRID_SITE, "here").get("phase") == "Connecting", "our own phase")
@@ -166,7 +167,6 @@ async def test_an_object_that_cannot_be_read_is_named_and_the_rest_goes_on(tmp_p
         await soon(lambda: operator.condition("SpecHonoured") == "", "it is forgotten")
 
 
-@pytest.mark.slow
 async def test_an_overlay_edited_or_deleted_is_restored(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
         await soon(lambda: operator.stored() is not None, "an overlay")
@@ -182,7 +182,6 @@ async def test_an_overlay_edited_or_deleted_is_restored(tmp_path: Path) -> None:
         assert "OverlayRestored" in {each["reason"] for each in operator.kube.all(EVENT)}
 
 
-@pytest.mark.slow
 async def test_an_immutable_overlay_is_recreated_on_change(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
         await soon(lambda: operator.stored() is not None, "an overlay")
@@ -249,7 +248,6 @@ async def test_a_forbidden_namespace_affects_only_its_own_gateways(tmp_path: Pat
         await soon(lambda: operator.condition("GatewaysServed") == "", "all are served")
 
 
-@pytest.mark.slow
 async def test_the_operator_is_unready_while_disconnected_from_the_api(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
         await soon(lambda: operator.stored() is not None, "an overlay")

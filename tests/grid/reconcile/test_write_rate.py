@@ -15,6 +15,8 @@ from grid.scoring.signals import Signals
 from tests.grid.kit.observed_states import NOW, capacity, lab, settle, with_provider
 from tests.grid.kit.resources import gateway, network, provider
 
+pytestmark = pytest.mark.slow
+
 EAST, WEST = "provider-east", "provider-west"
 # Each of two gateway pods is annotated up to three times for an overlay.
 POD_WRITES = 6

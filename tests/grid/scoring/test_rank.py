@@ -19,6 +19,8 @@ from grid.scoring.rank import DEAD_BAND, Ranking, RankingPolicy, RoutingOrder, S
 from grid.scoring.signals import PRESETS, BackendKind, Signals, Weights
 from tests.grid.kit.offers import EAST, EDGE_EAST, EDGE_WEST, WEST, offer
 
+pytestmark = pytest.mark.slow
+
 GEOGRAPHY, SCORE = RankingPolicy(RoutingOrder.GEOGRAPHY_FIRST), RankingPolicy(RoutingOrder.SCORE_FIRST)
 BUSY, IDLE = Signals(queue=0.8, kv_cache=0.6), Signals(queue=0.0, kv_cache=0.0)
 
@@ -220,7 +222,6 @@ PREFERENCES = st.builds(
 )
 
 
-@pytest.mark.slow
 @given(offer_lists(), PREFERENCES, st.randoms(use_true_random=False), st.booleans())
 def test_the_order_is_total_and_the_same_however_offers_come_in(
     offers: list[Offer],
@@ -244,7 +245,6 @@ def test_without_history_the_order_follows_the_sort_key(
     assert list(ranked) == sorted(ranked, key=lambda placed: sort_key(placed, preference.order))
 
 
-@pytest.mark.slow
 @given(offer_lists(), PREFERENCES)
 def test_ranking_again_keeps_the_order(offers: list[Offer], preference: RankingPolicy) -> None:
     first = rank(offers, EDGE, preference)
@@ -275,7 +275,6 @@ def test_existing_candidates_swap_only_beyond_the_dead_band(
                 assert kept or one.score > other.score + DEAD_BAND
 
 
-@pytest.mark.slow
 @given(
     offer_lists(),
     st.sampled_from(KNOWN),

@@ -15,6 +15,8 @@ from grid.swim.members import MemberState, MemberUpdate
 from grid.swim.messages import DecodeFailure, Fact, Lane, Message, MessageKind
 from grid.swim.tuning import MAX_EXCHANGE, MAX_TEXT
 
+pytestmark = pytest.mark.slow
+
 EAST = MemberUpdate("east", "127.0.0.1:7946", 7, 3)
 PING = Message(MessageKind.PING, 9, 5, EAST, about="west")
 
@@ -55,7 +57,6 @@ def test_the_size_limit_matches_the_encryption_layer() -> None:
     assert MAX_TEXT == aead.MAX_TEXT
 
 
-@pytest.mark.slow
 @given(messages)
 def test_messages_round_trip(message: Message) -> None:
     heard = decode(encode(message), MAX_EXCHANGE)

@@ -23,6 +23,8 @@ from grid.swim.messages import (
 from grid.swim.tuning import DEFAULT, detection_bound, dissemination_rounds, tuned
 from tests.grid.kit.sim_network import NetworkConditions, SimHost, SimNetwork
 
+pytestmark = pytest.mark.slow
+
 TUNING = tuned(1.0, 5.0)
 FAIR = NetworkConditions()
 ROUGH = NetworkConditions(loss=0.05, duplicate=0.03, delay_s=(0.001, 0.08), skew=0.01)
@@ -60,7 +62,6 @@ def test_every_living_node_is_alive_to_every_other(count: int) -> None:
     assert not network.events(MemberDown)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("count", [2, 3, 8, pytest.param(48, marks=pytest.mark.slow)])
 def test_a_death_is_found_by_all_within_the_published_bound(count: int) -> None:
     network = grown(count)
@@ -71,7 +72,6 @@ def test_a_death_is_found_by_all_within_the_published_bound(count: int) -> None:
     assert {event for _, _, event in network.events(MemberDown)} == {MemberDown(victim.site)}
 
 
-@pytest.mark.slow
 def test_many_deaths_at_once_are_found_by_all() -> None:
     network = grown(48)
     victims = network.up[::3]
@@ -104,7 +104,6 @@ def test_a_graceful_leave_is_not_a_death() -> None:
     assert not network.events(MemberDown)
 
 
-@pytest.mark.slow
 def test_the_dead_are_forgotten_for_good() -> None:
     network = SimNetwork(3, replace(TUNING, tombstone_ttl_s=60.0), ROUGH)
     network.grow(12)
@@ -160,7 +159,6 @@ def test_a_paused_node_refutes_and_holds_nobody_dead() -> None:
     assert {event for _, _, event in network.events(MemberDown)} == {MemberDown(host.site)}
 
 
-@pytest.mark.slow
 def test_a_partition_heals() -> None:
     network = grown(24)
     for host in network.up:
@@ -181,7 +179,6 @@ def test_a_partition_heals() -> None:
     assert len(network.events(MemberDown)) == downs, "nobody is thought dead because of the healing"
 
 
-@pytest.mark.slow
 def test_a_node_that_was_all_alone_comes_back_by_itself() -> None:
     network = grown(10, FAIR)
     lonely = network.up[7]
@@ -219,7 +216,6 @@ def test_a_change_of_address_is_followed() -> None:
     assert views == {"elsewhere:1"}
 
 
-@pytest.mark.slow
 def test_duplicate_names_are_reported_and_the_grid_stays_stable() -> None:
     network = grown(8)
     network.start("site-0003", ["site-0000:7946"], address="imposter:1")
@@ -266,7 +262,6 @@ def test_bandwidth_is_independent_of_grid_size(weather: NetworkConditions, large
     assert rate(large) < rate(8) * growth
 
 
-@pytest.mark.slow
 def test_old_datagrams_sent_again_change_nothing() -> None:
     """An attacker can replay recorded traffic without knowing the key."""
     network = SimNetwork(9, TUNING, FAIR)
@@ -325,7 +320,6 @@ def test_consecutive_updates_of_any_size_propagate_immediately(size: int) -> Non
         network.run(0.3)
 
 
-@pytest.mark.slow
 def test_one_seed_gives_one_transcript() -> None:
     def transcript(seed: int) -> str:
         network = SimNetwork(seed, TUNING, ROUGH)
@@ -349,7 +343,6 @@ def false_positives(count: int, rounds: int, seed: int) -> tuple[int, int, float
     return len(network.events(MemberDown)), len(network.events(MemberSuspect)), count * rounds
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("count", [3, 32])
 def test_nobody_living_is_declared_dead_at_five_percent_loss(count: int) -> None:
     downs, suspicions, _ = false_positives(count, math.ceil(6_000 / count), seed=2)

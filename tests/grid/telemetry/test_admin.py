@@ -10,6 +10,8 @@ import pytest
 from grid.telemetry import admin
 from grid.telemetry.metrics import Metrics
 
+pytestmark = pytest.mark.slow
+
 against: list[str] = []
 
 

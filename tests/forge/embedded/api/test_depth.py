@@ -12,6 +12,8 @@ import pytest
 from forge.embedded.api.machinery import depth
 from tests.forge.kit.embedded_cluster import APPLY, MERGE, EmbeddedCluster, definition, until
 
+pytestmark = pytest.mark.slow
+
 THINGS = "/apis/lab.test/v1/namespaces/default/things"
 OPEN = {
     "type": "object",
@@ -58,7 +60,6 @@ def sent(client: httpx.Client, method: str, path: str, body: str, media: str) ->
     return client.request(method, path, content=body, headers={"Content-Type": media}).status_code
 
 
-@pytest.mark.slow
 def test_accepted_documents_work_in_every_operation(client: httpx.Client) -> None:
     body = thing("deep", nested(950))
     assert sent(client, "POST", THINGS, body, "application/json") == 201

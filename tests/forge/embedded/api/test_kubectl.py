@@ -14,6 +14,8 @@ import pytest
 from tests.forge.embedded.kubectls import KUBECTLS
 from tests.forge.kit.embedded_cluster import EmbeddedCluster, running
 
+pytestmark = pytest.mark.slow
+
 CM = """
 apiVersion: v1
 kind: ConfigMap
@@ -151,7 +153,6 @@ STEPS = [
 ]  # fmt: skip
 
 
-@pytest.mark.slow
 def test_common_commands(kubectl: Callable[..., str]) -> None:
     for command, given, expected in STEPS:
         output = kubectl(command, given)

@@ -25,6 +25,8 @@ from forge.errors import NotOurs, OperationFailed
 from tests.forge.kit.processes import DEADLINE_S, STAY, is_gone, python, spec
 from tests.kit.eventually import eventually
 
+pytestmark = pytest.mark.slow
+
 SCOPE = "0011223344556677"
 
 
@@ -122,7 +124,6 @@ def test_files_are_owner_only_and_hold_no_env_values(
             continue
 
 
-@pytest.mark.slow
 def test_long_paths_work(tmp_path: Path) -> None:
     deep = tmp_path / ("d" * 100) / ("e" * 100) / ".supervisor"
     client = SupervisorClient(deep)
@@ -151,7 +152,6 @@ def test_a_daemon_whose_command_was_killed_does_not_start(folder):
     assert not folder.exists()
 
 
-@pytest.mark.slow
 def test_shutdown_reaches_a_daemon_that_was_still_starting(client, folder):
     late = "import sys, time; from forge.embedded.process import __main__ as m, predecessor as p; "
     late += "p.end = lambda *_: (print(flush=True), time.sleep(0.5)); sys.exit(m.main())"
@@ -188,7 +188,6 @@ def test_the_daemon_has_enough_descriptors_for_connections(
     assert soft >= (min(hard, 65_536) if hard != resource.RLIM_INFINITY else 65_536)
 
 
-@pytest.mark.slow
 def test_a_hung_daemon_is_reported(
     client: SupervisorClient, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -205,7 +204,6 @@ def test_a_hung_daemon_is_reported(
     assert failure.value.why == f"process {pid} did not respond within 0.2 s"
 
 
-@pytest.mark.slow
 def test_many_clients_at_once_share_one_daemon(
     client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
@@ -343,7 +341,6 @@ def test_a_stale_socket_and_a_foreign_lock_file_are_no_obstacle(
     assert client.create(web(tmp_path), SCOPE, 1).phase is ProcessPhase.RUNNING
 
 
-@pytest.mark.slow
 def test_a_daemon_that_cannot_start_says_why(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("in the way")
     with pytest.raises(OperationFailed) as failure:
@@ -352,7 +349,6 @@ def test_a_daemon_that_cannot_start_says_why(tmp_path: Path) -> None:
     assert "exists" in f"{failure.value.why}{failure.value.detail}".lower()
 
 
-@pytest.mark.slow
 def test_a_second_daemon_leaves_the_first_alone(
     client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
@@ -362,7 +358,6 @@ def test_a_second_daemon_leaves_the_first_alone(
     assert look(client).pid == made.pid
 
 
-@pytest.mark.slow
 def test_the_marker_of_a_surrounding_lab_does_not_reach_the_daemon(
     client: SupervisorClient, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -371,7 +366,6 @@ def test_the_marker_of_a_surrounding_lab_does_not_reach_the_daemon(
     assert pid_of(folder) not in set(procfs.find_by_marker("other/"))
 
 
-@pytest.mark.slow
 def test_a_daemon_whose_folder_was_deleted_ends_its_processes(
     client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:

@@ -103,7 +103,7 @@ def parent(pid):
     return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
 
 
-pytestmark = pytest.mark.needs("pgrep")
+pytestmark = [pytest.mark.needs("pgrep"), pytest.mark.slow]
 
 
 @pytest.mark.parametrize("env", [{}, {"LANG": "C.UTF-8", "WORD": "naïve"}], ids=["no locale", "UTF-8"])

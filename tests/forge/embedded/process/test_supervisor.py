@@ -26,6 +26,8 @@ from tests.forge.kit.processes import DEADLINE_S, STAY, is_gone, python, spec
 from tests.kit.eventually import soon
 from tests.kit.ports import free_port
 
+pytestmark = pytest.mark.slow
+
 IGNORE = python(
     "import signal; signal.signal(15, signal.SIG_IGN); print('ready', flush=True); signal.pause()"
 )
@@ -208,7 +210,6 @@ async def test_a_port_is_open_exactly_while_the_process_runs(supervisor: Supervi
     assert supervisor.start("web").ports == (("127.0.0.1", port),)
 
 
-@pytest.mark.slow
 async def test_a_port_lost_during_backoff_is_reported_and_reclaimed(
     supervisor: Supervisor, tmp_path: Path
 ) -> None:
@@ -376,7 +377,6 @@ async def test_a_new_supervisor_recovers_the_previous_state(tmp_path: Path) -> N
     await first.close()
 
 
-@pytest.mark.slow
 async def test_closing_stops_all_processes_concurrently(tmp_path: Path) -> None:
     it = Supervisor(tmp_path / "records", f"test-{os.getpid()}-{os.urandom(4).hex()}")
     made = [it.create(spec(tmp_path, IGNORE, name=f"web{n}", grace_s=0.3)) for n in range(5)]

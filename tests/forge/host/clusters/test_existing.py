@@ -23,6 +23,8 @@ from forge.plan.values import Key, Observed, Owner, Phase
 from tests.forge.kit.clusters_contract import FINGERPRINT, recorded, silent
 from tests.forge.kit.embedded_cluster import EmbeddedCluster, running
 
+pytestmark = pytest.mark.slow
+
 FAR = Key("cluster", "far")
 OWNER = Owner("lab", "0" * 32)
 WANTED = ClusterResource("far", "forge-far", Driver.EXISTING, context="prod")

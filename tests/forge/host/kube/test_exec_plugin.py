@@ -21,6 +21,8 @@ from forge.host.kube.session import ApiSession
 from forge.plan.interfaces.clusters import ClusterAccess
 from tests.forge.host.scripted_api import failure, scripted
 
+pytestmark = pytest.mark.slow
+
 V1 = "client.authentication.k8s.io/v1"
 CANARY = "canary-7d1f-token"
 

@@ -25,6 +25,8 @@ from forge.plan.objects import ObjectRef
 from tests.forge.host.scripted_api import ScriptedApi, failure, scripted
 from tests.forge.kit.kube_contract import OWNER, apply, delete, thing, widget_definition
 
+pytestmark = pytest.mark.slow
+
 NOTHING_THERE = failure(404, "not found", "NotFound")
 WEBHOOK = 'Internal error occurred: failed calling webhook "v.metallb.io": connect: connection refused'
 
@@ -348,7 +350,6 @@ def test_delete_sends_a_uid_precondition() -> None:
     assert bodies[0]["propagationPolicy"] == "Background"
 
 
-@pytest.mark.slow
 def test_a_kind_that_is_established_and_not_served_everywhere_yet_is_sent_again() -> None:
     definition = widget_definition()
     refusals = [3]
@@ -396,7 +397,6 @@ def test_an_overloaded_server_is_retried_past_the_budget_and_a_stopped_one_is_no
     assert (len(calls), caught.value.may_pass) == (attempts, True)
 
 
-@pytest.mark.slow
 def test_a_read_succeeds_after_a_timeout():
     retried = threading.Event()
 

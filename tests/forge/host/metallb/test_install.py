@@ -18,6 +18,8 @@ from forge.plan.resources import BalancerResource, PinnedFile
 from forge.plan.values import Owner
 from tests.forge.kit.fake_kube_api import FakeCluster, FakeKube
 
+pytestmark = pytest.mark.slow
+
 OWNER = Owner("lab", "0" * 32)
 MANIFEST = Path(__file__).parents[3] / "kind" / "metallb.yaml"
 POOL = "10.64.3.1-10.64.3.20"
@@ -83,7 +85,6 @@ def test_install_is_idempotent(install: Any, wanted: BalancerResource) -> None:
     assert install(wanted) == install(wanted)
 
 
-@pytest.mark.slow
 def test_a_webhook_that_refuses_for_a_while_is_waited_for(
     install: Any, wanted: BalancerResource, cluster: FakeCluster, told: list[str]
 ) -> None:
@@ -92,7 +93,6 @@ def test_a_webhook_that_refuses_for_a_while_is_waited_for(
     assert [line for line in told if "webhook" in line] == [f"waiting for MetalLB's webhook ({WEBHOOK})"]
 
 
-@pytest.mark.slow
 def test_a_persistent_webhook_rejection_is_reported_with_its_message(
     install: Any, wanted: BalancerResource, cluster: FakeCluster
 ) -> None:

@@ -19,6 +19,8 @@ from forge.plan.values import Owner
 from tests.forge.kit.fake_kube_api import FakeCluster, FakeKube
 from tests.kind import metallb
 
+pytestmark = pytest.mark.slow
+
 OWNER = Owner("lab", "0" * 32)
 COLD = metallb.manifest(cold_start=True)
 CONTROLLER = ("apps/v1", "Deployment", "metallb-system", "controller")
@@ -144,7 +146,6 @@ def test_an_unfamiliar_controller_is_applied_as_it_is(install, cluster):
     assert MEMBERLIST not in cluster.objects
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("booting")
 def test_the_controller_is_created_after_kube_proxy_starts_on_every_node(install, cluster):
     waited = []

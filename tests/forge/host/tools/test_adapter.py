@@ -20,6 +20,8 @@ from forge.plan.interfaces.clusters import ClusterAccess
 from tests.kit.certs import Authority
 from tests.kit.eventually import eventually
 
+pytestmark = pytest.mark.slow
+
 MANIFEST = b"kind: ConfigMap\n"
 SHA = hashlib.sha256(MANIFEST).hexdigest()
 

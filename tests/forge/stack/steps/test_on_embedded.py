@@ -22,6 +22,8 @@ from tests.forge.kit.kube_contract import deployment, thing, widget_definition
 from tests.forge.stack.step_lab import StepLab
 from tests.kit.eventually import eventually
 
+pytestmark = pytest.mark.slow
+
 CONFIG = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: %s}\ndata: {k: v}\n"
 
 
@@ -85,7 +87,6 @@ def test_removing_a_step_deletes_its_objects(lab: StepLab) -> None:
     assert get(lab, "ConfigMap", "g2") is None
 
 
-@pytest.mark.slow
 def test_removing_a_workload_deletes_its_pods(lab: StepLab) -> None:
     lab.run(
         "{type: deployment, name: brief, image: 'server:1'}",
@@ -110,7 +111,6 @@ def test_template_manifest(lab: StepLab) -> None:
     assert get(lab, "ConfigMap", "t-east")["data"] == {"r": "us-east"}
 
 
-@pytest.mark.slow
 @pytest.mark.needs("kubectl")
 def test_kustomize(lab: StepLab) -> None:
     lab.write("k/kustomization.yaml", "namePrefix: pre-\nresources: [cm.yaml]\n")
@@ -127,7 +127,6 @@ def test_an_invalid_kustomization_reports_the_kubectl_error(lab: StepLab) -> Non
     assert any("none.yaml" in line for line in caught.value.detail)
 
 
-@pytest.mark.slow
 def test_deployment_service_and_waits(lab: StepLab) -> None:
     made = lab.run(
         '{type: deployment, name: web, image: "{{ cluster.properties.image }}"}',
@@ -180,7 +179,6 @@ def test_a_missing_object_is_waited_for(lab: StepLab) -> None:
     assert capture.captures == {"late": "late"}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("container", "reason"),
     [
@@ -318,7 +316,6 @@ def test_exec_has_cluster_access_and_masks_secrets(lab: StepLab) -> None:
     assert secret not in said + repr(vars(caught.value))
 
 
-@pytest.mark.slow
 @pytest.mark.needs("kubectl")
 def test_reference_kubectl_commands_work(lab: StepLab) -> None:
     lab.write("conf/praxis.yaml", "a: b\n")
@@ -413,7 +410,6 @@ def test_a_false_when_skips_the_step(lab: StepLab) -> None:
     assert get(lab, "ConfigMap", "when-1") is None, "what it made while it held is gone"
 
 
-@pytest.mark.slow
 def test_retries(lab: StepLab) -> None:
     lab.write("count.sh", 'echo x >> tries; test "$(wc -l < tries)" -ge 3\n')
     lab.run("{type: exec, command: [sh, count.sh], retries: 3}")

@@ -19,6 +19,8 @@ from tests.grid.kit.observed_states import NOW, capacity, lab, provider_site, se
 from tests.grid.kit.resources import gateway, network, provider, site
 from tests.kit import release
 
+pytestmark = pytest.mark.slow
+
 EAST, EDGE = "provider-east", "edge-us-east"
 EU = {"sovereigntyZone": "eu"}
 API = {"backendKind": "api_provider"}

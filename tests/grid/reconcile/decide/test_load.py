@@ -17,6 +17,8 @@ from tests.grid.kit.gossiped_providers import announce
 from tests.grid.kit.observed_states import IDLE, NOW, capacity, lab, settle, with_provider
 from tests.grid.kit.resources import gateway, network, provider
 
+pytestmark = pytest.mark.slow
+
 EAST, WEST = "provider-east", "provider-west"
 FULL, SWAMPED = {"signals": Signals(0.0, 0.95)}, {"signals": Signals(0.69, 0.3), "waiting": 500}
 DOWN = {"phase": ProviderPhase.UNAVAILABLE}

@@ -13,6 +13,8 @@ from tests.grid.kit.observed_states import NOW, VERIFIED, capacity, lab, settle,
 from tests.grid.kit.resources import gateway, provider
 from tests.grid.reconcile.decide.test_pipeline import BUSY, EAST, UNREACHED, WEST, overlay, told
 
+pytestmark = pytest.mark.slow
+
 WRONG_PIN = SiteProbe(TlsResult.PIN_MISMATCH, HealthState(ProviderPhase.AVAILABLE, NOW))
 
 

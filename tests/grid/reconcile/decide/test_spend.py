@@ -25,6 +25,8 @@ from tests.grid.kit.observed_states import NOW, lab, settle
 from tests.grid.kit.resources import gateway, network
 from tests.kit import release
 
+pytestmark = pytest.mark.slow
+
 USD = 1_000_000
 
 

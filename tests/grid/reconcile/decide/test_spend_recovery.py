@@ -21,6 +21,8 @@ from tests.grid.reconcile.decide.test_spend import USD, report, reporting
 from tests.grid.reconcile.spend_mesh import MIDNIGHT, Mesh, policy
 from tests.kit import release
 
+pytestmark = pytest.mark.slow
+
 
 def test_a_new_ledger_stops_waiting_for_peers_that_never_answer():
     mesh = Mesh(None, b={"old": True})
@@ -100,7 +102,6 @@ def test_a_running_leader_remembers_a_deleted_network():
 STEPS = ["spend", "spend", "run", "gateway", "leader", "backup", "recreate", "cut", "hours"]
 
 
-@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(
     st.sampled_from([None, "daily"]),
@@ -171,7 +172,6 @@ def episode(mesh, rng, backups):
     return spent, lost
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "seeds", [range(30), pytest.param(range(30, 1000), marks=pytest.mark.long)], ids=["few", "many"]
 )

@@ -27,6 +27,8 @@ from tests.kit.certs import Authority, Leaf, server_context
 from tests.kit.eventually import soon
 from tests.kit.ports import dead_port
 
+pytestmark = pytest.mark.slow
+
 SITE, NAME = "east", "east.grid.internal"
 STATUS = GatewayStatus(
     network="production",

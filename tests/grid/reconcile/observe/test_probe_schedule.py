@@ -21,6 +21,8 @@ from tests.grid.reconcile.observe.test_gateway_probe import NAME, SITE, Parties,
 from tests.kit.certs import server_context
 from tests.kit.eventually import soon
 
+pytestmark = pytest.mark.slow
+
 NOW = 1_800_000_000.0
 EXPIRY = 1_577_836_800.0 + 20_000 * 86_400  # of the test certificates
 

@@ -14,6 +14,8 @@ from forge.embedded.api.cluster import ANONYMOUS, User
 from tests.forge.embedded.in_process_api import MAPS, InProcessApi
 from tests.forge.kit.embedded_cluster import APPLY, MERGE, config_map
 
+pytestmark = pytest.mark.slow
+
 BOT = User("system:serviceaccount:default:bot", ("system:serviceaccounts", "system:authenticated"))
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 

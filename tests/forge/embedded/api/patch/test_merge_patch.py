@@ -12,6 +12,8 @@ from hypothesis import strategies as st
 from forge.embedded.api.patch.errors import PatchRejected
 from forge.embedded.api.patch.merge import apply_merge
 
+pytestmark = pytest.mark.slow
+
 # The examples of RFC 7386, appendix A, in which both sides are objects.
 RFC = [
     ({"a": "b"}, {"a": "c"}, {"a": "c"}),

@@ -14,6 +14,8 @@ from forge.embedded.api.patch.errors import PatchRejected
 from forge.embedded.api.patch.strategic import apply_strategic
 from forge.embedded.api.schema.model import Schema
 
+pytestmark = pytest.mark.slow
+
 
 def pod() -> Schema:
     schema = builtin("", "v1", "Pod")

@@ -8,6 +8,8 @@ from hypothesis import strategies as st
 
 from forge.embedded.api.schema.formats import FORMATS, is_valid
 
+pytestmark = pytest.mark.slow
+
 ROWS: list[tuple[str, tuple[str, ...], tuple[str, ...]]] = [
     ("date", ("2024-02-29",), ("2023-02-29", "2024-1-1", "20240101", "")),
     ("date-time", ("2024-01-01T00:00:00Z", "2024-01-01T00:00:00.5+02:00"), ("2024-01-01", "2024-01-01T25:00:00Z", "yesterday")),

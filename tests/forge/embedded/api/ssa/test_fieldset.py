@@ -11,6 +11,8 @@ from hypothesis import strategies as st
 
 from forge.embedded.api.ssa.fieldset import FieldSet, FieldsV1Error, format_path, of, parse
 
+pytestmark = pytest.mark.slow
+
 STEPS = st.sampled_from(
     ["f:a", "f:b", 'k:{"name":"x"}', 'k:{"name":"x","port":80}', 'v:"s"', "v:1", "v:true", "i:0"]
 )
