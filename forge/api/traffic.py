@@ -6,7 +6,8 @@ import itertools
 import math
 import threading
 import time
-from collections.abc import AsyncIterable, Awaitable, Callable, Hashable, Iterable, Sequence
+from collections.abc import AsyncIterable, Awaitable, Callable, Hashable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -413,3 +414,14 @@ def resume(traffic: Traffic) -> float:
     with traffic._sending:
         traffic._is_paused = False
         return traffic._now()
+
+
+@contextmanager
+def paused(traffic: Traffic) -> Iterator[None]:
+    """Let the open calls end, and make none during the block."""
+    pause(traffic)
+    try:
+        requests_since(traffic, -math.inf)
+        yield
+    finally:
+        resume(traffic)

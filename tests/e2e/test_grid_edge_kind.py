@@ -25,6 +25,7 @@ from tests.kit.installed import DAEMON, User, installed
 
 pytestmark = pytest.mark.kind
 SUBNET = "10.63.0.0/22"
+LONG_SCENARIOS = ("control_plane_outage", "site_join", "workload_ingress", "api_fallback")
 INIT, TOUR, REMOVE = first_lab()
 
 
@@ -72,9 +73,8 @@ def test_the_first_lab_guide(user):
     assert skipped_steps(user, "failover") == []
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
-    "name", ["boundary", "control_plane_outage", "site_join", "workload_ingress", "api_fallback"]
+    "name", ["boundary", *(pytest.param(name, marks=pytest.mark.long) for name in LONG_SCENARIOS)]
 )
 def test_scenario_passes(user, name):
     user(f"grid-e2e run --config forge.yaml --only {name}")

@@ -65,6 +65,7 @@ class ServiceTarget:
             raise TypeError(f"{desired.key} is not a service")
         self.owner = desired.key
         self.reloaded_at = 0.0
+        self.was_ready = False
         self.failures = 0
         """The consecutive failures of its health check."""
         self._host = host
@@ -86,8 +87,8 @@ class ServiceTarget:
         return str(self.owner)
 
     def observe(self) -> Program:
-        """Return the service's state. The first call also waits a moment for its health check."""
-        is_first = self._live is None
+        """Return the service's state. The first call waits a moment for a check that is likely to pass."""
+        is_first = self._live is None and self.was_ready
         program = self._observe_now()
         if is_first and self._probing is not None and wait([self._probing], _REINSPECT_S).done:
             return self._observe_now()

@@ -24,7 +24,7 @@ def logs(
         int, Option("-n", "--tail", min=1, metavar="N", help="Lines to keep of each log.")
     ] = 10_000,
 ) -> None:
-    """Save state, events, and node, pod and service logs, with secrets masked."""
+    """Save state, events and all logs, with secrets masked."""
     from forge.app.logs.bundle import export_logs
 
     with session(flags, search=()) as (lab, console):
