@@ -59,6 +59,7 @@ nav:
           - guides/gateway/standalone-gateway.md
           - guides/gateway/routing.md
           - guides/gateway/budgets.md
+          - guides/gateway/several-gateways.md
           - guides/gateway/operations.md
           - guides/gateway/full-form.md
       - Reference:

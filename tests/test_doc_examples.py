@@ -80,8 +80,9 @@ def check(example):
         case {"spec": spec}:  # uses `include`, `repeat` or `extends`
             head = yaml.safe_load(HEAD)
             load_text(yaml.safe_dump(head | example | {"spec": head["spec"] | spec}), files=INCLUDED)
-        case {"models": [{"servers": _}, *_]}:
-            ShortForm.model_validate(example, context=context)
+        case {"models": [{"servers": _}, *_]} | {"listen": _}:
+            models = [{"name": "a", "servers": ["http://127.0.0.1:1"]}]
+            ShortForm.model_validate({"models": models, **example}, context=context)
         case {"operator": _}:  # values of helm/site
             for chart, values in example.items():
                 folder = ROOT / ("grid" if chart == "operator" else "edge") / "deploy"

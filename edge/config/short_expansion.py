@@ -129,6 +129,7 @@ def _admission(short: ShortForm) -> Iterator[Plain | Sourced]:
         if limits := getattr(short, name):
             tenants = {tenant: {"tokens": tokens} for tenant, tokens in limits.items()}
             quota = {"filter": "quota", "name": name, "window_secs": window_s, "request_usage": False}
+            quota |= short.model_dump(include={"on_store_failure"}, exclude_defaults=True)
             yield quota | {"default": tenants.pop("default")} | ({"tenants": tenants} if tenants else {})
 
 
@@ -199,7 +200,7 @@ def _usage(short: ShortForm, upstreams: list[Upstream], default_file: str) -> Pl
             paid += billed_models(upstream, has_budgets=short.has_budgets)
     if paid:
         usage |= {"upstreams": paid, "wait_secs": short.timeout_secs}
-    limits = short.model_dump(include={"accounts", *BUDGETS}, exclude_defaults=True)
+    limits = short.model_dump(include={"accounts", "on_store_failure", *BUDGETS}, exclude_defaults=True)
     return usage | {name: Sourced((name,), value) for name, value in limits.items()}
 
 

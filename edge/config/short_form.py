@@ -5,7 +5,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Iterator, Mapping
 from pathlib import PurePath
-from typing import Annotated
+from typing import Annotated, Literal
 
 from pydantic import Field, field_validator, model_validator
 
@@ -162,6 +162,8 @@ class ShortForm(StrictModel):
     keys_file: the clients' hashed keys, which `praxis-edge key create` writes. Required unless `listen` is
         loopback or `jwt` is set.
     jwt: accept the tokens of an identity provider, beside any keys.
+    on_store_failure: while the `store` is down, `local` lets each gateway count tokens and USD on its own,
+        and `reject` responds with 503 where a limit applies.
     allow_anonymous: serve any address without `keys_file` or `jwt`.
     tokens_per_minute, tokens_per_day: the input and output tokens that each tenant may use: a number, or
         numbers by tenant with a `default`. Null in that mapping is unlimited.
@@ -207,6 +209,7 @@ class ShortForm(StrictModel):
     tls: ListenerTls | None = None
     admin: Admin | None = None
     store: StoreOptions | None = None
+    on_store_failure: Literal["local", "reject"] = "local"
     runtime: Runtime | None = None
 
     @property

@@ -15,17 +15,19 @@ _FORMS = "must be redis://HOST:PORT/DB, rediss://HOST:PORT/DB or unix:///PATH?db
 
 
 class StoreOptions(StrictModel):
-    """A Redis or Valkey server through which gateways share quotas and session bindings.
+    """A Redis or Valkey server through which gateways share spend, quotas, session bindings and API keys.
 
     url: `redis://HOST:PORT/DB`, `rediss://HOST:PORT/DB` or `unix:///PATH?db=DB`. It may name an ACL user, but
         never a password.
     password_file: the file with the password.
     ca_file: the CA for `rediss://`; the system's CAs if unset.
     cert_file, key_file: the client certificate and its private key, for `rediss://`.
-    timeout_ms: milliseconds that a request waits for one answer.
+    timeout_ms: milliseconds that a request waits for one answer about a quota or a session.
     down_after_ms: milliseconds of silence after which the store is down, and no request waits for it.
     sync_interval_ms: milliseconds between background writes.
     key_prefix: starts every key; gateways share state only if theirs are equal.
+    keys_secret_file: turns on the sharing of API keys. The file has a secret of at least 32 bytes, the same
+        at every gateway, which signs them. The key file's directory must be writable.
     """
 
     url: Address
@@ -37,6 +39,7 @@ class StoreOptions(StrictModel):
     down_after_ms: Annotated[int, Field(ge=10, le=600_000)] = 1_000
     sync_interval_ms: Annotated[int, Field(ge=1, le=10_000)] = 100
     key_prefix: Annotated[str, Field(pattern=r"^[A-Za-z0-9._:-]{1,64}$")] = "praxis"
+    keys_secret_file: FilePath | None = None
 
     @model_validator(mode="before")
     @classmethod

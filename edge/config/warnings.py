@@ -18,20 +18,14 @@ _PRICE_NAMES: Final = tuple(f"{name}_price" for name in Price.model_fields)
 def find_warnings(document: YamlDocument) -> tuple[ConfigProblem, ...]:
     """Check a file of either form, as it was written."""
     found = []
-    limits = []
     for path, value in _scalars(document.value, ()):
         if "set_params" in path or "params" in path:  # the upstream's own fields
             continue
-        if isinstance(value, int | float) and any(part in BUDGETS for part in path[-2:]):
-            limits.append(path)
         if value is None and _is_cap(path, document):
             found.append(document.problem(path, "is empty, so it sets no limit"))
         elif isinstance(value, float) and 0 < value < _LOWEST_PRICE and _is_price(path):
             why = f"looks like a price per token; it is in USD per million tokens, so try {value * 1e6:g}"
             found.append(document.problem(path, why))
-    if limits and isinstance(document.value, dict) and document.value.get("store"):
-        why = "holds for each gateway alone, like every limit in USD: the store does not share dollars"
-        found.append(document.problem(limits[0], why))
     return tuple(found)
 
 

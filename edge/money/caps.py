@@ -30,7 +30,7 @@ class Admission(Enum):
     WAIT = auto()  # only reservations fill a cap
     WAIT_FOR_BUDGET = auto()  # only the tenant's own reservations fill its budget
     CAPPED = auto()
-    UNSAVED = auto()  # the usage file cannot be written
+    UNSAVED = auto()  # the usage file cannot be written, or a required store is down
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -137,6 +137,14 @@ def matching_payees(paid: Payee, configured: Collection[Payee]) -> list[Payee]:
     return renamed or [each for each in configured if each.model == paid.model]
 
 
+def paying_accounts(
+    paid: Payee, configured: Mapping[Payee, str], past_accounts: Mapping[Payee, set[str]]
+) -> list[Payer]:
+    """Return the accounts whose caps count the money that went to *paid*."""
+    names = past_accounts.get(paid) or {configured[payee] for payee in matching_payees(paid, configured)}
+    return [Payer("account", name) for name in names if name]
+
+
 def settled(booked: Costs, reservations: Iterable[Reservation]) -> Costs:
     """Return the costs of ended requests: *booked* without the estimates for those that still run."""
     costs = dict(booked)
@@ -161,9 +169,7 @@ def spend_by_scope(
     for (day, paid), usd in month.items():
         scopes: list[Scope] = [paid]
         if isinstance(paid, Payee):
-            payees = matching_payees(paid, configured)
-            accounts = past_accounts.get(paid) or {configured[payee] for payee in payees}
-            scopes = [*payees, *(Payer("account", name) for name in accounts if name)]
+            scopes = [*matching_payees(paid, configured), *paying_accounts(paid, configured, past_accounts)]
         usd_today = usd if day >= today else 0.0
         for scope in scopes:
             before = totals.get(scope, Spend())

@@ -1,7 +1,8 @@
 """The transaction that adds a process's usage to the file, and checks and reserves for its paid requests.
 
-Processes share their caps only through the usage file. So booking, reading the spend and reserving happen
-under one write lock, and two processes can never be granted the same money.
+A gateway's processes share caps through the usage file. So booking, reading the spend and reserving happen
+under one write lock, and two processes can never be granted the same money. With a store, the other
+gateways' spend and reservations count too: see `edge.money.shares`.
 """
 
 from __future__ import annotations
@@ -13,9 +14,20 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from edge.money import reservations
-from edge.money.caps import Admission, Claim, Costs, Reservation, Spend, decide, settled, spend_by_scope
+from edge.money.caps import (
+    Admission,
+    Claim,
+    Costs,
+    Reservation,
+    Spend,
+    decide,
+    paying_accounts,
+    settled,
+    spend_by_scope,
+)
 from edge.money.charges import Entries, book, create_tables
 from edge.money.liveness_lock import LivenessLock
+from edge.money.shares import ESTIMATED, UNPRICED_REQUESTS, Item, Share, ShareTable, Sharing, item_of
 from edge.money.tariffs import ANY_EXTERNAL, Payee, Payer, Scope
 from edge.money.usage_file import ESTIMATED_BASES, ROUNDING_USD, UsageFileError, spent_by_model, writing
 
@@ -30,6 +42,7 @@ _ESTIMATED: Final = f"""
 _COST_REPORTERS: Final = """
     SELECT DISTINCT model, billed_as FROM charges WHERE day >= ? AND basis = 'cost' AND usd > 0
 """
+_TENANTS: Final = "SELECT DISTINCT tenant FROM usage WHERE day >= ?"
 _ACCOUNTS: Final = "SELECT DISTINCT model, billed_as, account FROM charges WHERE day >= ? AND account != ''"
 # Naming each day lets SQLite find a tenant's rows by the primary key.
 _TENANTS_MONTH: Final = f"WHERE day IN ({', '.join('?' * 31)}) AND tenant = ?"
@@ -74,6 +87,8 @@ class CommitResult:
         is_new_file: The transaction had to create the usage file.
         unpriced: This month's unpriced requests by tenant and day, for the tenants who asked.
         cost_reporters: The upstreams that have reported a cost above 0 this month.
+        running: The reservations of this process's running requests, including those just admitted.
+        shares: What the store has to be told.
     """
 
     today: str = ""
@@ -84,23 +99,27 @@ class CommitResult:
     is_new_file: bool = False
     unpriced: dict[str, dict[str, int]] = field(default_factory=dict)
     cost_reporters: set[Payee] = field(default_factory=set)
+    running: list[Reservation] = field(default_factory=list)
+    shares: list[Share] = field(default_factory=list)
 
 
-def commit(file: Path, liveness_lock: LivenessLock, batch: Batch) -> CommitResult:
+def commit(
+    file: Path, liveness_lock: LivenessLock, batch: Batch, sharing: Sharing | None = None
+) -> CommitResult:
     """Write all of *batch* or none. Blocks; raises UsageFileError."""
     is_new_file = not os.path.lexists(file)
     try:
         with writing(file) as database:
             create_tables(database)
             book(database, batch.entries)
-            statement = _check_and_reserve(database, liveness_lock, batch)
+            statement = _check_and_reserve(database, liveness_lock, batch, sharing)
     except OSError as error:
         raise UsageFileError(f"a lock file beside {file} cannot be used: {error.strerror}") from None
     return replace(statement, is_new_file=is_new_file)
 
 
 def _check_and_reserve(
-    database: sqlite3.Connection, liveness_lock: LivenessLock, batch: Batch
+    database: sqlite3.Connection, liveness_lock: LivenessLock, batch: Batch, sharing: Sharing | None
 ) -> CommitResult:
     """Decide on the batch's claims, and store this process's reservations."""
     today = batch.today
@@ -111,7 +130,21 @@ def _check_and_reserve(
         live += theirs
 
     statement = _read_statement(database, batch, live)
+    if sharing is not None:
+        table = ShareTable(database, sharing, today[:7])
+        table.merge()
+        tenants = None if sharing.checks_all else _tenants_of(batch)
+        elsewhere, shared = table.sums(tenants)
+        remote: list[Reservation] = []
+        for process, theirs in sharing.reservations.items():
+            if process not in by_process:
+                remote += theirs
+        _add_other_gateways(statement, batch, elsewhere, remote)
+        live += remote
     verdicts, added = decide(batch.claims, statement.spend, live, batch.payees, today)
+    if sharing is not None and sharing.refuses:
+        verdicts = dict.fromkeys(batch.claims, Admission.UNSAVED)
+        added = []
 
     ahead = Entries()
     for claim, verdict in verdicts.items():
@@ -123,7 +156,72 @@ def _check_and_reserve(
         liveness_lock.announce()
     if Counter(own) != Counter(own_before):  # so that waiting writes nothing to the disk
         reservations.store(database, liveness_lock.id, own)
-    return replace(statement, verdicts=verdicts)
+    shares = [] if sharing is None else table.credit(_read_books(database, batch, tenants), shared)
+    running = [each for each in own if not each.since]
+    return replace(statement, verdicts=verdicts, running=running, shares=shares)
+
+
+def _tenants_of(batch: Batch) -> set[str]:
+    """Return the tenants whose spend the batch reads or changes."""
+    rows = [*batch.entries.rows, *(claim.usage_key for claim in batch.claims)]
+    return {row.tenant for row in rows} | batch.tenants
+
+
+def _add_other_gateways(
+    statement: CommitResult, batch: Batch, elsewhere: dict[Item, float], running: list[Reservation]
+) -> None:
+    """Add to *statement* what the ended requests of other gateways have cost."""
+    tenants = batch.tenants.union(claim.usage_key.tenant for claim in batch.claims)
+    booked: Costs = {}
+    estimated: Costs = {}
+    for item, amount in elsewhere.items():
+        if item.kind == "tenant" and item.name not in tenants:
+            continue
+        if item.kind == "upstream" or (item.kind in ("tenant", "account") and not item.detail):
+            booked[item.day, item.scope] = amount
+        elif item.detail == ESTIMATED:
+            estimated[item.day, item.scope] = amount
+        elif item.detail == UNPRICED_REQUESTS and item.name in statement.unpriced:
+            by_day = statement.unpriced[item.name]
+            by_day[item.day] = by_day.get(item.day, 0) + round(amount)
+    payees = dict.fromkeys(batch.payees, "")  # accounts have items of their own
+    for totals, costs in ((statement.spend, booked), (statement.estimated, estimated)):
+        for scope, theirs in spend_by_scope(settled(costs, running), payees, {}, batch.today).items():
+            ours = totals.get(scope, Spend())
+            totals[scope] = Spend(ours.day + theirs.day, ours.month + theirs.month)
+
+
+def _read_books(database: sqlite3.Connection, batch: Batch, tenants: set[str] | None) -> dict[Item, float]:
+    """Read this month's items of all upstreams and accounts, and of *tenants*, where None stands for all."""
+    days = _days_of(batch.today[:7])
+    accounts = _read_accounts(database, days[0])
+    books: dict[Item, float] = {}
+    for (day, payee), usd in _read_costs(database, days[0]).items():
+        if day in days and isinstance(payee, Payee):
+            books[item_of(payee, day)] = usd
+            for account in paying_accounts(payee, batch.payees, accounts):
+                item = item_of(account, day)
+                books[item] = books.get(item, 0.0) + usd
+    if tenants is None:
+        tenants = {tenant for (tenant,) in database.execute(_TENANTS, (days[0],))}
+    queries = {"": _TENANT_SPENT, ESTIMATED: _TENANT_ESTIMATED, UNPRICED_REQUESTS: _TENANT_UNPRICED}
+    for tenant in tenants:
+        for detail, query in queries.items():
+            for day, amount in database.execute(query, (*days, tenant)):
+                books[Item("tenant", tenant, detail, day)] = amount
+    return books
+
+
+def _days_of(month: str) -> list[str]:
+    return [f"{month}-{day:02}" for day in range(1, 32)]
+
+
+def _read_accounts(database: sqlite3.Connection, since: str) -> dict[Payee, set[str]]:
+    """Return the accounts through which each payee was paid."""
+    accounts: dict[Payee, set[str]] = {}
+    for model, billed_as, account in database.execute(_ACCOUNTS, (since,)):
+        accounts.setdefault(Payee(model, billed_as), set()).add(account)
+    return accounts
 
 
 def _read_statement(database: sqlite3.Connection, batch: Batch, live: list[Reservation]) -> CommitResult:
@@ -140,9 +238,8 @@ def _read_statement(database: sqlite3.Connection, batch: Batch, live: list[Reser
             estimated[day, Payee(model, billed_as)] = max(0.0, usd)
         cost_reporters = {Payee(*row) for row in database.execute(_COST_REPORTERS, (since,))}
         if any(batch.payees.values()):
-            for model, billed_as, account in database.execute(_ACCOUNTS, (since,)):
-                accounts.setdefault(Payee(model, billed_as), set()).add(account)
-    days = [f"{month}-{day:02}" for day in range(1, 32)]
+            accounts = _read_accounts(database, since)
+    days = _days_of(month)
     for tenant in batch.tenants.union(claim.usage_key.tenant for claim in batch.claims):
         for query, costs in ((_TENANT_SPENT, booked), (_TENANT_ESTIMATED, estimated)):
             for day, usd in database.execute(query, (*days, tenant)):

@@ -63,6 +63,9 @@ def build(
         chains = build_chains(loaded, context)
     except ConfigRejected as rejected:
         problems += [p for p in rejected.problems if found.unusable is not None or "no cluster" not in p.why]
+    if chains and plan is not None and plan.settings.keys_secret and plan.keys_file is None:
+        why = "has no key file to share: set keys_file, or the file of api_key_auth"
+        problems.append(loaded.document.problem(("store", "keys_secret_file"), why))
     tls = _listeners_tls(loaded, problems)
     status_tls = _status_tls(loaded, problems)
     read = frozenset((FilesystemPath(loaded.document.file), *files.seen, *_tls_paths(loaded, clusters)))

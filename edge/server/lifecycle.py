@@ -24,6 +24,7 @@ from edge.config.short_expansion import ExpandedDocument
 from edge.config.values import split_address
 from edge.server import overload
 from edge.server.health_report import HealthReport
+from edge.server.key_sync import KeySync
 from edge.server.lapsed_trust import retire_clients, retire_upstreams
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
 from edge.server.service import ChainService, OverloadState
@@ -70,6 +71,8 @@ class Server:
     _watch: asyncio.Task[None] | None = None
     _trust_checked_at: float = 0.0
     _usage_saver: UsageSaver = field(init=False)
+    _key_sync: KeySync = field(default_factory=KeySync)
+    _syncing_keys: asyncio.Task[None] | None = None
 
     def __post_init__(self) -> None:
         self._usage_saver = UsageSaver(self.process.wall, self.process.metrics)
@@ -100,6 +103,8 @@ class Server:
             restore_usage(config, self.process.metrics.usage)
         self._usage_saver.follow(config)
         self._group.create_task(self._usage_saver.run())
+        await self._key_sync.sync(config)  # keys may have been revoked while this gateway was away
+        self._syncing_keys = self._group.create_task(self._key_sync.run(lambda: self.config or config))
         try:
             await self.apply(config)
         except OSError:
@@ -165,8 +170,11 @@ class Server:
         await self.process.store.stop()
         for task in (*self._checks.values(), self._watch):
             task.cancel()
+        if self._syncing_keys is not None:
+            self._syncing_keys.cancel()
         self._watch = None
         await self._group.__aexit__(None, None, None)
+        await self._key_sync.close()
 
     def cut_drain_short(self) -> None:
         """End all drains now, including those of listeners replaced by a reload."""

@@ -1,24 +1,33 @@
-"""Keep the usage files in step with the `usage` filters' journals."""
+"""Keep the usage files in step with the `usage` filters' journals, and with the store."""
 
 from __future__ import annotations
 
 import asyncio
 import calendar
 import logging
+import random
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
+from typing import TYPE_CHECKING
 
+from edge.filters.quota.filter import Quota
 from edge.filters.usage.filter import Usage
 from edge.filters.usage.journal import Journal
+from edge.money.caps import Admission
 from edge.money.liveness_lock import LivenessLock
 from edge.money.transaction import commit
 from edge.money.usage_file import UsageFileError, read_totals
 from edge.server.runtime_config import RuntimeConfig
 from edge.server.spend_report import SpendReporter
+from edge.store.client import Store
+from edge.store.settings import StorePlan
 from edge.telemetry.metrics import EdgeMetrics
 from edge.telemetry.usage_ledger import UsageLedger
+
+if TYPE_CHECKING:
+    from edge.server.spend_sync import SpendSync
 
 log = logging.getLogger("edge.usage")
 
@@ -35,6 +44,9 @@ class UsageSaver:
         self._journals: list[Journal] = []
         self._reporter = SpendReporter(self._journals, metrics)
         self._presences: dict[Journal, LivenessLock] = {}
+        self._store: tuple[Store, StorePlan] | None = None
+        self._syncs: dict[Journal, SpendSync] = {}
+        self._needing_store: set[Journal] = set()
         self._failing: set[Path] = set()
         self._logged: set[str] = set()
         self._is_stopped = False
@@ -44,6 +56,8 @@ class UsageSaver:
         for journal in self._journals:
             journal.tariffs = []
         self._log_news(config)
+        self._store = config.store
+        self._needing_store = set(_journals_needing_store(config))
         for usage in _usage_filters(config):
             self._metrics.account.admit(usage.options.accounts)
             usage.journal.save_soon = self._is_due.set
@@ -70,6 +84,8 @@ class UsageSaver:
         finally:
             for liveness_lock in self._presences.values():
                 liveness_lock.close()
+            for sync in self._syncs.values():
+                await sync.close()
 
     async def _save_until_stopped(self) -> None:
         while True:
@@ -93,8 +109,13 @@ class UsageSaver:
         if journal not in self._presences:
             self._presences[journal] = LivenessLock(file)
         batch = journal.take_batch(self._wall())
+        sync = await self._sync_for(journal, batch.today[:7])
+        sharing = None
+        if sync is not None:
+            sharing = await sync.before(batch, needs_store=journal in self._needing_store)
+        statement = None
         try:
-            statement = await asyncio.to_thread(commit, file, self._presences[journal], batch)
+            statement = await asyncio.to_thread(commit, file, self._presences[journal], batch, sharing)
         except UsageFileError as error:
             journal.on_unsaved(batch)
             if file not in self._failing:
@@ -104,6 +125,38 @@ class UsageSaver:
             self._failing.discard(file)
             self._reporter.warn_of_lost_spend(journal, statement)
             journal.on_saved(statement)
+        if sync is not None:
+            await sync.after(batch, statement)
+            verdicts = statement.verdicts.values() if statement else ()
+            if sync.has_rival and (Admission.WAIT in verdicts or Admission.WAIT_FOR_BUDGET in verdicts):
+                # Processes that retry in step would keep seeing each other's claims.
+                await asyncio.sleep(random.SystemRandom().uniform(0, _WAITING_INTERVAL_S))
+
+    async def _sync_for(self, journal: Journal, month: str) -> SpendSync | None:
+        """Return the journal's link to the store in force; None without a store."""
+        sync = self._syncs.get(journal)
+        if sync is not None:
+            if self._store and sync.plan.settings == self._store[1].settings and sync.month == month:
+                return sync
+            await self._syncs.pop(journal).close()
+        if self._store is None:
+            return None
+        from edge.server.spend_sync import SpendSync  # imports redis-py, which is slow
+
+        self._syncs[journal] = SpendSync(*self._store, month, self._presences[journal].id)
+        return self._syncs[journal]
+
+
+def _journals_needing_store(config: RuntimeConfig) -> Iterator[Journal]:
+    """Yield the journals whose `on_store_failure` is `reject`, by their own setting or else by a quota's."""
+    for chain in config.chains.values():
+        filters = [step.filter for step in chain.steps]
+        of_quotas = [each.options.on_store_failure for each in filters if isinstance(each, Quota)]
+        for each in filters:
+            if isinstance(each, Usage):
+                own = each.options.on_store_failure
+                if own == "reject" or (own is None and "reject" in of_quotas):
+                    yield each.journal
 
 
 def restore_usage(config: RuntimeConfig, ledger: UsageLedger) -> None:

@@ -9,6 +9,8 @@ from collections.abc import Callable
 from edge.config.store import StoreOptions
 from edge.store.settings import StorePlan, StoreSettings
 
+_MIN_SECRET_BYTES = 32
+
 
 class StoreConfigError(Exception):
     """The file of the store option `option` is unusable."""
@@ -26,6 +28,13 @@ def plan_store(options: StoreOptions, read: Callable[[str, str], bytes]) -> Stor
         password = read(options.password_file, "password_file").rstrip(b"\r\n")
         if not password:
             raise StoreConfigError(f"{options.password_file} is empty", "password_file")
+    secret = None
+    if options.keys_secret_file is not None:
+        secret = read(options.keys_secret_file, "keys_secret_file").rstrip(b"\r\n")
+        if len(secret) < _MIN_SECRET_BYTES or secret == password:
+            why = f"must have at least {_MIN_SECRET_BYTES} bytes, and differ from the store's password"
+            advice = "write it with `openssl rand -hex 32`"
+            raise StoreConfigError(f"{options.keys_secret_file} {why}: {advice}", "keys_secret_file")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     try:
         if options.ca_file is not None:
@@ -38,4 +47,4 @@ def plan_store(options: StoreOptions, read: Callable[[str, str], bytes]) -> Stor
     except OSError:
         why = f"{options.cert_file} and {options.key_file} are not a PEM certificate and its unencrypted key"
         raise StoreConfigError(why, "cert_file") from None
-    return StorePlan(StoreSettings(options, password))
+    return StorePlan(StoreSettings(options, password, secret))

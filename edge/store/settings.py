@@ -28,10 +28,11 @@ class StoreUser(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class StoreSettings:
-    """The options with the password read. A reload reconnects only if these change."""
+    """The options with their secrets read. A reload reconnects only if these change."""
 
     options: StoreOptions
     password: bytes | None = field(default=None, repr=False)
+    keys_secret: bytes | None = field(default=None, repr=False)
 
 
 @dataclass(slots=True)
@@ -40,12 +41,14 @@ class StorePlan:
 
     followers: called with the key and value of each entry that any gateway appends to the change feed.
     probes: commands that must succeed before the store is up; they use what the users' commands need.
+    keys_file: the key file that is shared, if any.
     """
 
     settings: StoreSettings
     users: list[StoreUser] = field(default_factory=list)
     followers: list[Callable[[bytes, bytes], None]] = field(default_factory=list)
     probes: list[Arguments] = field(default_factory=list)
+    keys_file: str | None = None
 
     def key(self, name: str) -> bytes:
         return f"{self.settings.options.key_prefix}:{name}".encode()

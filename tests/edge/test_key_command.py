@@ -44,7 +44,11 @@ def test_keys_are_printed_once_stored_hashed_and_revoked_by_tenant(run, tmp_path
     assert stored() == [entry("bob", keys[1])]
     assert run("key", "revoke", "bob")[0] == 0
     assert stored() == []
-    assert sorted(path.name for path in tmp_path.iterdir()) == ["keys.json", "praxis.yaml"]
+    assert sorted(path.name for path in tmp_path.iterdir()) == [
+        "keys.json",
+        "keys.json.revoked",
+        "praxis.yaml",
+    ]
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
 from edge.chain import Exchange, Response, Traits, refuse
-from edge.filters.api_key_auth.key_file import parse_keys
+from edge.filters.api_key_auth.key_file import parse_keys, read_revoked, revocations_file
 from edge.filters.api_key_auth.options import MAX_FILE_BYTES, ApiKey, FailureLimit, Options
 from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.token_bucket import TokenBuckets, address_key, token_buckets
@@ -205,12 +205,31 @@ def _limits(keys: Iterable[ApiKey]) -> dict[bytes, tuple[float, frozenset[str] |
 
 
 def _read(context: FilterContext, file: str) -> list[ApiKey]:
+    is_shared = _share(context, file)
     try:
         content = context.files.read(file, "file", limit=MAX_FILE_BYTES)
     except FilterConfigError as unreadable:
+        if is_shared and not os.path.lexists(file):  # the first exchange with the store creates it
+            return []
         hint = "" if os.path.lexists(file) else "; `praxis-edge key create NAME` creates it"
         raise FilterConfigError(unreadable.why + hint, "file") from None
-    return parse_keys(content, file)
+    revoked = read_revoked(file, context.files)
+    return [key for key in parse_keys(content, file) if key.sha256 not in revoked]
+
+
+def _share(context: FilterContext, file: str) -> bool:
+    """Add *file* to the store's plan if keys are shared, and return whether they are."""
+    if context.store is None or context.store[1].settings.keys_secret is None:
+        return False
+    plan = context.store[1]
+    if plan.keys_file is not None and plan.keys_file != file:
+        raise FilterConfigError(
+            f"store.keys_secret_file shares one key file, and that is {plan.keys_file}", "file"
+        )
+    if not os.access(revocations_file(file).parent, os.W_OK):
+        raise FilterConfigError(f"store.keys_secret_file needs {file} in a writable directory", "file")
+    plan.keys_file = file
+    return True
 
 
 def _is_loopback(address: str) -> bool:

@@ -1,14 +1,22 @@
-"""Parse and render the JSON file of hashed API keys."""
+"""Parse and render the JSON file of hashed API keys, and read the list of revoked keys beside it.
+
+That list is a file of its own, so that it outlasts a key file that is copied or restored over this one.
+"""
 
 from __future__ import annotations
 
 import json
+import os
+import re
 from collections.abc import Iterable
+from pathlib import Path
 
 from pydantic import ValidationError
 
 from edge.filters.api_key_auth.options import ApiKey, KeyFile
-from edge.filters.context import FilterConfigError
+from edge.filters.context import FilterConfigError, SecretReader
+
+_MAX_REVOKED_BYTES = 64 * 1024 * 1024  # a million keys
 
 
 def parse_keys(content: bytes, file: str) -> list[ApiKey]:
@@ -36,3 +44,20 @@ def render_keys(keys: Iterable[ApiKey]) -> bytes:
     entries = [{"tenant": key.tenant} | key.model_dump(exclude_none=True) for key in keys]
     lines = ",".join(f"\n  {json.dumps(entry)}" for entry in entries)
     return f'{{"keys": [{lines}\n]}}\n'.encode()
+
+
+def revocations_file(keys_file: Path | str) -> Path:
+    """Return the file that has the SHA-256 of a revoked key on each line."""
+    return Path(f"{os.path.realpath(keys_file)}.revoked")
+
+
+def read_revoked(keys_file: Path | str, reader: SecretReader) -> set[str]:
+    """Return the hashes of the keys that were revoked for good. Raises FilterConfigError."""
+    file = revocations_file(keys_file)
+    if not os.path.lexists(file):
+        return set()
+    text = reader.read(str(file), "file", limit=_MAX_REVOKED_BYTES).decode("utf-8-sig", "replace")
+    for number, line in enumerate(text.splitlines(), 1):
+        if not re.fullmatch(r"([0-9a-f]{64})?", line.strip()):
+            raise FilterConfigError(f"{file} is invalid: line {number} must be a key's SHA-256", "file")
+    return set(text.split())

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
@@ -64,6 +64,8 @@ class Options(StrictModel):
         by tenant with a `default`. Null in that mapping is unlimited.
     spend_path: the path at which a GET tells the client its tenant's spend and budgets.
     free_clusters: `external` clusters whose tokens do not count as paid.
+    on_store_failure: while the `store` is down, `local` goes on from the last known spend, and `reject` sends
+        no request that is under a limit in USD. If unset, `reject` only if a `quota` of the listener has it.
     """
 
     file: FilePath | None = None
@@ -78,6 +80,7 @@ class Options(StrictModel):
     usd_per_month: Budgets = None
     spend_path: Annotated[str, Field(pattern=r"^/[!-~]{0,255}$")] | None = None
     free_clusters: list[Text] = Field(default_factory=list, max_length=10_000)
+    on_store_failure: Literal["local", "reject"] | None = None
 
     @rule
     def _check_file(self) -> None:

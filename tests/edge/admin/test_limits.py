@@ -9,8 +9,6 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from edge.admin.status import full_status
-from edge.config.document import read
-from edge.config.warnings import find_warnings
 from edge.key_store import create_key
 from grid.contract.status import Outcome
 from grid.crd.gateway_conditions import gateway_conditions
@@ -144,16 +142,3 @@ async def test_an_answer_here_or_at_another_replica_ends_the_gateways_refusal(tm
         assert await made.reloader.reload()
         await client.post(CHAT, json={"model": "m"})
         assert not any(each.failures for each in full_status(made.readiness).outcomes)
-
-
-@pytest.mark.parametrize(
-    ("text", "is_warned"),
-    [
-        ("{store: {url: u}, usd_per_day: {default: 3}, accounts: {a: {usd_per_month: 5}}}", True),
-        ("{store: {url: u}, usd_per_day: {default: null}}", False),
-        ("{usd_per_day: 3}", False),
-    ],
-)
-def test_a_store_does_not_share_dollars_and_one_warning_says_so(text, is_warned):
-    warnings = find_warnings(read("praxis.yaml", text))
-    assert ["each gateway alone" in each.why for each in warnings] == [True] * is_warned

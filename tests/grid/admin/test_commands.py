@@ -212,6 +212,14 @@ def replace_gossip_key():
     send(HOME, AWAY)
 
 
+def test_a_site_that_joins_after_a_rotation_gets_the_current_affinity_key():
+    (HOME / "_ca/secrets/affinity.key").write_bytes(NEW_KEY)
+    assert admin(HOME, "invite west") == 0
+    send(HOME, AWAY)
+    assert admin(AWAY, "join west") == 0
+    assert secret(AWAY / "west", "edge-keys")["affinity-key"] == NEW_KEY.hex().encode()
+
+
 def test_a_new_gossip_key_reaches_old_and_new_sites(capsys):
     old = GOSSIP_KEY.read_bytes()
     replace_gossip_key()

@@ -1,0 +1,129 @@
+"""Keep a key file in step with those of the other gateways of a store.
+
+Keys and revocations are two sets that only grow, and a revocation beats its key. So the order of events, the
+clocks and the age of a copy do not matter. Every gateway has both sets on disk, where requests are checked,
+and sends the store whatever it lacks.
+
+The hash `PREFIX:keys` has a record `SIGNATURE key JSON` or `SIGNATURE revoked SHA256` under each signature.
+That is an HMAC with a secret that the store never sees. The field `stamp` changes with every write.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hmac
+import json
+import secrets
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+from pydantic import ValidationError
+
+from edge.filters.api_key_auth.options import ApiKey
+from edge.key_store import merge_keys
+from edge.store.connection import StoreConnection, StoreFailure
+from edge.store.settings import Arguments, StorePlan
+
+_PAGE: Final = 500
+_STAMP: Final = "return redis.call('HGET', KEYS[1], 'stamp') or ''"
+_RECORDS: Final = r"return table.concat(redis.call('HVALS', KEYS[1]), '\n')"
+
+
+@dataclass(slots=True)
+class _Stored:
+    """The store's content.
+
+    Attributes:
+        keys: The entries with a valid signature.
+        revoked: The SHA-256 of each key whose revocation has a valid signature.
+        ignored: The number of other records.
+    """
+
+    keys: list[ApiKey] = field(default_factory=list)
+    revoked: set[str] = field(default_factory=set)
+    ignored: int = 0
+
+
+class SharedKeys:
+    """A key file's link to the store.
+
+    Attributes:
+        plan: The store's settings.
+        file: The key file.
+        revoked: The digests of the revoked keys in the store, even if the file could not be written.
+    """
+
+    def __init__(self, plan: StorePlan, file: Path) -> None:
+        if plan.settings.keys_secret is None:
+            raise ValueError("the store does not share keys")
+        self.plan = plan
+        self.file = file
+        self.revoked: set[bytes] = set()
+        self._secret = plan.settings.keys_secret
+        self._key = plan.key("keys")
+        self._connection = StoreConnection(plan.settings)
+
+    async def stamp(self) -> object:
+        """Return a value that changes with the store's records. Raises StoreFailure."""
+        return await self._call(("EVAL", _STAMP, 1, self._key))
+
+    async def sync(self) -> list[str]:
+        """Merge in both directions, and return warnings. Raises StoreFailure or KeysUnchanged."""
+        stored = await asyncio.to_thread(self._verify, await self._call(("EVAL", _RECORDS, 1, self._key)))
+        self.revoked.update(map(bytes.fromhex, stored.revoked))
+        keys, revoked = await asyncio.to_thread(merge_keys, self.file, stored.keys, stored.revoked)
+        missing = [f"revoked {digest}" for digest in revoked - stored.revoked]
+        known = {key.sha256: key for key in stored.keys}
+        warnings = []
+        for key in keys:
+            if key.sha256 not in known:
+                missing.append(f"key {json.dumps(key.model_dump(exclude_none=True), sort_keys=True)}")
+            elif key != known[key.sha256]:
+                warnings.append(f"key {key.id} has other settings at other gateways: revoke and replace it")
+        for start in range(0, len(missing), _PAGE):
+            await self._send(missing[start : start + _PAGE])
+        if stored.ignored:
+            warnings.append(
+                f"ignoring {stored.ignored} of the records in {self._key.decode()}: gateways with another "
+                "store.keys_secret_file get neither these keys nor their revocations"
+            )
+        return warnings
+
+    async def close(self) -> None:
+        await self._connection.close()
+
+    def _sign(self, record: bytes) -> bytes:
+        return hmac.new(self._secret, self._key + b" " + record, "sha256").hexdigest().encode()
+
+    def _verify(self, records: bytes) -> _Stored:
+        stored = _Stored()
+        for line in sorted(records.split(b"\n")):
+            signature, _, record = line.partition(b" ")
+            kind, _, value = record.partition(b" ")
+            if not record:  # the stamp
+                continue
+            if not hmac.compare_digest(signature, self._sign(record)):
+                stored.ignored += 1
+            elif kind == b"revoked":
+                stored.revoked.add(value.decode())
+            elif kind == b"key":
+                try:
+                    stored.keys.append(ApiKey.model_validate_json(value))
+                except ValidationError:  # a later release's key, whose limits this one cannot enforce
+                    stored.ignored += 1
+        return stored
+
+    async def _send(self, records: list[str]) -> None:
+        command: list[bytes | str] = ["HSET", self._key, "stamp", secrets.token_hex(8)]
+        for record in map(str.encode, records):
+            signature = self._sign(record)
+            command += signature, signature + b" " + record
+        await self._call(command)
+
+    async def _call(self, command: Arguments) -> bytes:
+        (reply,) = await self._connection.execute([command])
+        if reply is None:
+            await self.close()  # after a failover, the address leads to another server
+            raise StoreFailure("write_refused")
+        return reply if isinstance(reply, bytes) else b""

@@ -1,0 +1,102 @@
+"""Run `edge.key_sharing` in a gateway's background. New keys take effect when the key file is reloaded."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from edge.filters.api_key_auth.key_file import revocations_file
+from edge.key_store import KeysUnchanged, list_keys
+from edge.server.key_revocation import api_key_filters
+from edge.server.runtime_config import RuntimeConfig
+
+if TYPE_CHECKING:
+    from edge.key_sharing import SharedKeys
+
+log = logging.getLogger("edge.store")
+
+_POLL_S: Final = 0.5
+_FULL_SYNC_S: Final = 60  # repairs records that were removed without a new stamp
+
+
+class KeySync:
+    """Merges the key file with the store whenever either has changed."""
+
+    def __init__(self) -> None:
+        self._shared: SharedKeys | None = None
+        self._synced: object = None
+        self._listed: set[str] = set()
+        self._warnings: list[str] = []
+
+    async def run(self, current: Callable[[], RuntimeConfig]) -> None:
+        """Follow the configuration in force, until cancelled."""
+        while True:
+            await asyncio.sleep(_POLL_S)
+            await self.sync(current())
+
+    async def sync(self, config: RuntimeConfig) -> None:
+        """Merge once, if *config* shares keys. A failure is logged, and leaves the last list in force."""
+        plan = config.store[1] if config.store else None
+        if self._shared is not None and self._shared.plan is not plan:
+            await self.close()
+        if plan is None or plan.keys_file is None:
+            return
+        from edge.key_sharing import SharedKeys
+        from edge.store.connection import StoreFailure
+
+        if self._shared is None:
+            self._shared = SharedKeys(plan, Path(plan.keys_file))
+        shared = self._shared
+        try:
+            state = (await shared.stamp(), _versions(shared.file), time.monotonic() // _FULL_SYNC_S)
+            if state == self._synced:
+                return
+            warnings = await self._merge(shared)
+            self._synced = state
+        except (StoreFailure, KeysUnchanged) as error:
+            self._synced = None
+            warnings = [str(error)]
+        for auth in api_key_filters(config).values():
+            auth.revoke(shared.revoked)
+        for warning in warnings:
+            if warning not in self._warnings:
+                log.warning("shared keys need attention", extra={"reason": warning})
+        self._warnings = warnings
+
+    async def _merge(self, shared: SharedKeys) -> list[str]:
+        """Return the warnings. A missing line is no revocation, since the file may be an old backup."""
+        missing = self._listed - await asyncio.to_thread(_key_ids, shared.file)
+        warnings = await shared.sync()
+        self._listed = await asyncio.to_thread(_key_ids, shared.file)
+        for key_id in sorted(missing & self._listed):
+            warnings.append(f"key {key_id} was put back into {shared.file}: use `praxis-edge key revoke`")
+        return warnings
+
+    async def close(self) -> None:
+        shared = self._shared
+        self._shared = None
+        self._synced = None
+        if shared is not None:
+            await shared.close()
+
+
+def _key_ids(keys_file: Path) -> set[str]:
+    """Return the IDs in a key file. An unusable one has none, and the merge reports why."""
+    try:
+        return {key.id for key in list_keys(keys_file)}
+    except KeysUnchanged:
+        return set()
+
+
+def _versions(keys_file: Path) -> list[tuple[int, int, int]]:
+    versions = []
+    for file in (keys_file, revocations_file(keys_file)):
+        with suppress(OSError):
+            found = file.stat()
+            versions.append((found.st_ino, found.st_ctime_ns, found.st_size))
+    return versions

@@ -1,0 +1,197 @@
+"""Gateways on one real store have one budget and one list of keys, whatever is lost or restored."""
+
+import asyncio
+import hashlib
+import json
+import shutil
+import time
+from contextlib import AsyncExitStack
+
+import pytest
+
+from edge.config.problems import ConfigRejected
+from edge.key_store import create_key, list_keys
+from edge.main import main
+from edge.money.periods import day_of
+from edge.money.usage_file import Amounts, UsageKey, add_usage
+from tests.edge.kit.redis_servers import PATIENT, USES_100, front, redis_server
+from tests.kit.backends import backend
+from tests.kit.eventually import soon
+
+PRICE = {"input_price": 10_000, "output_price": 10_000}  # an answer costs 1 USD
+ACME = {"tenant": "acme", "sha256": hashlib.sha256(b"acme").hexdigest()}
+SHARED_KEYS = {"keys_secret_file": "secret"}
+
+
+class Service(AsyncExitStack):
+    """A store, a paid API, and gateways by the name of their folder."""
+
+    def __init__(self, folder):
+        super().__init__()
+        self.folder = folder
+        self.store = self.enter_context(redis_server(folder))
+
+    async def answer(self, _, wire):
+        await wire.send(USES_100)
+
+    def gateway(self, name, spending=None, store=None, **settings):
+        folder = self.folder / name
+        if not folder.exists():
+            folder.mkdir()
+            (folder / "keys.json").write_text(json.dumps({"keys": [ACME]}))
+        (folder / "secret").write_text("s" * 32)
+        server = {"url": f"http://127.0.0.1:{self.api.port}", "spending": PRICE | (spending or {})}
+        config = {
+            "listen": "127.0.0.1:0",
+            "keys_file": "keys.json",
+            "store": {"url": self.store.url, **PATIENT, **(store or {})},
+            "models": [{"name": "shared-model", "servers": [server]}],
+            "usd_per_month": 100,
+        }
+        return front(folder, json.dumps(config | settings))
+
+    async def start(self, names, **settings):
+        return [await self.enter_async_context(self.gateway(name, **settings)) for name in names]
+
+    async def revoke(self, name):
+        config = str(self.folder / name / "praxis.yaml")
+        return await asyncio.to_thread(main, ["key", "revoke", "acme", "-c", config])
+
+    def tenants(self, name):
+        return {key.tenant for key in list_keys(self.folder / name / "keys.json")}
+
+
+@pytest.fixture
+async def service(tmp_path):
+    async with Service(tmp_path) as made:
+        made.api = await made.enter_async_context(backend(made.answer))
+        yield made
+
+
+async def spent(gateway):
+    """Ask twice, since the first transaction's result has been published once the second answers."""
+    for _ in range(2):
+        reply = await gateway.client.get("/v1/spend", headers={"Authorization": "Bearer acme"})
+    return reply.json()["month"]["usd"]
+
+
+@pytest.mark.parametrize(
+    ("limit", "refusal"),
+    [
+        ({"usd_per_month": 3}, 429),
+        ({"spending": {"usd_per_month": 3}}, 503),
+        ({"spending": {"account": "a"}, "accounts": {"a": {"usd_per_month": 3}}}, 503),
+    ],
+)
+async def test_a_burst_at_two_gateways_stops_at_one_limit(service, limit, refusal):
+    gateways = await service.start("ab", **limit)
+    replies = await asyncio.gather(*(each.ask(max_tokens=100) for each in gateways * 6))
+    assert sorted(reply.status_code for reply in replies) == [200] * 3 + [refusal] * 9
+    assert [await spent(each) for each in gateways] == [3, 3]
+
+
+@pytest.mark.parametrize("fate", ["kept", "restored", "deleted", "copied"])
+async def test_spend_counts_once_whatever_becomes_of_a_usage_file(service, tmp_path, fate):
+    for backup in ("old", "new"):
+        async with service.gateway("a") as first:
+            await first.ask()
+        shutil.copytree(tmp_path / "a", tmp_path / backup)
+    names = {"kept": ["a"], "restored": ["old"], "deleted": ["b"], "copied": ["a", "new"]}[fate]
+    for count, gateway in enumerate(await service.start(names), 3):
+        await gateway.ask()
+        assert await spent(gateway) == count
+
+
+@pytest.mark.parametrize("has_backup", [False, True])
+async def test_a_store_is_refilled_even_with_a_stopped_gateways_spend(service, has_backup):
+    (survivor,) = await service.start("a")
+    await survivor.ask()
+    await spent(survivor)
+    backup = {key: service.store.call("DUMP", key) for key in service.store.call("KEYS", "*:spend:*s")}
+    async with service.gateway("b") as stopped:
+        await stopped.ask()
+    assert await spent(survivor) == 2
+    service.store.call("FLUSHALL")
+    for key in backup if has_backup else ():
+        service.store.call("RESTORE", key, 0, backup[key])
+    assert await spent(survivor) == 2
+    assert await spent(*await service.start("c")) == 2
+    assert await spent(*await service.start("d", store={"key_prefix": "other"})) == 0
+
+
+@pytest.mark.parametrize(("policy", "statuses"), [("local", [200, 429]), ("reject", [503, 503])])
+async def test_a_restart_during_an_outage_follows_on_store_failure(service, policy, statuses):
+    for name in "ab":
+        async with service.gateway(name) as gateway:
+            await gateway.ask()
+    service.store.kill()
+    (gateway,) = await service.start("b", usd_per_month=3, on_store_failure=policy)
+    assert await gateway.statuses(2) == statuses
+
+
+async def test_nothing_old_brings_a_revoked_key_back(service, tmp_path):
+    for name in "abc":
+        async with service.gateway(name, store=SHARED_KEYS) as gateway:
+            assert await gateway.statuses(1) == [200]
+    backup = service.store.call("DUMP", "praxis:keys")
+    assert await service.revoke("a") == 0
+    async with service.gateway("b", store=SHARED_KEYS) as returned:
+        assert await returned.statuses(1) == [401]
+    service.store.call("RESTORE", "praxis:keys", 0, backup, "REPLACE")
+    shutil.copy(tmp_path / "c/keys.json", tmp_path / "b")
+    for gateway in await service.start("bc", store=SHARED_KEYS):
+        assert await gateway.statuses(1) == [401]
+
+
+@pytest.mark.slow
+async def test_a_revocation_without_the_store_fails_and_arrives_later(service, capsys):
+    _, other = await service.start("ab", store=SHARED_KEYS)
+    service.store.kill()
+    assert await service.revoke("a") == 1
+    assert "the store cannot be reached" in capsys.readouterr().err
+    assert service.tenants("a") == set()
+    assert await other.statuses(1) == [200]
+    service.store.start()
+    await soon(lambda: not service.tenants("b"), "the revocation arrives")
+
+
+@pytest.mark.slow
+async def test_a_line_that_is_deleted_by_hand_comes_back_with_a_warning(service, tmp_path, caplog):
+    await service.start("a", store=SHARED_KEYS)
+    (tmp_path / "a/keys.json").write_text('{"keys": []}')
+    await soon(lambda: any("put back" in getattr(each, "reason", "") for each in caplog.records), "a warning")
+    assert service.tenants("a") == {"acme"}
+
+
+async def test_a_month_of_more_shares_than_one_exchange_holds_arrives_whole(service, tmp_path):
+    first = service.gateway("a")
+    tenants = [*map(str, range(1100)), "acme"]
+    rows = {UsageKey(day_of(time.time()), name, "", "m", is_paid=True): Amounts(1, usd=2) for name in tenants}
+    add_usage(tmp_path / "a/praxis.usage.db", rows)
+    async with first as gateway:
+        assert await spent(gateway) == 2
+    assert await spent(*await service.start("b")) == 2
+
+
+async def test_only_records_signed_for_this_prefix_become_keys(service, tmp_path):
+    for name, prefix in (("a", "praxis"), ("stranger", "other")):
+        (tmp_path / name).mkdir()
+        create_key(tmp_path / name / "keys.json", name)
+        await service.start([name], store=SHARED_KEYS | {"key_prefix": prefix})
+    own = max(service.store.call("HVALS", "praxis:keys"), key=len)
+    foreign = max(service.store.call("HVALS", "other:keys"), key=len)
+    edited = own.partition(b"{")[0] + json.dumps(ACME).encode()
+    service.store.call("HSET", "praxis:keys", "1", foreign, "2", edited, "3", b"\xff \xff")
+    (tmp_path / "new").mkdir()
+    await service.start(["new"], store=SHARED_KEYS)
+    assert service.tenants("new") == {"a"}
+
+
+@pytest.mark.parametrize(
+    ("file", "why"), [("a/secret", "at least 32 bytes"), ("a/keys.json.revoked", "line 1")]
+)
+async def test_a_damaged_file_stops_the_start(service, tmp_path, file, why):
+    gateway = service.gateway("a", store=SHARED_KEYS)
+    (tmp_path / file).write_text("short")
+    with pytest.raises(ConfigRejected, match=why):
+        await service.enter_async_context(gateway)
