@@ -14,6 +14,7 @@ from e2e.scenarios import (
     last_good,
     location,
     loss,
+    one_service,
     operator_restart,
     partition,
     residency,
@@ -48,6 +49,7 @@ FLEET_SCENARIOS: tuple[Scenario, ...] = (
     rolling_restart.SCENARIO,
     shared_state.SCENARIO,
     store_outage.SCENARIO,
+    one_service.SCENARIO,
     partition.SCENARIO,
     hung_provider.SCENARIO,
 )

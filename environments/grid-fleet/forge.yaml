@@ -39,6 +39,8 @@ spec:
       bytes: 24
     - name: store-password
       bytes: 24
+    - name: keys-secret
+      bytes: 32
 
   stacks:
     # These steps replace those of grid-edge, so the edges get the configs of this directory.
@@ -67,9 +69,15 @@ spec:
       name: grid-edge-{{ edge.name }}
       env:
         STORE_DIR: /etc/praxis/store
+        # For the scenario one_service, which turns on shared keys and a budget.
+        PRAXIS_CONFIG: /etc/praxis/config/praxis.yaml
+        KEYS_SECRET_DIR: /etc/praxis/keys-secret
+        DATA_DIR: /var/lib/praxis
       volumes:
         - "{{ inherited }}"
         - .forge/secrets/store-password:/etc/praxis/store:ro
+        - .forge/secrets/keys-secret:/etc/praxis/keys-secret:ro
+        - .forge/runtime/edge-{{ edge.name }}/data:/var/lib/praxis
 
     - name: grid-store
       image: redis:7.2
