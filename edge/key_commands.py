@@ -46,7 +46,12 @@ def edit_keys(args: argparse.Namespace, config: Path) -> int:
     file = args.keys_file or configured_key_file(config, os.environ)
     if args.action == "list":
         return print_text(key_report(list_keys(file), time.time(), as_json=args.json))
-    configs = (config, file.absolute().parent.parent / "edge.yaml")  # a site keeps its keys in secrets/
+    folder = file.absolute().parent
+    configs = (
+        config,
+        folder / "praxis.yaml",
+        folder.parent / "edge.yaml",
+    )  # a site keeps its keys in secrets/
     if args.action == "revoke":
         return _revoke(args, file, configs)
     expires = None if args.expires is None else expiry_time(args.expires, time.time())

@@ -48,7 +48,13 @@ _SUMS: Final = """
     SELECT kind, name, detail, day, total(amount), -total(CASE writer WHEN '' THEN amount END)
     FROM shares WHERE prefix = ? AND month = ? AND {} GROUP BY kind, name, detail, day
 """
+_COPY: Final = """
+    INSERT INTO shares SELECT ?, month, kind, name, detail, day, writer, version, amount
+    FROM shares WHERE month = ? AND prefix = ?
+"""
 
+NO_STORE: Final = ""
+"""The prefix of the shares that `edge.money.runs` keeps for a future store."""
 ESTIMATED: Final = "estimated"
 UNPRICED_REQUESTS: Final = "unpriced"
 
@@ -125,6 +131,11 @@ class ShareTable:
         self._sharing = sharing
         self._key = (sharing.prefix, month)
         database.execute(_CREATE)
+
+    def adopt_runs(self) -> None:
+        """Begin with the shares of the file's own runs, unless the month is shared already."""
+        if self._database.execute(_MONTH + " LIMIT 1", self._key).fetchone() is None:
+            self._database.execute(_COPY, (*self._key, NO_STORE))
 
     def merge(self) -> None:
         """Keep the received shares that are newer than the file's."""

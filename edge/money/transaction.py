@@ -27,6 +27,7 @@ from edge.money.caps import (
 )
 from edge.money.charges import Entries, book, create_tables
 from edge.money.liveness_lock import LivenessLock
+from edge.money.runs import start_run
 from edge.money.shares import ESTIMATED, UNPRICED_REQUESTS, Item, Share, ShareTable, Sharing, item_of
 from edge.money.tariffs import ANY_EXTERNAL, Payee, Payer, Scope
 from edge.money.usage_file import ESTIMATED_BASES, ROUNDING_USD, UsageFileError, spent_by_model, writing
@@ -104,13 +105,26 @@ class CommitResult:
 
 
 def commit(
-    file: Path, liveness_lock: LivenessLock, batch: Batch, sharing: Sharing | None = None
+    file: Path,
+    liveness_lock: LivenessLock,
+    batch: Batch,
+    sharing: Sharing | None = None,
+    *,
+    is_first: bool = False,
 ) -> CommitResult:
-    """Write all of *batch* or none. Blocks; raises UsageFileError."""
+    """Write all of *batch* or none. Blocks; raises UsageFileError.
+
+    *is_first* marks a process's first transaction, and its first with each store.
+    """
     is_new_file = not os.path.lexists(file)
     try:
         with writing(file) as database:
             create_tables(database)
+            if is_first or is_new_file:
+                month = batch.today[:7]
+                start_run(database, month, _read_books(database, batch, None))
+                if sharing is not None:
+                    ShareTable(database, sharing, month).adopt_runs()
             book(database, batch.entries)
             statement = _check_and_reserve(database, liveness_lock, batch, sharing)
     except OSError as error:

@@ -6,11 +6,12 @@ sees the earlier one. Afterwards it replaces its claims by the reservations that
 
 A month has three keys, which start with `PREFIX:spend:MONTH:`.
 
-shares    a hash of the shares that `edge.money.shares` explains, and of each writer's latest exchange number
+shares    a hash of the shares that `edge.money.shares` explains, and of each session's latest exchange number
 changes   a sorted set of the shares' names in the order of their last change, so that a reader can resume
 reserved  a hash of each process's reservations and claims. They lapse by the store's clock
 
-A store that does not know a writer's latest exchange was emptied or restored. It gets every share again.
+A store that does not know a session's latest exchange was emptied or restored. It gets every share again, in
+a session with a new name, since a backup that is restored later has a high number under the old one.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from typing import Final
 from pydantic import NonNegativeFloat, TypeAdapter, ValidationError
 
 from edge.money.caps import Reservation
+from edge.money.runs import UNNAMED
 from edge.money.shares import Item, Share, Sharing, item_of
 from edge.money.transaction import Batch, CommitResult
 from edge.store.client import Store
@@ -40,7 +42,7 @@ _CHECK_ALL_S: Final = 10.0
 _LEASE_S: Final = 15
 _KEEP_S: Final = 35 * 86_400
 
-# ARGV: writer, last answered exchange, cursor, process, its reservations, then (name, version, share)...
+# ARGV: session, last answered exchange, cursor, process, its reservations, then (name, version, share)...
 _SCRIPT: Final = f"""
 local shares, changes, reserved = KEYS[1], KEYS[2], KEYS[3]
 if redis.call('EXISTS', shares, changes) < 2 then
@@ -105,6 +107,7 @@ class SpendSync:
         self._keys = [plan.key(f"spend:{month}:{name}") for name in ("shares", "changes", "reserved")]
         self._writer = secrets.token_hex(8)
         self._version = 0
+        self._session = secrets.token_hex(8)
         self._exchanges = 0
         self._cursor = 0
         self._is_up = True
@@ -115,6 +118,8 @@ class SpendSync:
         self._received: list[Share] = []
         self._running: list[Reservation] = []
         self._others: dict[int, list[Reservation]] = {}
+        self._unnamed_writers: dict[tuple[Item, float], str] = {}
+        self._has_warned_of_copy = False
 
     async def before(self, batch: Batch, *, needs_store: bool) -> Sharing:
         """Announce the batch's claims, and return what its transaction must know."""
@@ -144,6 +149,7 @@ class SpendSync:
         """Withdraw the claims, and publish the transaction's result, which is None if it failed."""
         running_before = self._running
         if statement is not None:
+            self._warn_of_copy(self._received + statement.shares)
             self._received = []
             self._needs_all = False
             self._running = statement.running
@@ -153,6 +159,19 @@ class SpendSync:
 
     async def close(self) -> None:
         await self._connection.close()
+
+    def _warn_of_copy(self, shares: list[Share]) -> None:
+        """Report equal amounts from files without named runs. Only the operator knows if one is a copy."""
+        for share in shares:
+            if self._has_warned_of_copy or not share.writer.startswith(UNNAMED):
+                continue
+            if self._unnamed_writers.setdefault((share.item, share.amount), share.writer) != share.writer:
+                self._has_warned_of_copy = True
+                reason = (
+                    f"two usage files of an earlier release have equal amounts on {share.item.day}: "
+                    "if one is a copy, move it away and give all gateways a new store.key_prefix"
+                )
+                log.warning("earlier spend may count twice", extra={"reason": reason})
 
     async def _exchange(self, claimed: list[Reservation]) -> None:
         """Send and receive all news. While the store is down, only the `Store` client waits for it."""
@@ -177,7 +196,7 @@ class SpendSync:
     async def _exchange_page(self, held: str) -> bool:
         """Make one round trip, and return whether another is needed."""
         command: list[bytes | str | int] = ["EVAL", _SCRIPT, len(self._keys), *self._keys]
-        command += self._writer, self._exchanges, self._cursor, self._process, held
+        command += self._session, self._exchanges, self._cursor, self._process, held
         page = list(islice(self._unsent.items(), _PAGE))
         for name, share in page:
             command += json.dumps(name), share.version, json.dumps(share)
@@ -188,6 +207,7 @@ class SpendSync:
         if answer is None:
             if not self._exchanges:
                 raise StoreFailure("protocol")
+            self._session = secrets.token_hex(8)
             self._exchanges = 0
             self._cursor = 0
             self._needs_all = True

@@ -12,7 +12,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from edge.filters.quota.filter import Quota
 from edge.filters.usage.filter import Usage
 from edge.filters.usage.journal import Journal
 from edge.money.caps import Admission
@@ -47,6 +46,7 @@ class UsageSaver:
         self._store: tuple[Store, StorePlan] | None = None
         self._syncs: dict[Journal, SpendSync] = {}
         self._needing_store: set[Journal] = set()
+        self._started: set[Journal] = set()
         self._failing: set[Path] = set()
         self._logged: set[str] = set()
         self._is_stopped = False
@@ -57,8 +57,10 @@ class UsageSaver:
             journal.tariffs = []
         self._log_news(config)
         self._store = config.store
-        self._needing_store = set(_journals_needing_store(config))
+        self._needing_store = set()
         for usage in _usage_filters(config):
+            if usage.options.on_store_failure == "reject":
+                self._needing_store.add(usage.journal)
             self._metrics.account.admit(usage.options.accounts)
             usage.journal.save_soon = self._is_due.set
             usage.journal.tariffs += usage.tariffs.values()
@@ -115,13 +117,16 @@ class UsageSaver:
             sharing = await sync.before(batch, needs_store=journal in self._needing_store)
         statement = None
         try:
-            statement = await asyncio.to_thread(commit, file, self._presences[journal], batch, sharing)
+            statement = await asyncio.to_thread(
+                commit, file, self._presences[journal], batch, sharing, is_first=journal not in self._started
+            )
         except UsageFileError as error:
             journal.on_unsaved(batch)
             if file not in self._failing:
                 self._failing.add(file)
                 log.warning("usage is not being saved", extra={"file": str(file), "reason": str(error)})
         else:
+            self._started.add(journal)
             self._failing.discard(file)
             self._reporter.warn_of_lost_spend(journal, statement)
             journal.on_saved(statement)
@@ -143,20 +148,9 @@ class UsageSaver:
             return None
         from edge.server.spend_sync import SpendSync  # imports redis-py, which is slow
 
+        self._started.discard(journal)
         self._syncs[journal] = SpendSync(*self._store, month, self._presences[journal].id)
         return self._syncs[journal]
-
-
-def _journals_needing_store(config: RuntimeConfig) -> Iterator[Journal]:
-    """Yield the journals whose `on_store_failure` is `reject`, by their own setting or else by a quota's."""
-    for chain in config.chains.values():
-        filters = [step.filter for step in chain.steps]
-        of_quotas = [each.options.on_store_failure for each in filters if isinstance(each, Quota)]
-        for each in filters:
-            if isinstance(each, Usage):
-                own = each.options.on_store_failure
-                if own == "reject" or (own is None and "reject" in of_quotas):
-                    yield each.journal
 
 
 def restore_usage(config: RuntimeConfig, ledger: UsageLedger) -> None:

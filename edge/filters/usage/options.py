@@ -65,7 +65,7 @@ class Options(StrictModel):
     spend_path: the path at which a GET tells the client its tenant's spend and budgets.
     free_clusters: `external` clusters whose tokens do not count as paid.
     on_store_failure: while the `store` is down, `local` goes on from the last known spend, and `reject` sends
-        no request that is under a limit in USD. If unset, `reject` only if a `quota` of the listener has it.
+        no request that is under a limit in USD.
     """
 
     file: FilePath | None = None
@@ -80,7 +80,7 @@ class Options(StrictModel):
     usd_per_month: Budgets = None
     spend_path: Annotated[str, Field(pattern=r"^/[!-~]{0,255}$")] | None = None
     free_clusters: list[Text] = Field(default_factory=list, max_length=10_000)
-    on_store_failure: Literal["local", "reject"] | None = None
+    on_store_failure: Literal["local", "reject"] = "local"
 
     @rule
     def _check_file(self) -> None:

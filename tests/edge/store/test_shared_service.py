@@ -8,6 +8,7 @@ import time
 from contextlib import AsyncExitStack
 
 import pytest
+import yaml
 
 from edge.config.problems import ConfigRejected
 from edge.key_store import create_key, list_keys
@@ -34,7 +35,7 @@ class Service(AsyncExitStack):
     async def answer(self, _, wire):
         await wire.send(USES_100)
 
-    def gateway(self, name, spending=None, store=None, **settings):
+    def gateway(self, name, spending=None, store=None, is_alone=False, **settings):
         folder = self.folder / name
         if not folder.exists():
             folder.mkdir()
@@ -48,6 +49,8 @@ class Service(AsyncExitStack):
             "models": [{"name": "shared-model", "servers": [server]}],
             "usd_per_month": 100,
         }
+        if is_alone:
+            del config["store"]
         return front(folder, json.dumps(config | settings))
 
     async def start(self, names, **settings):
@@ -102,6 +105,58 @@ async def test_spend_counts_once_whatever_becomes_of_a_usage_file(service, tmp_p
         assert await spent(gateway) == count
 
 
+@pytest.mark.parametrize("order", ["ab", "ba"])
+@pytest.mark.parametrize("is_copy", [True, False])
+async def test_spend_from_before_the_store_counts_once(service, tmp_path, order, is_copy):
+    async with service.gateway("a", is_alone=True) as original:
+        await original.ask()
+        await spent(original)
+        if is_copy:
+            (tmp_path / "b").mkdir()
+            for name in ("keys.json", "praxis.usage.db"):
+                shutil.copy(tmp_path / "a" / name, tmp_path / "b")
+        await original.ask()
+    async with service.gateway("b", is_alone=True) as second:
+        await second.statuses(2)
+    first, last = await service.start(order)
+    await spent(first)
+    assert [await spent(last), await spent(first)] == [4, 4]
+
+
+@pytest.mark.parametrize(("other_usd", "warns"), [(2, True), (3, False)])
+async def test_equal_files_of_an_earlier_release_count_with_a_warning(
+    service, tmp_path, caplog, other_usd, warns
+):
+    row = UsageKey(day_of(time.time()), "acme", "", "m", is_paid=True)
+    for name, usd in (("a", 2), ("b", other_usd)):
+        starting = service.gateway(name)
+        add_usage(tmp_path / name / "praxis.usage.db", {row: Amounts(1, usd=usd)})
+        async with starting as gateway:
+            total = await spent(gateway)
+    assert total == 2 + other_usd
+    assert ("earlier spend may count twice" in caplog.messages) == warns
+
+
+async def test_a_quotas_reject_does_not_refuse_tenants_outside_that_quota(service, tmp_path, capfd):
+    async with service.gateway("a", tokens_per_day={"default": None, "other": 5}):
+        pass
+    await asyncio.to_thread(main, ["--expand", "-c", str(tmp_path / "a/praxis.yaml")])
+    config = yaml.safe_load(capfd.readouterr().out)
+    (quota,) = (each for each in config["filter_chains"][0]["filters"] if each["filter"] == "quota")
+    quota["on_store_failure"] = "reject"
+    service.store.kill()
+    async with front(tmp_path / "a", json.dumps(config)) as gateway:
+        assert await gateway.statuses(1) == [200]
+
+
+async def test_revoking_by_the_key_files_path_fails_without_the_store(service, tmp_path, capsys):
+    await service.start("a", store=SHARED_KEYS)
+    service.store.kill()
+    command = ["key", "revoke", "acme", "--keys-file", str(tmp_path / "a/keys.json")]
+    assert await asyncio.to_thread(main, command) == 1
+    assert "other gateways still accept the key" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize("has_backup", [False, True])
 async def test_a_store_is_refilled_even_with_a_stopped_gateways_spend(service, has_backup):
     (survivor,) = await service.start("a")
@@ -117,6 +172,20 @@ async def test_a_store_is_refilled_even_with_a_stopped_gateways_spend(service, h
     assert await spent(survivor) == 2
     assert await spent(*await service.start("c")) == 2
     assert await spent(*await service.start("d", store={"key_prefix": "other"})) == 0
+
+
+async def test_a_store_that_is_emptied_and_later_restored_is_refilled_again(service):
+    (gateway,) = await service.start("a")
+    for _ in range(10):  # more exchanges than the emptied store will see
+        await spent(gateway)
+    backup = {key: service.store.call("DUMP", key) for key in service.store.call("KEYS", "*:spend:*s")}
+    service.store.call("FLUSHALL")
+    await gateway.ask()
+    await spent(gateway)
+    for key, content in backup.items():
+        service.store.call("RESTORE", key, 0, content, "REPLACE")
+    await spent(gateway)
+    assert await spent(*await service.start("b")) == 1
 
 
 @pytest.mark.parametrize(("policy", "statuses"), [("local", [200, 429]), ("reject", [503, 503])])
