@@ -144,6 +144,9 @@ def _check_and_reserve(
         live += theirs
 
     statement = _read_statement(database, batch, live)
+    table: ShareTable | None = None
+    tenants: set[str] | None = None
+    shared: dict[Item, float] = {}
     if sharing is not None:
         table = ShareTable(database, sharing, today[:7])
         table.merge()
@@ -170,7 +173,7 @@ def _check_and_reserve(
         liveness_lock.announce()
     if Counter(own) != Counter(own_before):  # so that waiting writes nothing to the disk
         reservations.store(database, liveness_lock.id, own)
-    shares = [] if sharing is None else table.credit(_read_books(database, batch, tenants), shared)
+    shares = [] if table is None else table.credit(_read_books(database, batch, tenants), shared)
     running = [each for each in own if not each.since]
     return replace(statement, verdicts=verdicts, running=running, shares=shares)
 
