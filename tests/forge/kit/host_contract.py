@@ -573,7 +573,8 @@ class RealHostContract(HostContract):
         eventually(lambda: result(type=ProbeType.TCP, port=8080)[0])
         assert result(type=ProbeType.HTTP, port=8080) == (True, "HTTP 200")
         assert result(type=ProbeType.HTTP, port=8080, path="/missing") == (False, "HTTP 404")
-        assert result(type=ProbeType.TCP, port=8081) == (False, "connection refused")
+        is_open, why = result(type=ProbeType.TCP, port=8081)
+        assert (is_open, why.removesuffix("; it listens on port 8080")) == (False, "connection refused")
         assert result(type=ProbeType.EXEC, command=program.true()) == (True, "exit code 0")
         assert result(type=ProbeType.EXEC, command=program.false()) == (False, "exit code 1")
 
