@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from graphlib import CycleError, TopologicalSorter
 
+from forge.plan.resources import ServiceResource
 from forge.plan.values import Action, Change, Desired, Key, Need, Verb
 
 _APPLY_VERBS = (Verb.CREATE, Verb.START, Verb.UPDATE, Verb.REPLACE, Verb.WAIT)
@@ -27,6 +28,11 @@ def order(changes: Iterable[Change], desired: Mapping[Key, Desired]) -> tuple[Ac
     # Waiting for the last step of a cluster is waiting for all of them.
     inner = {n.key for k in needs for n in needs[k] if (k.kind, k.cluster) == (n.key.kind, n.key.cluster)}
     last = [k for k, c in active.items() if _is_applied(c) and k not in inner]
+    removed_services = _removed_first(active)
+    for key, own in needs.items():
+        resource = desired[key].resource
+        if isinstance(resource, ServiceResource) and resource.ports:
+            own.extend(removed_services)  # a renamed service takes over its host ports
     actions = {
         key: Action(change, tuple(sorted({*needs.get(key, ()), *_before_removal(change, active, last)})))
         for key, change in active.items()
@@ -59,6 +65,14 @@ def removal_order(changes: Iterable[Change], made_at: Mapping[Key, float]) -> tu
         for key, change in active.items()
     }
     return tuple(actions[key] for key in topological(actions))
+
+
+def _removed_first(active: Mapping[Key, Change]) -> list[Need]:
+    """Return the services that the plan removes, unless an undo command may need them until its end."""
+    removed = [key for key, change in active.items() if change.verb is Verb.REMOVE]
+    if any(key.cluster is not None or key.traits.is_cluster for key in removed):
+        return []
+    return [Need(key) for key in removed if key.kind == "service"]
 
 
 def _before_removal(change: Change, active: Mapping[Key, Change], last: Iterable[Key]) -> list[Need]:

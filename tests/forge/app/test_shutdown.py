@@ -96,3 +96,12 @@ def test_a_dependent_without_its_new_image_keeps_running(lab):
 def test_records_that_contradict_each_other_cannot_block_a_shutdown():
     dependents = dependents_among("ab", {"a": "b", "b": "a"})
     assert sorted(map(len, dependents.values())) == [0, 1]
+
+
+def test_a_renamed_service_starts_once_the_old_one_has_freed_its_port(lab):
+    up_with(lab, file("name: old, ports: ['127.0.0.1:18099:80']"))
+    lab.write(file("name: new, ports: ['127.0.0.1:18099:80']"))
+    plan, outcome = lab.up()
+    (creation,) = (action for action in plan.actions if action.change.key.name == "new")
+    assert [need.key.name for need in creation.after] == ["old"]
+    assert outcome.is_complete
