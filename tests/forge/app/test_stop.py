@@ -111,7 +111,14 @@ def test_a_failed_stop_is_finished_by_the_next(lab):
 
 @pytest.mark.slow
 def test_start_undoes_an_interrupted_stop(lab):
-    lab.machine.after = lambda _: lab.cancel.set()
+    done = set()
+
+    def interrupt_after_the_services(mutation):
+        done.add(mutation)
+        if done >= {"stop_service web", "stop_service tool"}:
+            lab.cancel.set()
+
+    lab.machine.after = interrupt_after_the_services
     with pytest.raises(Interrupted):
         stop(lab)
     assert running(lab) == {"shared", "east"}
