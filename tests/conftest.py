@@ -55,9 +55,9 @@ def _private_kubectl_cache(tmp_path_factory):
 
 
 # No deadlines, because a busy machine must not fail a test. Examples are seeded, so that results depend only
-# on the change. `make test-long` draws random ones, and a failure prints how to reproduce it.
+# on the change. `make test-long` draws more, at random, and a failure prints how to reproduce it.
 settings.register_profile("random", deadline=None, print_blob=True, derandomize=False)
-settings.register_profile("seeded", deadline=None, print_blob=True, derandomize=True)
+settings.register_profile("seeded", deadline=None, print_blob=True, derandomize=True, max_examples=40)
 settings.load_profile("seeded")
 
 # A shell's background job ignores SIGINT, and so would every program that the tests interrupt.

@@ -57,12 +57,12 @@ def test_a_test_that_fails_once_is_named_and_only_its_module_runs_again(tmp_path
 @pytest.mark.parametrize(
     ("tests", "arguments"),
     [
-        pytest.param("def test_it(request): assert not request.config.option.harsh", ["--harsh"], id="it depends on an argument"),
+        pytest.param("def test_it(request): assert not request.config.option.harsh", ["--harsh"], id="it depends on an argument", marks=pytest.mark.long),
         pytest.param("left = []\ndef test_a(): left.append(1)\ndef test_b(): assert not left", [], id="an earlier test causes it"),
         pytest.param("@pytest.fixture(scope='module')\ndef lab():\n yield\n assert failed_before()\ndef test_it(lab): ...", [], id="a teardown"),
         pytest.param(f"{GIVEN}\nFIXED = failed_before()\n@given(strategies.none())\ndef test_it(x): assert FIXED", [], id="a property"),
-        pytest.param(f"{GIVEN}\ndef test_it():\n fixed = failed_before()\n @given(strategies.none())\n def law(x): assert fixed\n law()", [], id="an inner property"),
-        pytest.param("@pytest.mark.parametrize('seed', [1])\ndef test_it(seed): assert failed_before()", [], id="a seeded property"),
+        pytest.param(f"{GIVEN}\ndef test_it():\n fixed = failed_before()\n @given(strategies.none())\n def law(x): assert fixed\n law()", [], id="an inner property", marks=pytest.mark.long),
+        pytest.param("@pytest.mark.parametrize('seed', [1])\ndef test_it(seed): assert failed_before()", [], id="a seeded property", marks=pytest.mark.long),
         pytest.param("FIXED = failed_before()\n@pytest.mark.parametrize('n', range(6))\ndef test_it(n): assert FIXED", [], id="many failures"),
         pytest.param(f"{ONCE}\ndef test_later(): ...", ["-x"], id="the run stopped early"),
     ],

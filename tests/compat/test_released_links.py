@@ -28,7 +28,7 @@ def redirects():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", release.COMMITS)
+@pytest.mark.parametrize("version", release.VERSIONS)
 def test_a_page_that_a_release_names_can_be_reached(version):
     moved = redirects()
     for package in SHIPPED:

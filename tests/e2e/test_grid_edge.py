@@ -29,7 +29,7 @@ from tests.kit.eventually import soon
 
 pytestmark = pytest.mark.slow
 
-LONG = ("affinity", "api_fallback", "residency", "operator_restart", "site_join", "slow_links", "trust")
+IN_CI = ("failover", "boundary", "last_good", "location", "drain", "workload_ingress")
 
 
 @pytest.fixture(scope="module")
@@ -61,7 +61,7 @@ def test_the_openai_sdk_reaches_the_edge_by_a_local_name(lab, host, monkeypatch)
 def runs():
     """Every scenario twice on the one lab."""
     for scenario in SCENARIOS:
-        is_long = scenario.name in LONG
+        is_long = scenario.name not in IN_CI
         yield pytest.param(scenario, id=scenario.name, marks=[pytest.mark.long] if is_long else [])
         yield pytest.param(scenario, id=f"{scenario.name}-again", marks=pytest.mark.long)
 

@@ -40,7 +40,7 @@ def test_the_edge_runs_grid_edges_filters_and_a_quota():
     assert fleet == edge
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_doctor_names_the_missing_programs(tmp_path):
     forge = Forge(FLEET, {"PATH": str(tmp_path)})
     report = forge("doctor", "--runtime=embedded", f"--state-dir={tmp_path / 'state'}", check=None).stdout

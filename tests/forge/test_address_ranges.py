@@ -45,7 +45,7 @@ def test_a_lab_that_is_overtaken_after_its_plan_takes_another_range(labs, monkey
     assert subnet_of(slow) != subnet_of(fast)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_stopped_lab_keeps_its_range_and_never_shares_it(labs):
     first, second = labs
     first("up")

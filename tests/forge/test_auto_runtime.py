@@ -50,6 +50,7 @@ def test_up_pulls_a_pinned_node_image_and_plan_does_not(forge, docker, source):
     docker.delete(f"/images/{docker.get(f'/images/{pinned}/json')['Id']}")
 
 
+@pytest.mark.long
 @pytest.mark.docker
 def test_a_failed_pull_falls_back_with_the_reason(forge, source):
     source.manifests.clear()

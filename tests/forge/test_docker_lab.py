@@ -123,6 +123,7 @@ def _address_of_a_bridge() -> str:
     pytest.fail("this machine has loopback addresses only")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "points",
     [
@@ -262,6 +263,7 @@ def test_the_canary_secret_never_leaks(lab: Forge) -> None:
     assert not any("canary-d00d17" in line for line in processes_with("canary-d00d17").values())
 
 
+@pytest.mark.long
 def test_down_without_the_file(lab: Forge) -> None:
     lab("up")
     (lab.folder / "forge.yaml").unlink()

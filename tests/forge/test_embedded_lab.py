@@ -182,6 +182,7 @@ def test_a_supervisor_that_was_killed_is_repaired_by_up(lab: Forge) -> None:
     eventually(lambda: not any(Path(f"/proc/{pid}").exists() for pid in services.values()))
 
 
+@pytest.mark.long
 def test_a_supervisor_that_was_killed_does_not_hinder_down(lab: Forge) -> None:
     lab("up")
     for pid, line in processes_with(str(lab.folder)).items():
@@ -191,6 +192,7 @@ def test_a_supervisor_that_was_killed_does_not_hinder_down(lab: Forge) -> None:
     eventually(lambda: processes_with(str(lab.folder)) == {})
 
 
+@pytest.mark.long
 def test_down_works_without_the_config_file(lab: Forge) -> None:
     lab("up")
     (lab.folder / "forge.yaml").unlink()
@@ -241,6 +243,7 @@ def test_a_signal_saves_the_state_and_up_resumes(lab: Forge, number: int, code: 
     assert fetch(lab) == "web says hello"
 
 
+@pytest.mark.long
 def test_a_second_signal_kills_at_once_and_down_cleans_up(lab: Forge) -> None:
     waiting_for(lab, "sleep", "50")
     with lab.running("up") as process:
@@ -261,6 +264,7 @@ def _state(lab: Forge) -> str:
     return path.read_text() if path.exists() else ""
 
 
+@pytest.mark.long
 def test_a_port_that_is_taken_names_its_holder(lab: Forge) -> None:
     with socket.create_server(("127.0.0.1", port_of(lab))):
         assert "error" in lab("doctor", check=4).stdout
@@ -295,6 +299,7 @@ def test_a_service_without_a_command_is_reported_with_all_other_problems(lab: Fo
     assert '{name: "nginx", process: [program, argument]}' in done.stderr
 
 
+@pytest.mark.long
 def test_a_changed_service_is_replaced_and_the_other_left_alone(lab: Forge) -> None:
     lab("up")
     before = pids(lab)
@@ -327,6 +332,7 @@ def test_exec_runs_in_the_service_context_and_returns_its_exit_code(lab: Forge) 
     assert lab("service", "exec", "nope", "true", check=2).stderr.startswith("error[FG0408]")
 
 
+@pytest.mark.long
 def test_logs_of_both_services_span_a_restart(lab: Forge) -> None:
     lab("up")
     with lab.running("service", "logs", "--follow", "--output", "json") as follower:
@@ -346,6 +352,7 @@ def test_logs_of_both_services_span_a_restart(lab: Forge) -> None:
     assert len({line["run"] for line in lines if line["service"] == "web"}) == 3
 
 
+@pytest.mark.long
 def test_log_following_ends_when_the_lab_is_removed(lab: Forge) -> None:
     lab("up")
     with lab.running("service", "logs", "--follow") as follower:
@@ -403,6 +410,7 @@ def test_another_checkout_of_the_same_name_is_refused(lab: Forge, tmp_path: Path
     assert fetch(lab) == "web says hello"
 
 
+@pytest.mark.long
 def test_labs_of_two_names_have_addresses_of_their_own(lab: Forge, tmp_path: Path) -> None:
     other = ForkedForge(new_lab(tmp_path / "other", f"t{os.getpid()}-other").folder, lab.env)
     lab("up")

@@ -124,7 +124,7 @@ def test_status_fails_while_the_ready_pod_refuses_the_forward(lab):
         aim_at("inner")
 
 
-@pytest.mark.parametrize("loss", ["process", "files"])
+@pytest.mark.parametrize("loss", ["process", pytest.param("files", marks=pytest.mark.long)])
 def test_up_repairs_a_forward_at_the_same_address(lab, loss):
     address, pid = address_of(lab), row(lab)["live"]["pid"]
     if loss == "process":
@@ -137,6 +137,7 @@ def test_up_repairs_a_forward_at_the_same_address(lab, loss):
     assert ask(address) == b"cba"
 
 
+@pytest.mark.long
 def test_a_renamed_forward_takes_over_its_port_and_a_deleted_one_frees_it(lab):
     address = address_of(lab)
     write(lab, {"name": "new", "localPort": address[1]})
@@ -168,6 +169,7 @@ def test_a_program_can_forward_without_a_declaration(lab):
         ask(address)
 
 
+@pytest.mark.long
 def test_a_forward_reaches_an_embedded_cluster_of_another_lab(lab, tmp_path):
     shutil.copy(lab.folder / ".forge/clusters/east/kubeconfig", tmp_path)
     spec = {
@@ -197,6 +199,7 @@ def test_stop_leaves_no_process_and_start_returns_when_pods_serve(lab):
     lab("stop")
 
 
+@pytest.mark.long
 def test_plan_and_doctor_name_the_holder_of_a_forwards_port_unless_it_is_the_forward(lab):
     assert "held by" not in lab("doctor", check=None).stdout
     with socket.create_server(("127.0.0.1", 0)) as other:

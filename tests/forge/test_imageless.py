@@ -122,6 +122,7 @@ def test_another_program_on_a_services_port_is_named_and_fails_a_lab_that_has_re
         assert "service/client has connected to that program" in forge("status", check=6).stdout
 
 
+@pytest.mark.long
 def test_a_misspelt_program_is_named_after_it_has_replaced_the_right_one(forge):
     write_lab(forge.folder, services=[{"name": "a", "command": "sleep 600"}])
     forge("up")

@@ -56,6 +56,7 @@ def lab(engine, tmp_path):
     assert not (tmp_path / ".forge").exists()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("family", ["dual", "ipv6"])
 def test_the_network_has_the_engines_mtu_and_keeps_the_ipv6_that_a_cluster_needed(lab, engine, family):
     lab.fail_to_create(family)

@@ -49,6 +49,7 @@ def new_lab(folder, text):
     return ForkedForge(folder, {"XDG_STATE_HOME": str(folder.parent / "xdg")}, timeout_s=200)
 
 
+@pytest.mark.long
 def test_a_cluster_whose_kubeconfig_a_step_writes(tmp_path):
     servers = new_lab(tmp_path / "servers", "  clusters: [{name: one}, {name: two}]\n")
     lab = new_lab(tmp_path / "lab", LAB)

@@ -119,6 +119,7 @@ def test_a_lost_authority_key_stops_up_and_says_what_to_do(lab: Forge) -> None:
     assert hashes(lab) == before
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("stride", [3, pytest.param(1, marks=pytest.mark.long)])
 def test_killed_at_a_write_up_converges_and_down_leaves_nothing(lab: Forge, stride: int) -> None:
     point = 1

@@ -103,6 +103,7 @@ def test_a_node_boots_with_the_cached_images_and_takes_a_newer_one(docker, kind,
     assert node_image.find(docker, cluster) is None
 
 
+@pytest.mark.long
 def test_a_node_image_without_containerd_is_reported_and_leaves_nothing(docker, tmp_path):
     python_image(docker, "praxis.test/base:dev")
     cluster = ClusterResource(

@@ -93,6 +93,7 @@ def test_what_was_ready_must_become_so_again_also_in_the_next_run(lab):
     assert "Deployment default/app is not ready: " in lab("plan").stdout
 
 
+@pytest.mark.long
 def test_a_crash_that_ends_once_a_dependency_is_up_is_no_failure(lab):
     needy = "test -e db-up && " + STAY
     database = lab.manifest("db", "sleep 5; touch db-up; " + STAY, probe="test -e db-up")
@@ -123,7 +124,7 @@ def test_a_workload_that_a_command_creates_is_awaited_too(lab):
         assert "BOOT FAILED" in lab("up", check=6).stderr
 
 
-@pytest.mark.parametrize("edit", ["ConfigMap", "manifest"])
+@pytest.mark.parametrize("edit", ["ConfigMap", pytest.param("manifest", marks=pytest.mark.long)])
 def test_a_later_command_sees_the_new_pod(lab, edit):
     def write(word):
         words = {"ConfigMap": "", "manifest": "", edit: word}
@@ -220,6 +221,7 @@ def test_an_operator_that_starts_late_gets_time_to_act(lab):
     assert "no licence" in lab("up", check=6).stderr
 
 
+@pytest.mark.long
 @pytest.mark.needs("kubectl")
 @pytest.mark.parametrize(
     ("ending", "code"),

@@ -53,6 +53,7 @@ def shell_image(engine):
     import_tree(engine, SHELL, tar(files | library_files(files.values())))
 
 
+@pytest.mark.long
 def test_postgresql_and_nginx_survive_edits_and_keep_their_rows(lab, docker):
     postgres_image(docker, "postgres:test")
     nginx_image(docker, "nginx:test")

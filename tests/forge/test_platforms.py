@@ -102,6 +102,7 @@ def test_a_remote_engine_runs_services(remote, make_lab, free_port):
         assert httpx.get(f"http://{REMOTE}:{free_port}", trust_env=False).text == "hello"
 
 
+@pytest.mark.long
 @pytest.mark.docker
 @pytest.mark.parametrize(
     ("spec", "named"),

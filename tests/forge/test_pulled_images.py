@@ -19,7 +19,10 @@ LOGIN = "me:made-up"
 PATIENT = {"interval": "200ms", "timeout": "10s", "retries": 300}
 
 
-@pytest.fixture(params=["docker", "installed_docker"], ids=["containerd store", "classic store"])
+@pytest.fixture(
+    params=["docker", pytest.param("installed_docker", marks=pytest.mark.long)],
+    ids=["containerd store", "classic store"],
+)
 def lab(request, tmp_path):
     engine = request.getfixturevalue(request.param)
     folder = tmp_path / new_name()

@@ -166,12 +166,12 @@ def opened(folder, env, **how):
     forge("down")
 
 
-def rows(places, in_ci=None):
-    """in_ci: the rows that are not `long`; all by default."""
+def rows(places, in_ci):
+    """Parametrize a test by place and probe. Rows that *in_ci* does not list are `long`."""
     found = []
     for place in places:
         for has_probe in (False, True):
-            marks = [] if in_ci is None or (place, has_probe) in in_ci else [pytest.mark.long]
+            marks = [] if (place, has_probe) in in_ci else [pytest.mark.long]
             found.append(
                 pytest.param(place, has_probe, marks=marks, id=f"{place}, {'a' if has_probe else 'no'} probe")
             )
@@ -213,20 +213,20 @@ def kind_workload(engine, kind, tmp_path_factory):
 
 
 @pytest.mark.slow
-@rows(OF_SERVICES)
+@rows(OF_SERVICES, in_ci=[("source", False), ("command", True), ("image name", True), ("manifest", False)])
 def test_an_embedded_service(embedded_service, place, has_probe):
     check_row(embedded_service, place, has_probe)
 
 
 @pytest.mark.slow
 @pytest.mark.needs("kubectl")
-@rows([place for place in CLUES if place != "chart value"])
+@rows([place for place in CLUES if place != "chart value"], in_ci=[("source", True), ("ConfigMap", False)])
 def test_an_embedded_workload(embedded_workload, place, has_probe):
     check_row(embedded_workload, place, has_probe)
 
 
 @pytest.mark.apiserver
-@rows(["chart value"])
+@rows(["chart value"], in_ci=[("chart value", False)])
 def test_an_embedded_release(embedded_release, place, has_probe):
     check_row(embedded_release, place, has_probe)
 
@@ -238,7 +238,7 @@ def test_a_service_on_docker(docker_service, place, has_probe):
 
 
 @pytest.mark.kind
-@rows(CLUES, in_ci=[("source", False), ("command", True)])
+@rows(CLUES, in_ci=[("source", False)])
 def test_a_workload_on_kind(kind_workload, place, has_probe):
     check_row(kind_workload, place, has_probe)
 

@@ -135,7 +135,7 @@ class Planter(dict):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.long)])
 def test_planted_secrets_reach_no_output(forge, seed, monkeypatch):
     planted, folder = Planter(seed), forge.folder
     (folder / "app").mkdir()
@@ -235,7 +235,7 @@ def live_ids(forge):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])
+@pytest.mark.parametrize("version", ["0.1.0", pytest.param("0.2.0", marks=pytest.mark.long)])
 def test_a_released_lab_gets_keyed_fingerprints_and_nothing_runs_again(forge, version):
     document, state = small(forge), forge.folder / ".forge/state.json"
     del document["spec"]["volumes"]

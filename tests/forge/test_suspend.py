@@ -41,7 +41,7 @@ def servers(forge):
     return {pid: Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "T" for pid in found}
 
 
-@pytest.mark.parametrize("command", ["resume", "up"])
+@pytest.mark.parametrize("command", ["resume", pytest.param("up", marks=pytest.mark.long)])
 def test_the_same_processes_serve_after_the_break(lab, command):
     forge, port = lab
     before = servers(forge)
@@ -87,6 +87,7 @@ def test_a_fault_that_fell_due_during_the_break_has_ended_when_resume_returns(la
     eventually(lambda: not any("faults.timer" in line for line in processes_with(str(forge.folder)).values()))
 
 
+@pytest.mark.long
 def test_a_suspended_lab_can_be_stopped_and_started(lab):
     forge, port = lab
     forge("suspend")

@@ -10,7 +10,7 @@ import pytest
 from tests.kit.guides import blocks, shell
 from tests.kit.ports import free_port
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 PAGE = "docs/guides/forge/tutorial.md"
 SERVER, TEST = blocks(PAGE, "python")
@@ -69,7 +69,6 @@ def test_three_processes_a_fault_a_sweep_and_a_test(reader):
     assert "1 failed" in reader.run(FAIL)
 
 
-@pytest.mark.long
 def test_two_clusters(reader):
     reader.save("forge.yaml", CLUSTERS)
     assert "200 OK" in reader.run(TOUR_OF_CLUSTERS)

@@ -82,6 +82,7 @@ def test_up_is_idempotent(lab: tuple[Forge, int]) -> None:
     assert (pods(forge), forge.data("service", "list")) == before
 
 
+@pytest.mark.long
 @needs_kubectl
 def test_only_changed_steps_are_reapplied(lab: tuple[Forge, int]) -> None:
     forge, port = lab
@@ -150,6 +151,7 @@ def test_a_killed_daemon_restarts_with_its_data(lab: tuple[Forge, int]) -> None:
     assert said(port) == WHOLE
 
 
+@pytest.mark.long
 def test_a_stopped_cluster_is_started_and_checked(lab: tuple[Forge, int]) -> None:
     forge, port = lab
     forge("fault", "stop", "cluster/east")
@@ -160,6 +162,7 @@ def test_a_stopped_cluster_is_started_and_checked(lab: tuple[Forge, int]) -> Non
     assert said(port) == WHOLE
 
 
+@pytest.mark.long
 @needs_kubectl
 def test_up_restores_a_faulted_workload(lab: tuple[Forge, int]) -> None:
     forge, port = lab
@@ -180,6 +183,7 @@ def test_the_graph_names_the_edge_between_the_clusters(empty: tuple[Forge, int])
     assert mermaid.startswith(("graph", "flowchart"))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("told", "number"),
     [

@@ -178,6 +178,7 @@ def test_a_kept_volume_keeps_what_the_image_declares_below_it(lab, docker, versi
     eventually((lab.folder / "srv/data/rows").exists)
 
 
+@pytest.mark.long
 @on_docker
 def test_a_volume_that_is_mounted_again_shows_what_the_image_declares_below_it(lab, docker):
     image = "praxis.test/nested:dev"

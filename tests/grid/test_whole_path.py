@@ -163,7 +163,7 @@ class Grid:
     [
         pytest.param(range(10), like_the_chart, id="few"),
         pytest.param(range(10, 150), like_the_chart, id="many", marks=pytest.mark.long),
-        pytest.param(range(2), by_helm, id="through helm", marks=pytest.mark.apiserver),
+        pytest.param(range(2), by_helm, id="through helm", marks=[pytest.mark.apiserver, pytest.mark.long]),
     ],
 )
 def test_no_prompt_reaches_a_server_that_a_constraint_forbids(tmp_path, seeds, chart):

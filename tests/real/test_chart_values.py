@@ -121,7 +121,7 @@ def test_a_release_upgrades_with_its_old_values_and_then_takes_the_usual_ones(
         cluster.run("helm", "uninstall", chart)
 
 
-@pytest.mark.parametrize("helm", [3, 4])
+@pytest.mark.parametrize("helm", [pytest.param(3, marks=pytest.mark.long), 4])
 def test_a_gate_that_the_clusters_older_crds_would_drop_stops_the_install(cluster, tmp_path, helm):
     cluster = replace(cluster, helm=helm)
     sites = tmp_path / "sites"

@@ -49,6 +49,7 @@ CHECKS = {
 }
 
 
+@pytest.mark.long
 def test_other_names_and_machines_are_reached_as_without_a_lab(tmp_path):
     (tmp_path / "resolv.conf").write_text("search corp.test\nnameserver 192.0.2.53\n")
     (tmp_path / "name_server.py").write_text(NAME_SERVER)

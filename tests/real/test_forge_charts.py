@@ -124,6 +124,7 @@ def test_helmignore_excludes_what_helm_does(lab, rules):
     assert set(read_chart("chart", LabFiles(lab.forge.folder, lab.forge.folder)).paths.values()) == packed
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("helm", [pytest.param(4, marks=pytest.mark.long), 3])
 def test_crds_are_updated_and_custom_resources_repaired(lab):
     lab.write("chart/crds/thing.yaml", crd("a"))

@@ -50,8 +50,8 @@ def drop_the_first_owner(lab, chain):
 @pytest.mark.parametrize(
     "chain",
     [
-        "Role PersistentVolumeClaim",
-        "ConfigMap PersistentVolumeClaim",
+        pytest.param("Role PersistentVolumeClaim", marks=pytest.mark.long),
+        pytest.param("ConfigMap PersistentVolumeClaim", marks=pytest.mark.long),
         "ClusterRole Role PersistentVolumeClaim",
         "ClusterRole Namespace",
     ],

@@ -127,6 +127,7 @@ def test_string_data_converges_and_is_never_shown(lab, step, path):
     assert [text for text in ("canary", encoded, "73519") if text in shown] == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("version", [pytest.param("0.1.0", marks=LONG), "0.2.0"])
 def test_nothing_of_a_released_lab_runs_again(lab, version):
     lab.write("m.yaml", SECRET % "{a: one, b: two}" + "---\n" + MAP % ("m", "''"))

@@ -75,6 +75,7 @@ def test_a_workload_whose_pods_are_refused_gives_the_reason(lab):
     )
 
 
+@pytest.mark.long
 @BOTH_HELMS
 def test_helm_drift_is_repaired(lab):
     lab.up(HELM)
@@ -107,6 +108,7 @@ def test_a_killed_install_or_upgrade_recovers(lab):
         assert json.loads(lab.get("cm/a")) == {"after": phase}
 
 
+@pytest.mark.long
 @BOTH_HELMS
 def test_objects_move_from_a_chart_to_a_manifest(lab):
     lab.write("chart/templates/b.yaml", MAP % ("b", "chart"))
@@ -297,7 +299,9 @@ step/east/app/03-helm
 
 
 @pytest.mark.parametrize(
-    ("step", "path"), [(MANIFEST, "m.yaml"), (HELM, "chart/templates/a.yaml")], ids=["manifest", "helm"]
+    ("step", "path"),
+    [(MANIFEST, "m.yaml"), pytest.param(HELM, "chart/templates/a.yaml", marks=pytest.mark.long)],
+    ids=["manifest", "helm"],
 )
 @BOTH_HELMS
 def test_replace_recreates_immutable_objects_but_no_volume_claim(lab, step, path):

@@ -170,6 +170,7 @@ def last_starts(lab):
     return [lines[-1].split()[1:] for lines in starts]
 
 
+@pytest.mark.long
 def test_changed_source_reaches_pods_and_services(lab):
     lab.write("image/app.py", PROGRAM % "v2")
     causes = planned_causes(lab)

@@ -13,6 +13,7 @@ from tests.kit.ports import free_port
 pytestmark = pytest.mark.llama
 
 
+@pytest.mark.long
 def test_five_commands_lead_to_an_answer(tmp_path, llama_cpp):
     install, *commands = blocks("docs/guides/gateway/standalone-gateway.md", "sh")
     assert (install, len(commands)) == ("pipx install .\n", 4)  # this environment has it

@@ -205,6 +205,7 @@ async def test_a_graceful_edge_restart_breaks_no_accepted_connection(tmp_path: P
         assert set(load.outcomes()) <= {200, "refused"}, load.outcomes()
 
 
+@pytest.mark.long
 async def test_all_candidate_providers_unavailable_fails_closed_and_recovers(tmp_path: Path) -> None:
     async with lab(tmp_path) as made:
         made.east.kill()
@@ -248,6 +249,7 @@ async def test_failed_provider_remaps_exactly_its_sessions_and_recovery_pulls_no
         assert set((await placed(made, tuple(f"new-{n}" for n in range(32)))).values()) == {A, B}
 
 
+@pytest.mark.long
 async def test_a_dead_backend_behind_a_live_gateway_fails_over_on_the_unsent_header(tmp_path: Path) -> None:
     async with lab(tmp_path) as made:
         first = await placed(made, CORPUS[:16])

@@ -125,7 +125,7 @@ with cancel_on_signal(lambda _: None) as stop:
     subprocess.run([sys.executable, "-c", program], check=True, timeout=30)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_ctrl_c_while_the_supervisor_starts_is_only_an_interruption(tmp_path) -> None:
     (tmp_path / "sitecustomize.py").write_text(
         "import os, signal, sys\n"

@@ -74,11 +74,13 @@ def test_a_run_completes_despite_broken_output_streams(lab: Forge, line: str) ->
     ("line", "code"),
     [
         pytest.param("forge up 2>&1 | head -1", 0, id="the reader of a run leaves"),
-        pytest.param("forge config schema | head -c 1", 0, id="the reader of a result leaves"),
+        pytest.param(
+            "forge config schema | head -c 1", 0, id="the reader of a result leaves", marks=pytest.mark.long
+        ),
         pytest.param("forge explain | true", 0, id="nobody reads at all"),
-        pytest.param("forge --help | true", 0, id="nobody reads the help"),
-        pytest.param("forge status >&-", 0, id="no standard output"),
-        pytest.param("forge plan 2>&-", 0, id="no standard error"),
+        pytest.param("forge --help | true", 0, id="nobody reads the help", marks=pytest.mark.long),
+        pytest.param("forge status >&-", 0, id="no standard output", marks=pytest.mark.long),
+        pytest.param("forge plan 2>&-", 0, id="no standard error", marks=pytest.mark.long),
         pytest.param("forge --version >&-", 0, id="no standard output for the version"),
         pytest.param("forge status >/dev/full", 1, id="a full disk behind the result"),
         pytest.param("forge status -o json >/dev/full", 1, id="a full disk behind JSON"),
@@ -101,6 +103,7 @@ def test_logs_that_are_followed_end_when_nobody_reads_them(lab: Forge) -> None:
     assert shell(lab, "forge service logs --follow one | head -1").returncode == 0
 
 
+@pytest.mark.long
 def test_following_an_idle_log_ends_when_the_reader_exits(lab: Forge) -> None:
     """Otherwise `logs -f | grep -m1 ready` would hang until the service logs another line."""
     (lab.folder / "forge.yaml").write_text(
@@ -111,6 +114,7 @@ def test_following_an_idle_log_ends_when_the_reader_exits(lab: Forge) -> None:
     assert (done.returncode, done.stdout) == (0, "one | ready\n")
 
 
+@pytest.mark.long
 def test_a_terminal_that_is_closed_stops_a_run_cleanly(lab: Forge, request) -> None:
     inherited = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup
     request.addfinalizer(lambda: signal.signal(signal.SIGHUP, inherited))

@@ -69,6 +69,7 @@ def observe(lab, container):
     return seen
 
 
+@pytest.mark.long
 def test_containers_and_programs_see_what_they_see_under_compose(lab):
     shutil.copytree(Path(__file__).with_name("shop"), lab.folder, dirs_exist_ok=True)
     name = lab.folder.name

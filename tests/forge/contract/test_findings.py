@@ -19,6 +19,8 @@ from tests.kind import fetch
 from tests.kit.docker_engine import USER
 from tests.kit.guides import blocks
 
+pytestmark = pytest.mark.long
+
 IMAGES = {
     "postgres-failover": lambda docker: postgres_image(docker, "postgres:15"),
     "etcd-reads": lambda docker: program_image(docker, "quay.io/coreos/etcd:v3.6.5", str(etcd())),

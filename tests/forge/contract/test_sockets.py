@@ -29,7 +29,7 @@ OTHER = {"a": "b", "b": "a"}
 HALTS = ("kill a", "stop a", "pause a")
 NETWORK = ("partition a both", "partition a out", "partition a in", "delay a", "loss a")
 SETTINGS = {"delay": {"by": "20ms"}, "loss": {"percent": 2}}
-CORE = [("pause a", "kill b"), ("partition a both", "kill a"), ("partition a out",), ("stop a",), ("kill a",)]
+CORE = [("pause a", "kill b"), ("partition a both", "kill a"), ("partition a out",), ("stop a",)]
 NO_ANSWER = ("silent", "unreachable")
 SCENARIOS = [
     *((fault,) for fault in HALTS + NETWORK),

@@ -227,15 +227,18 @@ def lab(request, tmp_path):
             engine.run("volume", "rm", volume)
 
 
-def _cases(runtime, rounds, *marks):
-    yield pytest.param(runtime, 0, rounds, marks=marks)
-    for seed in range(1, 13):
+def _long_cases(runtime, *marks):
+    for seed in range(13):
         yield pytest.param(runtime, seed, 8, marks=(*marks, pytest.mark.long))
 
 
 @pytest.mark.parametrize(
     ("lab", "seed", "rounds"),
-    [*_cases("embedded", 5, pytest.mark.slow), *_cases("docker", 2, pytest.mark.docker)],
+    [
+        pytest.param("embedded", 0, 3, marks=pytest.mark.slow),
+        *_long_cases("embedded"),
+        *_long_cases("docker", pytest.mark.docker),
+    ],
     indirect=["lab"],
 )
 def test_data_goes_only_as_announced(lab, seed, rounds):

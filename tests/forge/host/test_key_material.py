@@ -477,7 +477,16 @@ def _killed(monkeypatch: pytest.MonkeyPatch, point: int) -> Callable[[], int]:
     return lambda: count
 
 
-@pytest.mark.parametrize("what", ["first", "renamed", "issued again", "moved", "secret again"])
+@pytest.mark.parametrize(
+    "what",
+    [
+        "first",
+        pytest.param("renamed", marks=pytest.mark.long),
+        "issued again",
+        pytest.param("moved", marks=pytest.mark.long),
+        "secret again",
+    ],
+)
 def test_killed_at_any_point_the_next_run_converges(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, what: str
 ) -> None:

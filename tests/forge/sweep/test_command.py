@@ -54,6 +54,7 @@ def outcomes(forge):
     return {row["name"]: row["outcome"] for row in report["faults"]}
 
 
+@pytest.mark.long
 def test_an_expected_outage_passes(forge):
     output = forge(*SWEEP, URL, "kill:proxy", "--expect=proxy").stdout
     assert "down until restored, expected" in output

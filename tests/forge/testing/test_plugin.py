@@ -160,6 +160,7 @@ def test_an_installed_wheel_is_not_recompiled_for_pytest(forge):
     run_pytest(forge, "test_other.py")
 
 
+@pytest.mark.long
 def test_xdist_workers_take_turns_on_one_lab_and_the_last_removes_it(forge, lab):
     (forge.folder / "test_alone.py").write_text(ALONE)
     output, cases = run_pytest(forge, "-n2")
@@ -256,6 +257,7 @@ def test_the_guide_quotes_the_example(forge):
     assert blocks("README.md", "python")[0] in example
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("lab")
 def test_a_warning_of_a_test_that_passes_reaches_the_summary_from_a_worker(forge):
     (forge.folder / "test_failover.py").write_text(UNDISTURBED)
@@ -263,6 +265,7 @@ def test_a_warning_of_a_test_that_passes_reaches_the_summary_from_a_worker(forge
     assert "LabWarning: no fault disturbed any call" in output.partition("warnings summary")[2]
 
 
+@pytest.mark.long
 def test_a_hint_names_the_flag_that_pytest_takes(forge, lab):
     edit(lab, "  services:\n", "  services:\n    - {name: unmapped, image: unmapped:1}\n")
     output, _ = run_pytest(forge, code=1)

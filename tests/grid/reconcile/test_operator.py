@@ -204,6 +204,7 @@ async def clusters(grid: Grid) -> list[str]:
     return sorted(await told(grid.api, EDGES[0]))
 
 
+@pytest.mark.long
 async def test_a_restart_rewrites_nothing(grid: Grid) -> None:
     async with simulated(grid, *grid.ports):
         async with operator(grid.api, grid.tls, EAST) as first:
@@ -258,6 +259,7 @@ async def versions(grid: Grid) -> dict[str, str]:
     return found
 
 
+@pytest.mark.long
 async def test_another_replica_takes_over_and_an_edited_overlay_is_restored(grid: Grid) -> None:
     async with (
         simulated(grid, *grid.ports),
@@ -313,6 +315,7 @@ async def readiness(grid: Grid, site: str) -> tuple[str, str]:
     return found.get("Ready", ("", ""))
 
 
+@pytest.mark.long
 async def test_after_the_api_was_restarted_changes_still_come_to_both_files(
     grid: Grid, tmp_path: Path
 ) -> None:

@@ -78,7 +78,7 @@ class History:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "seed", [*range(8), *(pytest.param(n, marks=pytest.mark.long) for n in range(8, 100))]
+    "seed", [*range(3), *(pytest.param(n, marks=pytest.mark.long) for n in range(3, 100))]
 )
 def test_any_failure_history_converges(seed: int) -> None:
     history = History(seed)

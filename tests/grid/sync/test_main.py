@@ -114,7 +114,15 @@ async def test_the_process_syncs_reports_status_and_exits_on_a_signal(
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "address", ["0.0.0.0:9091", "8.8.8.8:9091", ":9091", "9091", "127.0.0.1", "127.0.0.1:99910"]
+    "address",
+    [
+        "0.0.0.0:9091",
+        pytest.param("8.8.8.8:9091", marks=pytest.mark.long),
+        ":9091",
+        pytest.param("9091", marks=pytest.mark.long),
+        pytest.param("127.0.0.1", marks=pytest.mark.long),
+        pytest.param("127.0.0.1:99910", marks=pytest.mark.long),
+    ],
 )
 async def test_admin_pages_are_never_on_a_public_address(tmp_path: Path, address: str) -> None:
     argv = [

@@ -26,8 +26,9 @@ def test_the_model_has_every_field_of_every_step_type():
     assert {kind: {"type", *model.COMMON, *model.FIXED, *fields} for kind, fields in listed.items()} == schema
 
 
+@pytest.mark.long
 @pytest.mark.apiserver
-@pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.long) for n in range(1, 60))])
+@pytest.mark.parametrize("seed", range(60))
 def test_up_converges(control_plane, web, tmp_path, seed):
     """Seed 0 starts with every step type, and is killed only at repeatable points. Odd seeds use helm 3."""
     rng, cluster = random.Random(seed), replace(control_plane, helm=4 - seed % 2)

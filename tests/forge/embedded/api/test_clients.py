@@ -87,7 +87,7 @@ def test_the_dynamic_client_applies(api: Any) -> None:
     assert dropped.data.to_dict() == {"a": "9"}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 async def test_the_asynchronous_client_watches(cluster: EmbeddedCluster) -> None:
     made = await aio_config.new_client_from_config(str(cluster.kubeconfig))

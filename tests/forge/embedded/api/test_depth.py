@@ -60,6 +60,7 @@ def sent(client: httpx.Client, method: str, path: str, body: str, media: str) ->
     return client.request(method, path, content=body, headers={"Content-Type": media}).status_code
 
 
+@pytest.mark.long
 def test_accepted_documents_work_in_every_operation(client: httpx.Client) -> None:
     body = thing("deep", nested(950))
     assert sent(client, "POST", THINGS, body, "application/json") == 201

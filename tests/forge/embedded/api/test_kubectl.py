@@ -153,6 +153,7 @@ STEPS = [
 ]  # fmt: skip
 
 
+@pytest.mark.long
 def test_common_commands(kubectl: Callable[..., str]) -> None:
     for command, given, expected in STEPS:
         output = kubectl(command, given)

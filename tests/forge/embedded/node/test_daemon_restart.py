@@ -48,7 +48,7 @@ def _processes(node: EmbeddedNode) -> list[str]:
     return found
 
 
-@pytest.mark.parametrize("end", ["kill", "stop"])
+@pytest.mark.parametrize("end", ["kill", pytest.param("stop", marks=pytest.mark.long)])
 def test_a_new_daemon_restarts_the_pods(mortal: EmbeddedNode, end: str) -> None:
     once = pod("once", shell("echo said"), restartPolicy="Never")
     mortal.apply(deployment("web", 2, server()), service("web", "web", type="LoadBalancer"), once)

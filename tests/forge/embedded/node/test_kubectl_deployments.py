@@ -62,6 +62,7 @@ def test_a_rollout_replaces_every_pod_and_keeps_minimum_availability(node: Embed
     assert not before & after
 
 
+@pytest.mark.long
 def test_rollout_history_and_undo(node: EmbeddedNode) -> None:
     node.apply(deployment("past", 1, server()))
     node.kubectl("rollout status deploy/past --timeout=30s")

@@ -66,6 +66,7 @@ class TestEmbeddedClusters(ClustersContract):
     def supervisor(self, state_dir: Path) -> SupervisorClient:
         return SupervisorClient(state_dir / "runtime" / ".supervisor")
 
+    @pytest.mark.long
     def test_the_cluster_daemon_is_not_listed_as_a_service(
         self, create: Any, make: Make, state_dir: Path, tmp_path: Path, owner: Owner
     ) -> None:
@@ -100,6 +101,7 @@ class TestEmbeddedClusters(ClustersContract):
         assert look(make("east"))[EAST].id == identity
         assert api_of(clusters).get(f"{MAPS}/kept")[0] == 200
 
+    @pytest.mark.long
     def test_a_cluster_restarts_after_the_supervisor_loses_its_records(
         self, create: Any, look: Any, make: Make, clusters: Clusters, state_dir: Path
     ) -> None:
@@ -109,6 +111,7 @@ class TestEmbeddedClusters(ClustersContract):
         clusters.start(look(make("east"))[EAST], make("east"), silent, threading.Event())
         assert look(make("east"))[EAST].id == identity
 
+    @pytest.mark.long
     def test_a_hung_daemon_counts_as_stopped_and_is_restarted(
         self, create: Any, look: Any, make: Make, clusters: Clusters
     ) -> None:
@@ -173,6 +176,7 @@ class TestEmbeddedClusters(ClustersContract):
             holder.listen()
             yield 6443
 
+    @pytest.mark.long
     def test_a_failed_start_reports_daemon_output_and_leaves_nothing(
         self, create: Any, look: Any, make: Make, state_dir: Path
     ) -> None:

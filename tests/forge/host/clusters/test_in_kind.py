@@ -415,6 +415,7 @@ def broken(docker: DockerApi, name: str, program: str, code: int = 1) -> Iterato
         run("sh", "-c", f"cp /var/kept {replacement}; mv {replacement} {program}")
 
 
+@pytest.mark.long
 @pytest.mark.kind
 def test_the_test_node_enforces_network_policies_between_workers(cluster: Made) -> None:
     require_built_node("the toolbox image")

@@ -229,7 +229,7 @@ class TestAfterACrash:
         lab.says(seen, "one", times=2)
 
     @pytest.mark.slow
-    @pytest.mark.parametrize("seed", [1, 2])
+    @pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.long)])
     def test_kills_at_any_point_leave_nothing_after_down(
         self, lab: Lab, state_dir: Path, free_port: int, seed: int
     ) -> None:

@@ -69,6 +69,7 @@ def test_the_health_port_is_published_on_loopback(lab, docker, web, blocked):
     eventually(lambda: lab.host.probe(observed, web, HTTP).ok)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("bind", ["127.0.0.2", "0.0.0.0"])
 def test_a_port_that_the_user_published_is_used(lab, docker, web, blocked, free_port, bind):
     observed = assert_checks_work(lab, replace(web, health=HTTP, ports=(PortBinding(bind, free_port, 8080),)))
@@ -83,7 +84,14 @@ def test_the_port_proxy_alone_does_not_pass_a_tcp_check(lab, web, blocked, monke
     assert "no bash, python3 or nc" in lab.host.probe(observed, service, HTTP).detail
 
 
-@pytest.mark.parametrize("path", ["/with-bash", "/opt/python/bin", "/with-nc"])
+@pytest.mark.parametrize(
+    "path",
+    [
+        "/with-bash",
+        pytest.param("/opt/python/bin", marks=pytest.mark.long),
+        pytest.param("/with-nc", marks=pytest.mark.long),
+    ],
+)
 def test_an_unpublished_port_is_checked_from_inside(lab, web, blocked, path):
     observed = assert_checks_work(lab, replace(web, env={"PATH": Secret(path)}))
     for check in (TCP, HTTP):

@@ -164,6 +164,7 @@ def test_a_subnet_that_shadows_a_route_is_refused(lab: Lab, network: NetworkReso
     assert lab.host.observe(lab.owner, {NETWORK: network.name}) == {}
 
 
+@pytest.mark.long
 def test_concurrent_creators_never_share_a_network(
     lab: Lab, network: NetworkResource, other_owner: Owner
 ) -> None:
@@ -491,6 +492,7 @@ os._exit(1)
 """
 
 
+@pytest.mark.long
 def test_following_a_service_that_keeps_failing_loses_and_repeats_nothing(
     lab: Lab, make_service: MakeService
 ) -> None:
@@ -540,6 +542,7 @@ def test_exec_gives_the_command_its_input_and_passes_its_exit_code_on(
     assert (done.stdout, done.returncode) == ("tty False\n", 7)
 
 
+@pytest.mark.long
 def test_exec_opens_a_terminal(
     lab: Lab,
     docker: DockerApi,

@@ -135,6 +135,7 @@ def test_a_wrong_login_says_so(host: ContainerHost, docker_config: Path) -> None
     assert "wrong" not in str(failed.value)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("store", ["docker", "installed_docker"])
 def test_an_image_that_is_present_for_another_platform_is_pulled(request, monkeypatch, shop, store):
     engine = request.getfixturevalue(store)

@@ -86,7 +86,7 @@ class TestApiKube(KubeContract):
         assert kube.observe(refs) == {}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_requests_are_retried_until_the_server_is_back(tmp_path_factory: pytest.TempPathFactory) -> None:
     with running(tmp_path_factory.mktemp("cluster")) as cluster, opened(cluster) as kube:
         apply(kube, thing("ConfigMap", "before"))

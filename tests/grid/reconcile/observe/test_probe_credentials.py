@@ -94,6 +94,7 @@ async def test_an_empty_page_means_idle_only_for_tgi(tmp_path, kind, queue):
             assert scraper.readings["p"].signals.queue == queue
 
 
+@pytest.mark.long
 @pytest.mark.llama
 async def test_llama_cpp_is_open_when_idle_and_scores_lower_with_a_queue(llama_cpp, tmp_path):
     (tmp_path / "token").write_text(llama_cpp.token)

@@ -68,6 +68,7 @@ class TestKindClusters(ClustersContract):
 
         return make
 
+    @pytest.mark.long
     def test_a_created_cluster_is_running_owned_and_reachable(
         self, create, look, clusters, make, owner, docker
     ):
