@@ -35,12 +35,17 @@ def limit_report(config: RuntimeConfig) -> LimitReport:
         has_tenants = any("tenant" in step.filter.traits.writes for step in chain.steps)
         unpriced = []
         for candidate in _candidates(chain):
-            tariffs = list(_tariffs_of(candidate, chain))
+            tariffs = list(_tariffs_of(chain, candidate.name, candidate.cluster, candidate.external is True))
             matched.update((tariff.cluster, candidate.name) for tariff in tariffs)
             has_tariff = any(tariff.prices.is_known for tariff in tariffs)
             has_quota_price = any(quota.prices.of(candidate.name) for quota in quotas)
             if has_tenants and not (has_tariff or has_quota_price):
                 unpriced.append(candidate.name)
+        for snapshot in _snapshots(chain):
+            for model, cluster, is_external in snapshot.overlay.unavailable_routes:
+                matched.update(
+                    (each.cluster, model) for each in _tariffs_of(chain, model, cluster, is_external)
+                )
         caps.update(_caps_to_check(chain))
         has_quota_prices = any(quota.options.prices for quota in quotas)
         reports.append(LimitReport(unpriced=tuple(unpriced), has_quota_prices=has_quota_prices))
@@ -62,10 +67,10 @@ def _candidates(chain: Chain) -> Iterator[Candidate]:
                 yield from route.candidates
 
 
-def _tariffs_of(candidate: Candidate, chain: Chain) -> Iterator[Tariff]:
+def _tariffs_of(chain: Chain, model: str, cluster: str, is_external: bool) -> Iterator[Tariff]:
     for step in chain.steps:
         if isinstance(step.filter, Usage):
-            tariff = step.filter.tariff_at(candidate.cluster, candidate.name, candidate.external is True)
+            tariff = step.filter.tariff_at(cluster, model, is_external)
             if tariff is not None:
                 yield tariff
 
@@ -85,6 +90,6 @@ def _caps_to_check(chain: Chain) -> Iterator[tuple[str, str]]:
 
 def _describe(cluster: str, model: str) -> str:
     if cluster == ANY_EXTERNAL:
-        return f"the cap of {model} in usage.paid matches no route to an external API that is up"
-    advice = "unless its provider is down, name its routingClusterRef, or use usage.paid"
+        return f"the cap of {model} in usage.paid matches no route to an external API"
+    advice = "name its provider's routingClusterRef, or use usage.paid"
     return f"the cap of {model} at the cluster {cluster} matches no route: {advice}"

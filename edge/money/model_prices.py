@@ -9,10 +9,15 @@ from edge.money.price_list import PriceList
 
 
 class ModelPrices:
-    """Prices by model. The name `*` covers all others."""
+    """Prices by model. The name `*` covers all others.
+
+    Attributes:
+        cost_reporters: The stable IDs of the candidates that have reported a cost, which beats these prices.
+    """
 
     def __init__(self, prices: Mapping[str, Price]) -> None:
         self._lists = {name: PriceList(price.model_dump(exclude_none=True)) for name, price in prices.items()}
+        self.cost_reporters: set[str] = set()
 
     def of(self, model: str) -> PriceList | None:
         """Return the prices of *model*; None if it has none."""

@@ -19,6 +19,7 @@ from grid.contract.reasons import OverlayRejected, RejectReason
 
 # Fields covered by the envelope's digest, which unlike v1alpha2 includes scores.
 _ENVELOPE_COVERED = ("candidates", "local_site", "network")
+_YEAR_10000_S = 253_402_300_800
 
 
 def read_v1alpha2(document: fields.Json) -> Overlay:
@@ -39,6 +40,8 @@ def read_v1alpha2(document: fields.Json) -> Overlay:
         candidates=read_candidates(document, strict),
         unavailable_models=_names(document.get("unavailable_models")),
         exhausted_tenants=_names(document.get("exhausted_tenants")),
+        unavailable_routes=_routes(document.get("unavailable_routes")),
+        budget_resets=_times(document.get("budget_resets")),
     )
     if valid_until <= generated_at:
         raise OverlayRejected(RejectReason.INVALID_VALIDITY, "valid_until is not after generated_at")
@@ -100,6 +103,23 @@ def read_flat(document: fields.Json) -> Overlay:
 def _names(value: object) -> frozenset[str]:
     """Read an advisory list of names. Invalid entries are no reason to reject the routes."""
     return frozenset(name for name in (value if isinstance(value, list) else ()) if isinstance(name, str))
+
+
+def _routes(value: object) -> frozenset[tuple[str, str, bool]]:
+    """Read an advisory list of routes, without its invalid entries."""
+    routes = set()
+    for entry in value if isinstance(value, list) else ():
+        match entry:
+            case [str(model), str(cluster), bool(is_external)]:
+                routes.add((model, cluster, is_external))
+    return frozenset(routes)
+
+
+def _times(value: object) -> dict[str, int]:
+    """Read an advisory mapping of names to Unix seconds, without its invalid entries."""
+    if not isinstance(value, dict):
+        return {}
+    return {name: at for name, at in value.items() if type(at) is int and 0 < at < _YEAR_10000_S}
 
 
 def _payload_digest(payload: fields.Json) -> str:

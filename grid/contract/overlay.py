@@ -6,7 +6,8 @@ See `parse` and `write` for serialisation. Timestamps are Unix seconds.
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from enum import StrEnum
 
 # The candidates in a document's list, which is all that readers up to 0.2.0 accept.
@@ -146,6 +147,9 @@ class Overlay:
     unavailable_models: declared models without a candidate, which get 503 instead of 404. Not in the digest.
     exhausted_tenants: tenants that have used up their budgets. Not in the digest.
     packed: the last of `candidates`, if they are too many to list.
+    unavailable_routes: the (model, cluster, is external) of the providers that are down while others serve
+    their model. Not in the digest.
+    budget_resets: when the period of an exhausted tenant ends, in Unix seconds. Not in the digest.
     """
 
     format: Format
@@ -162,6 +166,8 @@ class Overlay:
     unavailable_models: frozenset[str] = frozenset()
     exhausted_tenants: frozenset[str] = frozenset()
     packed: PackedCandidates | None = None
+    unavailable_routes: frozenset[tuple[str, str, bool]] = frozenset()
+    budget_resets: Mapping[str, int] = field(default_factory=dict, hash=False)
 
     @property
     def listed(self) -> tuple[Candidate, ...]:

@@ -93,6 +93,10 @@ def write(overlay: Overlay, texts: Iterable[str] | None = None) -> bytes:
         head["unavailable_models"] = sorted(overlay.unavailable_models)
     if overlay.exhausted_tenants:
         head["exhausted_tenants"] = sorted(overlay.exhausted_tenants)
+    if overlay.unavailable_routes:
+        head["unavailable_routes"] = sorted(overlay.unavailable_routes)
+    if overlay.budget_resets:
+        head["budget_resets"] = dict(sorted(overlay.budget_resets.items()))
     if overlay.packed:
         head["packed_candidates"] = overlay.packed.text
     lines = [f"  {_json(name)}: {_json(value)},\n" for name, value in head.items()]

@@ -86,6 +86,7 @@ class OverlayContent:
     dropped: int
     duplicates: tuple[str, ...]
     unavailable_models: frozenset[str]
+    unavailable_routes: frozenset[tuple[str, str, bool]]
     packed: PackedCandidates | None
     unserved: tuple[tuple[str, str, str], ...]
 
@@ -137,6 +138,8 @@ def render(
         and (previous.digest == digest or (pace and _can_wait(previous, target, content, now)))
         and previous.unavailable_models == content.unavailable_models
         and previous.exhausted_tenants == target.exhausted_tenants
+        and previous.unavailable_routes == content.unavailable_routes
+        and previous.budget_resets == target.budget_resets
         and not (renew and _needs_renewal(previous, target.max_age_s, now))
     ):
         return _result(previous, content, due=False)
@@ -154,6 +157,8 @@ def render(
         unavailable_models=content.unavailable_models,
         exhausted_tenants=target.exhausted_tenants,
         packed=content.packed,
+        unavailable_routes=content.unavailable_routes,
+        budget_resets=target.budget_resets,
     )
     return _result(overlay, content, due=True)
 
@@ -184,6 +189,7 @@ def _build_content(target: OverlayTarget, rankings: list[CachedRanking]) -> Over
     dropped = sum([len(cached.ranking.offers) for cached in rankings]) - len(candidates)
     cut = _cut_capabilities(rankings, candidates) if dropped else {}
     unserved = {(o.place.site, o.provider): o.name for offers in cut.values() for o in offers}
+    unavailable_models = frozenset(_unavailable_models(rankings, cut))
     return OverlayContent(
         rankings=rankings,
         candidates=candidates,
@@ -193,7 +199,8 @@ def _build_content(target: OverlayTarget, rankings: list[CachedRanking]) -> Over
         duplicates=tuple(
             sorted({twin.provider for cached in rankings for twin in cached.ranking.duplicates})
         ),
-        unavailable_models=frozenset(_unavailable_models(rankings, cut)),
+        unavailable_models=unavailable_models,
+        unavailable_routes=frozenset(_unavailable_routes(rankings, unavailable_models)),
         packed=packed,
         unserved=tuple([(*provider, name) for provider, name in sorted(unserved.items())]),
     )
@@ -219,6 +226,30 @@ def _unavailable_models(rankings: Sequence[CachedRanking], cut: Offers) -> Itera
         size += len(f'"{offer.name}", '.encode())
         if offer.kind == INFERENCE_MODEL and size <= _MAX_UNAVAILABLE_BYTES:
             yield offer.name
+
+
+def _unavailable_routes(
+    rankings: Sequence[CachedRanking], unavailable_models: frozenset[str]
+) -> Iterator[tuple[str, str, bool]]:
+    """Yield the served models' routes that are down, in the room that *unavailable_models* leave.
+
+    They let a gateway tell a cap on a provider that is down from a misspelt one, so paid APIs come first.
+    """
+    down = set()
+    for cached in rankings:
+        for each in cached.ranking.refused:
+            if (
+                cached.ranking.offers
+                and each.refusal not in _FORBIDDEN
+                and each.offer.kind == INFERENCE_MODEL
+            ):
+                down.add((each.offer.external is not True, each.offer.name, each.offer.cluster))
+    size = sum(len(f'"{name}", '.encode()) for name in unavailable_models)
+    for is_own, model, cluster in sorted(down):
+        size += len(f'["{model}", "{cluster}", false], '.encode())
+        if size > _MAX_UNAVAILABLE_BYTES:
+            return
+        yield model, cluster, not is_own
 
 
 def _are_identical(before: Sequence[CachedRanking], rankings: Sequence[CachedRanking]) -> bool:

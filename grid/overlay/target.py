@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 
 from grid.contract.overlay import Overlay
 from grid.scoring.offer import GatewayView
@@ -28,6 +29,7 @@ class OverlayTarget:
     view: GatewayView
     max_age_s: float = DEFAULT_MAX_AGE_S
     exhausted_tenants: frozenset[str] = frozenset()
+    budget_resets: Mapping[str, int] = field(default_factory=dict, hash=False)
 
 
 @dataclass(frozen=True, slots=True)

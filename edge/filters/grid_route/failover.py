@@ -7,8 +7,8 @@ from typing import Final
 
 from edge.chain import Exchange, Response, refuse
 from edge.filters.failure_policy import BY_CAUSE
+from edge.filters.grid_route.budget import over_budget, within_budget
 from edge.filters.grid_route.in_force import move_to_current_config
-from edge.filters.grid_route.refusals import over_budget
 from edge.filters.grid_route.state import RoutingState
 from edge.filters.grid_route.targets import (
     CANDIDATE,
@@ -179,8 +179,11 @@ class RequestFailover:
         snapshot = outcome.snapshot_for(exchange.tenant, self._model)
         if snapshot is None:
             return refuse(exchange, 503, "no_overlay", "No routes are loaded yet.", retry_after_s=1)
-        self._snapshot = snapshot
-        return over_budget(exchange, snapshot)
+        affordable = within_budget(exchange, snapshot, self._model, outcome.wall())
+        if affordable is None:
+            return over_budget(exchange, snapshot)
+        self._snapshot = affordable
+        return None
 
     def _adopt(self, routing: RoutingState) -> bool:
         """Route by *routing* from now on. Return False if it needs another kind of failover."""

@@ -17,6 +17,7 @@ from edge.chain import WAIT, Chain, Exchange, Reply, Response, Traits, refuse
 from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.failure_policy import discourage_long_retry
 from edge.filters.grid_route.balanced import start_failover
+from edge.filters.grid_route.budget import over_budget, within_budget
 from edge.filters.grid_route.decision_log import DecisionFormatter
 from edge.filters.grid_route.in_force import move_to_current_config
 from edge.filters.grid_route.mcp_catalog import ToolCatalog
@@ -25,7 +26,7 @@ from edge.filters.grid_route.models_endpoint import AllowedModels, list_response
 from edge.filters.grid_route.options import AffinityOptions, Options, StoredResponseOptions
 from edge.filters.grid_route.outlier_detector import OutlierDetector, ProbeMemory
 from edge.filters.grid_route.queue_scheduler import QueueScheduler
-from edge.filters.grid_route.refusals import over_budget, refusal
+from edge.filters.grid_route.refusals import refusal
 from edge.filters.grid_route.shared_bindings import BindingBacklog, SharedBindings
 from edge.filters.grid_route.sources import overlay_file, read_secrets, server_ceilings, static_snapshot
 from edge.filters.grid_route.state import Balancing, RoutingState
@@ -164,10 +165,6 @@ class GridRoute(_FilterMetadata):
         snapshot = self.view.snapshot
         if snapshot is None:
             return refuse(exchange, 503, "no_overlay", "No routes are loaded yet.", retry_after_s=1)
-        if snapshot.overlay.exhausted_tenants:
-            refused = over_budget(exchange, snapshot)
-            if refused is not None:
-                return refused
         if self.restrictions is not None:
             model = exchange.model
             snapshot = self.restrictions.snapshot_for(snapshot, exchange.tenant, model)
@@ -176,6 +173,15 @@ class GridRoute(_FilterMetadata):
                 invalid = replace_model_or_refuse(exchange, model)
                 if invalid is not None:
                     return invalid
+        if snapshot.overlay.exhausted_tenants:
+            affordable = within_budget(exchange, snapshot, exchange.model or "", self.routing.wall())
+            if affordable is None:
+                return over_budget(exchange, snapshot)
+            snapshot = affordable
+        return self._route_by(snapshot, exchange, session)
+
+    def _route_by(self, snapshot: Snapshot, exchange: Exchange, session: Session | None) -> Response | None:
+        """Route by a snapshot that has only what the tenant may use."""
         if exchange.mcp is not None:
             return self.tools.route(exchange, exchange.mcp, snapshot, session)
         responses = self.responses

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from edge.chain import WAIT, Exchange, Response, refuse
 from edge.routing.decision import Reason
-from edge.routing.snapshot import Snapshot
 
 
 def refusal(exchange: Exchange, reason: Reason) -> Response:
@@ -27,12 +26,3 @@ def refusal(exchange: Exchange, reason: Reason) -> Response:
         case _:
             why = "No provider is available for this model. Try again later."
             return refuse(exchange, 503, "no_eligible_provider", why, retry_after_s=1)
-
-
-def over_budget(exchange: Exchange, snapshot: Snapshot) -> Response | None:
-    """Return the error for a tenant whose budget Grid reports as used up."""
-    exhausted = snapshot.overlay.exhausted_tenants
-    if not exhausted or exchange.model is None or exchange.tenant not in exhausted:
-        return None
-    why = "Your budget is used up. Ask the operator of this service to raise it."
-    return refuse(exchange, 429, "budget_exhausted", why, fields=((b"x-should-retry", b"false"),))

@@ -12,6 +12,7 @@ import msgspec
 from edge.chain import Exchange, Response, refuse
 from edge.config.paths import normalise
 from edge.filters.grid_route.balanced import start_failover
+from edge.filters.grid_route.budget import over_budget
 from edge.filters.grid_route.models_endpoint import AllowedModels
 from edge.filters.grid_route.response_id_rewriter import ResponseIdRewriter
 from edge.filters.grid_route.state import RoutingState
@@ -92,6 +93,16 @@ class StoredResponses:
         if holder is not None:
             failover.pin(holder)
             return None
+        return self._without_holder(exchange, snapshot, stored, model)
+
+    def _without_holder(
+        self, exchange: Exchange, snapshot: Snapshot, stored: StoredResponse, model: str
+    ) -> Response:
+        """Say why *snapshot* has no candidate for *model* that holds *stored*."""
+        if exchange.tenant in snapshot.overlay.exhausted_tenants:
+            with_paid = self.routing.snapshot_for(exchange.tenant, model)
+            if with_paid is not None and self._holder(with_paid, stored, model) is not None:
+                return over_budget(exchange, snapshot)
         if self._holder(snapshot, stored, stored.model) is not None:
             why = "The provider that holds the previous response or item does not serve this model."
             return refuse(exchange, 400, "model_not_at_provider", why, param="model")

@@ -237,6 +237,8 @@ class Quota(_FilterMetadata):
 
     def _add_spend(self, exchange: Exchange, meter: TokenMeter, spend: SpendCounter, used: int) -> None:
         """Add the cost that `usage` has booked. Without that filter, price the request as it would."""
+        if meter.reported_usd and exchange.candidate is not None:
+            self.prices.cost_reporters.add(exchange.candidate)
         if meter.usd is None and used:
             prices = meter.model_prices(exchange.model or "")
             if prices is not None:

@@ -157,6 +157,15 @@ class Usage(_FilterMetadata):
             return self.tariffs.get((ANY_EXTERNAL, model))
         return tariff
 
+    def is_free_at(self, cluster: str, model: str, is_external: bool) -> bool | None:
+        """Tell `grid_route` whether an upstream costs nothing; None if it has no prices of its own."""
+        tariff = self.tariff_at(cluster, model, is_external)
+        if tariff is None:
+            return None
+        if tariff.payee in self.journal.cost_reporters:
+            return False
+        return tariff.prices.is_free(self._wall()) if tariff.prices.is_known else None
+
     def _ask_for_usage(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff | None) -> None:
         """Ask the upstream for an answer whose usage can be read."""
         request = exchange.request

@@ -65,8 +65,12 @@ def network_context(
     gateways, unserved = resolve_gateways(network, sites, observed)
     spend = network_spend(network, observed, spent, now)
     if spend.exhausted:
+        resets = spend.resets()
         gateways = tuple(
-            replace(each, target=replace(each.target, exhausted_tenants=spend.exhausted)) for each in gateways
+            replace(
+                each, target=replace(each.target, exhausted_tenants=spend.exhausted, budget_resets=resets)
+            )
+            for each in gateways
         )
     rules, ranking = policy.rules(network), policy.preference(network)
     grace = not observed.settled and now < observed.started_at + policy.startup_grace_s(network)

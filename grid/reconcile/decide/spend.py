@@ -58,6 +58,17 @@ class NetworkSpend:
     recovering_until: float | None = None
     recovered_micro_usd: int = 0
 
+    def resets(self) -> dict[str, int]:
+        """Return when the exhausted tenants' periods end, as far as their names leave room in an overlay."""
+        size = sum(len(f'"{tenant}", '.encode()) for tenant in self.exhausted)
+        resets = {}
+        for tenant in sorted(self.exhausted.intersection(self.periods)):
+            end = self.periods[tenant].end
+            size += len(f'"{tenant}": {end}, '.encode())
+            if size <= _MAX_EXHAUSTED_BYTES:
+                resets[tenant] = end
+        return resets
+
 
 @dataclass(frozen=True, slots=True)
 class _Budgets:

@@ -1,5 +1,6 @@
 """A gateway prices a request once, and reports its own refusals and the limits that it cannot apply."""
 
+import dataclasses
 import json
 from contextlib import asynccontextmanager
 
@@ -13,9 +14,10 @@ from edge.key_store import create_key
 from grid.contract.status import Outcome
 from grid.crd.gateway_conditions import gateway_conditions
 from grid.crd.gateway_report import gateway_report
+from grid.reconcile.metrics import OperatorMetrics
 from tests.edge.kit.in_process_gateway import edge
 from tests.grid.kit.broken_sites import model_server
-from tests.grid.kit.observed_states import lab
+from tests.grid.kit.observed_states import lab, settle
 from tests.kit.overlays import candidate, current, put
 
 CAP = {"usd_per_month": 100, "input_price": 2000, "output_price": 0}
@@ -31,9 +33,12 @@ def server():
 
 
 @asynccontextmanager
-async def gateway(folder, server, prices, usage):
+async def gateway(folder, server, prices, usage, others=(), **overlay):
     """Run a gateway whose model `m` is at the external cluster `vendor`, and yield it with a client."""
-    put(folder / "overlay.json", current([candidate(name="m", cluster="vendor", external=True)]))
+    put(
+        folder / "overlay.json",
+        current([candidate(name="m", cluster="vendor", external=True), *others], **overlay),
+    )
     key = create_key(folder / "keys.json", "acme")
     filters = [
         {"filter": "api_key_auth", "file": "keys.json"},
@@ -142,3 +147,56 @@ async def test_an_answer_here_or_at_another_replica_ends_the_gateways_refusal(tm
         assert await made.reloader.reload()
         await client.post(CHAT, json={"model": "m"})
         assert not any(each.failures for each in full_status(made.readiness).outcomes)
+
+
+@pytest.mark.parametrize(
+    ("usage", "down", "not_applied"),
+    [
+        (capped_at("unused"), ["m", "unused", True], 0),
+        (capped_at("unused"), ["m", "another", True], 1),
+        (capped_at("unused"), ["m", "unused"], 1),
+        ({"paid": {"n": CAP}}, ["n", "unused", True], 0),
+        ({"paid": {"n": CAP}}, ["n", "unused", False], 1),
+    ],
+)
+async def test_a_cap_whose_provider_is_only_down_raises_no_alert(tmp_path, server, usage, down, not_applied):
+    async with gateway(tmp_path, server, {}, usage, unavailable_routes=[down]) as (made, _):
+        status = full_status(made.readiness)
+    world, decision = settle(lab())
+    statuses = {(ref.namespace, ref.name): status for ref in world.networks[0].spec.gateway_refs}
+    metrics = OperatorMetrics(lambda: True)
+    metrics.record(dataclasses.replace(world, recent_statuses=statuses), decision, 0.0)
+    assert f"\ngrid_limits_not_applied {not_applied}" in metrics.metrics.scrape().decode()
+
+
+FREE = {"*": {"input": 0}}
+AT_CAP = {"exhausted_tenants": ["acme"], "budget_resets": {"acme": 1_801_440_000}}
+OWN_SERVER = candidate(name="m", cluster="unused", external=False, rank=1)
+
+
+@pytest.mark.parametrize(
+    ("prices", "usage", "others", "code"),
+    [
+        (FREE, {}, [], 200),
+        ({"m": PRICE}, {"paid": {"m": CAP | {"input_price": 0}}}, [], 200),
+        (FREE, {"paid": {"m": CAP}}, [OWN_SERVER], 200),
+        (FREE, {"paid": {"m": CAP}}, [], 429),
+        (FREE | {"m": PRICE}, {}, [OWN_SERVER], 429),
+        ({"n": PRICE}, {}, [OWN_SERVER], 429),
+    ],
+)
+async def test_a_tenant_at_the_grids_cap_keeps_what_is_priced_0(
+    tmp_path, server, prices, usage, others, code
+):
+    async with gateway(tmp_path, server, prices, usage, others, **AT_CAP) as (_, client):
+        reply = await client.post(CHAT, json={"model": "m"})
+        assert reply.status_code == code
+        assert ("resets at 2027-02-01T00:00:00Z" in reply.text) == (code == 429)
+        assert (await client.get("/v1/spend")).json()["month"]["usd"] == 0
+
+
+async def test_an_api_that_reports_a_cost_is_not_free_at_the_grids_cap(tmp_path, server, monkeypatch):
+    monkeypatch.setattr(server, "answer", server.answer.replace("}}", ', "cost": 1}}'))
+    async with gateway(tmp_path, server, FREE, {}, **AT_CAP) as (_, client):
+        for code in (200, 429):
+            assert (await client.post(CHAT, json={"model": "m"})).status_code == code

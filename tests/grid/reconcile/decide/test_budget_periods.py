@@ -40,6 +40,7 @@ def test_the_overlay_and_the_status_start_again_with_the_period():
         world, decision = settle(world, memory, now)
         memory, (status,) = decision.memory, world.networks[0].status.budget_status
         seen.append((status.spend_usd, status.resets_at, world.stored[0].overlay.exhausted_tenants))
+        assert world.stored[0].overlay.budget_resets == ({"acme": MIDNIGHT} if now < MIDNIGHT else {})
     assert seen == [(10, "2027-01-01T00:00:00Z", {"acme"}), (0, "2027-02-01T00:00:00Z", set())]
     world, decision = settle(world, memory, MIDNIGHT + 1)
     assert settle(world, decision.memory, MIDNIGHT + 2)[1].actions == ()

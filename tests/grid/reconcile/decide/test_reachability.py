@@ -70,6 +70,9 @@ def test_a_model_that_is_down_is_listed_until_its_provider_is_deleted(changes, l
     world, _ = settle(replace(world, capacities=world.capacities[:1]), decision.memory, NOW + 1)
     assert not overlay(world).unavailable_models
 
+    world, _ = settle(lab(capacity(EAST, models=("m",)), capacity(WEST, models=("m",), **changes)))
+    assert [model for model, *_ in overlay(world).unavailable_routes] == (["m"] if listed else [])
+
 
 def test_unavailable_models_cannot_overflow_the_configmap():
     models = tuple(f"{number:0256}" for number in range(5000))

@@ -1,0 +1,57 @@
+"""Keep a tenant whose budget Grid reports as used up to the candidates that cost nothing.
+
+The prices are those that would be booked: an upstream's own in the `usage` filter, or else a quota's for the
+model. A candidate without a price is not free, and neither is one whose API has reported a cost.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from edge.chain import Chain, Exchange, Response, refuse
+from edge.filters.metering.meter import TokenMeter
+from edge.money.periods import format_time
+from edge.routing.snapshot import Snapshot, build_route
+from grid.contract.names import INFERENCE_MODEL
+from grid.contract.overlay import Candidate
+
+
+def within_budget(exchange: Exchange, snapshot: Snapshot, model: str, wall: float) -> Snapshot | None:
+    """Return the snapshot by which the tenant can afford *model*; None if it cannot."""
+    if exchange.model is None or exchange.tenant not in snapshot.overlay.exhausted_tenants:
+        return snapshot
+    route = snapshot.routes.get((INFERENCE_MODEL, model))
+    if route is None:
+        return None
+    free = tuple(each for each in route.candidates if _is_free(exchange, each, wall))
+    if not free:
+        return None
+    if len(free) == len(route.candidates):
+        return snapshot
+    narrowed = build_route(INFERENCE_MODEL, model, free, tiered=route.tiered)
+    return replace(snapshot, routes={(INFERENCE_MODEL, model): narrowed}, is_derived=True)
+
+
+def over_budget(exchange: Exchange, snapshot: Snapshot) -> Response:
+    """Return the refusal. A budget without a period never resets, and an older operator does not say when."""
+    resets_at = snapshot.overlay.budget_resets.get(exchange.tenant or "")
+    reset = "" if resets_at is None else f" It resets at {format_time(resets_at)}."
+    why = f"Your budget is used up.{reset} Ask the operator of this service to raise it."
+    return refuse(exchange, 429, "budget_exhausted", why, fields=((b"x-should-retry", b"false"),))
+
+
+def _is_free(exchange: Exchange, candidate: Candidate, wall: float) -> bool:
+    chain = exchange.configuration
+    for step in chain.steps if isinstance(chain, Chain) else ():
+        is_free_at = getattr(step.filter, "is_free_at", None)  # filters do not import each other
+        if is_free_at is not None and (step.applies is None or step.applies(exchange)):
+            by_tariff: bool | None = is_free_at(candidate.cluster, candidate.name, candidate.external is True)
+            if by_tariff is not None:
+                return by_tariff
+    meter = exchange.usage
+    if not isinstance(meter, TokenMeter):
+        return False
+    if any(candidate.stable_id in table.cost_reporters for table in meter.quota_prices):
+        return False
+    prices = meter.model_prices(candidate.name)
+    return prices is not None and prices.is_free(wall)
