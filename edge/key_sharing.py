@@ -21,7 +21,7 @@ from typing import Final
 from pydantic import ValidationError
 
 from edge.filters.api_key_auth.options import ApiKey
-from edge.key_store import merge_keys
+from edge.key_store import KeysUnchanged, list_keys, merge_keys
 from edge.store.connection import StoreConnection, StoreFailure
 from edge.store.settings import Arguments, StorePlan
 
@@ -51,6 +51,7 @@ class SharedKeys:
     Attributes:
         plan: The store's settings.
         file: The key file.
+        import_file: A read-only key file. Its keys are added only together with the store's revocations.
         revoked: The digests of the revoked keys in the store, even if the file could not be written.
     """
 
@@ -59,6 +60,8 @@ class SharedKeys:
             raise ValueError("the store does not share keys")
         self.plan = plan
         self.file = file
+        import_file = plan.settings.options.keys_import_file
+        self.import_file = None if import_file is None else Path(import_file)
         self.revoked: set[bytes] = set()
         self._secret = plan.settings.keys_secret
         self._key = plan.key("keys")
@@ -72,15 +75,26 @@ class SharedKeys:
         """Merge in both directions, and return warnings. Raises StoreFailure or KeysUnchanged."""
         stored = await asyncio.to_thread(self._verify, await self._call(("EVAL", _RECORDS, 1, self._key)))
         self.revoked.update(map(bytes.fromhex, stored.revoked))
-        keys, revoked = await asyncio.to_thread(merge_keys, self.file, stored.keys, stored.revoked)
+        warnings = []
+        try:
+            imported = await asyncio.to_thread(self._read_imported)
+        except KeysUnchanged as unusable:  # it must not hold up a revocation
+            imported = []
+            warnings.append(str(unusable))
+        keys, revoked = await asyncio.to_thread(merge_keys, self.file, imported + stored.keys, stored.revoked)
         missing = [f"revoked {digest}" for digest in revoked - stored.revoked]
         known = {key.sha256: key for key in stored.keys}
-        warnings = []
         for key in keys:
             if key.sha256 not in known:
                 missing.append(f"key {json.dumps(key.model_dump(exclude_none=True), sort_keys=True)}")
             elif key != known[key.sha256]:
                 warnings.append(f"key {key.id} has other settings at other gateways: revoke and replace it")
+        in_force = {key.sha256: key for key in keys}
+        for key in imported:
+            if in_force.get(key.sha256, key) != key:
+                warnings.append(
+                    f"key {key.id} keeps the settings that it was imported with: revoke and replace it"
+                )
         for start in range(0, len(missing), _PAGE):
             await self._send(missing[start : start + _PAGE])
         if stored.ignored:
@@ -92,6 +106,9 @@ class SharedKeys:
 
     async def close(self) -> None:
         await self._connection.close()
+
+    def _read_imported(self) -> list[ApiKey]:
+        return [] if self.import_file is None else list_keys(self.import_file)
 
     def _sign(self, record: bytes) -> bytes:
         return hmac.new(self._secret, self._key + b" " + record, "sha256").hexdigest().encode()

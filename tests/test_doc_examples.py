@@ -83,7 +83,7 @@ def check(example):
         case {"models": [{"servers": _}, *_]} | {"listen": _}:
             models = [{"name": "a", "servers": ["http://127.0.0.1:1"]}]
             ShortForm.model_validate({"models": models, **example}, context=context)
-        case {"operator": _}:  # values of helm/site
+        case {"operator": _} | {"edge": _}:  # values of helm/site
             for chart, values in example.items():
                 folder = ROOT / ("grid" if chart == "operator" else "edge") / "deploy"
                 check_resource(values, yaml.safe_load((folder / "values.schema.json").read_text()))

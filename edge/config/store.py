@@ -28,6 +28,8 @@ class StoreOptions(StrictModel):
     key_prefix: starts every key; gateways share state only if theirs are equal.
     keys_secret_file: turns on the sharing of API keys. The file has a secret of at least 32 bytes, the same
         at every gateway, which signs them. The key file's directory must be writable.
+    keys_import_file: a read-only key file, such as a mounted Secret, whose keys join the shared ones unless
+        they were revoked. They are added only while the store is up. Removing a line revokes nothing.
     """
 
     url: Address
@@ -40,6 +42,7 @@ class StoreOptions(StrictModel):
     sync_interval_ms: Annotated[int, Field(ge=1, le=10_000)] = 100
     key_prefix: Annotated[str, Field(pattern=r"^[A-Za-z0-9._:-]{1,64}$")] = "praxis"
     keys_secret_file: FilePath | None = None
+    keys_import_file: FilePath | None = None
 
     @model_validator(mode="before")
     @classmethod
@@ -79,3 +82,8 @@ class StoreOptions(StrictModel):
             raise ValueError("cert_file and key_file must be set together")
 
     _tls = rule(_check_tls)
+
+    @rule
+    def _check_import(self) -> None:
+        if self.keys_import_file and not self.keys_secret_file:
+            raise ValueError("keys_import_file needs keys_secret_file")

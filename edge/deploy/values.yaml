@@ -15,11 +15,13 @@ trustGridSites: false       # provider: admit every site that the GridNetwork's 
 trustedPeers: []            # provider: DNS names of other gateways to admit; set one of the two
 credentialSecrets: []       # Secrets that InferenceProviders name in auth.secretRef
 
-# A `usage` entry runs after routing instead. Its `file` must be in /tmp, and ends with the pod.
+# A `usage` entry runs after routing instead. Without `persistence`, its `file` must be in /tmp, and ends with the pod.
 filters: []                 # run before routing, such as rate_limit or model_authorization
 routing:                    # edge, consumer: options of the grid_route filter
   spread: least_request
 config: {}                  # merged over the generated gateway configuration
+# Runs a StatefulSet, whose pods each keep their usage file and the shared keys in /var/lib/praxis.
+persistence: {enabled: false, size: 1Gi, storageClass: ""}
 
 drainSeconds: 5             # a stopping pod fails readiness but still accepts requests for this long
 shutdownSeconds: 120        # then open streams have this long to finish
@@ -52,7 +54,7 @@ affinity: {}
 # Unset, pods prefer different nodes and zones; [] turns that off. An entry needs only its topologyKey.
 # topologySpreadConstraints: []
 priorityClassName: ""
-annotations: {}             # of the Deployment
+annotations: {}             # of the Deployment or StatefulSet
 podAnnotations: {}
 podLabels: {}
 omitUser: false             # true on OpenShift, which assigns runAsUser, runAsGroup and fsGroup itself

@@ -233,6 +233,7 @@ def test_the_operators_own_variables_and_spread_can_be_replaced():
     ("chart", "values", "message"),
     [
         ("edge", {"additionalNetworks": ["b"]}, "once for each network"),
+        ("edge", {"config": {"store": {"keys_secret_file": "s"}}}, "needs persistence.enabled"),
         ("edge", {"prometheusRule": {"enabled": True}}, "needs serviceMonitor.enabled"),
         ("grid", {"service": {"loadBalancerSourceRange": ["10.0.0.0/8"]}}, "loadBalancerSourceRange"),
     ],
@@ -266,3 +267,21 @@ def test_an_edge_takes_usage_options_after_routing_and_can_expose_its_readiness(
     assert filters[-3].options == {"request_usage": [], "request_external_usage": False}
     assert [port["port"] for port in objects["Service", "one"]["spec"]["ports"]] == [8443, 9903]
     assert "readiness" not in objects["Service", "one"]["spec"]
+
+
+def test_an_old_edge_upgrades_to_shared_keys_on_lasting_volumes(cluster, tmp_path):
+    store = {"url": "redis://redis", "keys_secret_file": "/etc/praxis/credentials/store/keys.secret"}
+    values = {"persistence": {"enabled": True}, "credentialSecrets": ["store"], "config": {"store": store}}
+    cluster.run("helm", "install", "kept", str(unpack(tmp_path, "0.2.0") / "edge/deploy"), "--set=site=a")
+    cluster.run("kubectl", "annotate", "deployment", "kept", "helm.sh/resource-policy=keep")
+    argv = ("helm", "upgrade", "kept", str(ROOT / "edge/deploy"), "--reuse-values", "-f-")
+    cluster.run(*argv, stdin=json.dumps(values))
+    _, pods, config_map = get(cluster, "deployment/kept", "statefulset/kept", "configmap/kept")["items"]
+    (claim,) = pods["spec"]["volumeClaimTemplates"]
+    (container,) = pods["spec"]["template"]["spec"]["containers"]
+    mounts = {each["name"]: each["mountPath"] for each in container["volumeMounts"]}
+    config = read("praxis.yaml", config_map["data"]["praxis.yaml"]).value
+    files = [each["file"] for each in config["filter_chains"][0]["filters"] if "file" in each]
+    volume = mounts[claim["metadata"]["name"]]
+    assert files == [f"{volume}/api-keys.json", f"{volume}/usage.db"]
+    assert config["store"] == store | {"keys_import_file": "/etc/praxis/keys/api-keys.json"}

@@ -1,4 +1,5 @@
 {{- define "gateway.name" }}{{ .Values.name | default .Release.Name }}{{ end }}
+{{- define "gateway.kind" }}{{ if (.Values.persistence).enabled }}StatefulSet{{ else }}Deployment{{ end }}{{ end }}
 {{- define "gateway.port" }}{{ eq .Values.profile "consumer" | ternary 8080 8443 }}{{ end }}
 
 {{- /* The networks that the gateway serves, separated by spaces. */}}
@@ -21,6 +22,14 @@ client_cert_mode: require
 {{- $maxBytes := ((.Values.config).body_limits).max_request_bytes | default $inference.maxRequestBytes | int }}
 {{- $edge := eq .Values.profile "edge" }}
 {{- $provider := eq .Values.profile "provider" }}
+{{- $keysFile := "/etc/praxis/keys/api-keys.json" }}
+{{- if and $edge ((.Values.config).store).keys_secret_file }}
+{{- if not (.Values.persistence).enabled }}
+{{- fail "config.store.keys_secret_file needs persistence.enabled: true, or a replaced pod would forget the keys and their revocations" }}
+{{- end }}
+store: {keys_import_file: {{ $keysFile }}}
+{{- $keysFile = "/var/lib/praxis/api-keys.json" }}
+{{- end }}
 {{- /* Loopback serves `kubectl port-forward`. POD_IP is only the first address of a dual-stack pod. */}}
 {{- $hosts := list (list .Values.profile "${POD_IP}") (list "loopback" "127.0.0.1") }}
 {{- if or .Values.service.ipFamilies (hasSuffix "DualStack" (.Values.service.ipFamilyPolicy | default "")) }}
@@ -62,7 +71,7 @@ filter_chains:
       - filter: request_id
       - filter: access_log
       {{- if $edge }}
-      - {filter: api_key_auth, file: /etc/praxis/keys/api-keys.json}
+      - {filter: api_key_auth, file: {{ $keysFile }}}
       {{- end }}
       - {filter: json_body_field, field: model, header: X-Model, max_body_bytes: {{ $maxBytes }}}
       {{- $usage := dict }}
@@ -99,6 +108,7 @@ filter_chains:
         clusters: [{name: "*", consecutive_failures: 10, recovery_window_secs: 2}]
       {{- end }}
       {{- with $usage }}
+      {{- if ($.Values.persistence).enabled }}{{ $_ := merge . (dict "file" "/var/lib/praxis/usage.db") }}{{ end }}
       - {{ toJson . }}
       {{- end }}
       - filter: credential_inject

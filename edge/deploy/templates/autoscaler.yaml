@@ -7,7 +7,7 @@ apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata: {name: {{ include "gateway.name" . | quote }}}
 spec:
-  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: {{ include "gateway.name" . | quote }}}
+  scaleTargetRef: {apiVersion: apps/v1, kind: {{ include "gateway.kind" . }}, name: {{ include "gateway.name" . | quote }}}
   minReplicas: {{ .Values.replicas }}
   maxReplicas: {{ $scaling.maxReplicas }}
   metrics:

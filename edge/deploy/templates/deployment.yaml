@@ -8,18 +8,31 @@
 {{- end }}
 {{- range .Values.credentialSecrets }}{{ $_ := set $secrets (print "credentials/" .) . }}{{ end }}
 apiVersion: apps/v1
-kind: Deployment
+kind: {{ include "gateway.kind" . }}
 metadata: {name: {{ quote $name }}}
 spec:
   {{- if not (.Values.autoscaling).enabled }}
   replicas: {{ .Values.replicas }}
   {{- else }}
   {{- /* Removing the field would set it to 1, so an upgrade repeats the autoscaler's count. */}}
-  {{- with lookup "apps/v1" "Deployment" .Release.Namespace $name }}
+  {{- with lookup "apps/v1" (include "gateway.kind" .) .Release.Namespace $name }}
   replicas: {{ max .spec.replicas $.Values.replicas }}
   {{- end }}
   {{- end }}
+  {{- if (.Values.persistence).enabled }}
+  serviceName: {{ quote $name }}
+  podManagementPolicy: Parallel  # so that an unready pod holds up neither the others nor a rollback
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: {requests: {storage: {{ .Values.persistence.size | default "1Gi" | quote }}}}
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+  {{- else }}
   strategy: {rollingUpdate: {maxUnavailable: 0}}
+  {{- end }}
   selector: {matchLabels: {grid.praxis-proxy.io/gateway: {{ quote $name }}}}
   template:
     metadata:
@@ -75,6 +88,9 @@ spec:
             - {name: config, mountPath: /etc/praxis/config}
             - {name: grid, mountPath: /etc/grid}
             - {name: tmp, mountPath: /tmp}
+            {{- if (.Values.persistence).enabled }}
+            - {name: data, mountPath: /var/lib/praxis}
+            {{- end }}
             {{- range $index, $path := keys $secrets | sortAlpha }}
             - {name: secret-{{ $index }}, mountPath: {{ print "/etc/praxis/" $path | quote }}}
             {{- end }}

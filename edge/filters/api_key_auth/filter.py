@@ -70,7 +70,9 @@ class ApiKeyAuth(_FilterMetadata):
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> ApiKeyAuth:
         in_file = _read(context, options.file) if options.file else []
-        keys = [*options.keys, *in_file]
+        revoked: set[str] = read_revoked(options.file, context.files) if options.file else set()
+        in_file = [key for key in in_file if key.sha256 not in revoked]
+        keys = [key for key in options.keys if key.sha256 not in revoked] + in_file
         header = options.header.lower().encode()
         limit = options.failure_limit
         return cls(
@@ -213,8 +215,7 @@ def _read(context: FilterContext, file: str) -> list[ApiKey]:
             return []
         hint = "" if os.path.lexists(file) else "; `praxis-edge key create NAME` creates it"
         raise FilterConfigError(unreadable.why + hint, "file") from None
-    revoked = read_revoked(file, context.files)
-    return [key for key in parse_keys(content, file) if key.sha256 not in revoked]
+    return parse_keys(content, file)
 
 
 def _share(context: FilterContext, file: str) -> bool:
@@ -228,6 +229,9 @@ def _share(context: FilterContext, file: str) -> bool:
         )
     if not os.access(revocations_file(file).parent, os.W_OK):
         raise FilterConfigError(f"store.keys_secret_file needs {file} in a writable directory", "file")
+    imported = plan.settings.options.keys_import_file
+    if imported is not None:  # check it, and have a change of it reload the configuration
+        parse_keys(context.files.read(imported, "file", limit=MAX_FILE_BYTES), imported)
     plan.keys_file = file
     return True
 
