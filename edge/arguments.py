@@ -46,6 +46,10 @@ def build_parser() -> argparse.ArgumentParser:
     _add_usage_options(commands.add_parser("usage", help=about, description=about))
     about = "Correct what a model cost on one day, at the configuration's prices or to a given total."
     _add_reprice_options(commands.add_parser("reprice", help=about, description=about))
+    about = (
+        "Declare a usage file of 0.6.0 or earlier a copy or backup, so that the store counts its spend once."
+    )
+    _add_mark_copy_options(commands.add_parser("mark-copy", help=about, description=about))
     parser.set_defaults(key_config=None, keys_file=None, usage_file=None)
     return parser
 
@@ -101,6 +105,14 @@ def _add_reprice_options(reprice: argparse.ArgumentParser) -> None:
         "--usd", type=_usd, help="the day's total from the vendor's bill, shared among the keys"
     )
     reprice.add_argument(
+        "--usage-file", type=Path, metavar="FILE", help="the usage file, in place of the configuration's"
+    )
+
+
+def _add_mark_copy_options(mark_copy: argparse.ArgumentParser) -> None:
+    _add_config(mark_copy)
+    mark_copy.add_argument("day", type=_day, help="the day on which the copy was made, in UTC")
+    mark_copy.add_argument(
         "--usage-file", type=Path, metavar="FILE", help="the usage file, in place of the configuration's"
     )
 

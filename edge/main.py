@@ -7,6 +7,7 @@ praxis-edge -c FILE --expand  print the full configuration that a short form sta
 praxis-edge key create NAME   print a new API key and store its hash; see also `key list` and `key revoke`
 praxis-edge usage             print the tokens used, by key and model
 praxis-edge reprice DAY MODEL correct what a model cost on one day
+praxis-edge mark-copy DAY     count the spend of a copied usage file once
 praxis-edge --version         print the version and whether the build is compiled
 """
 
@@ -39,7 +40,7 @@ from edge.key_store import KeysUnchanged
 from edge.money.usage_file import UsageFileError
 from edge.output import print_text
 from edge.overlay_reload import count_reload, watch_overlays
-from edge.reprice_command import reprice_day
+from edge.reprice_command import mark_copy, reprice_day
 from edge.server.build import build
 from edge.server.config_dump import dump, dump_expansion
 from edge.server.config_reload import ConfigReloader
@@ -66,6 +67,7 @@ log = logging.getLogger("edge.main")
 
 __all__ = ["config_activator", "main", "monitor_readiness", "overlay_files"]
 
+_COMMANDS = {"key": edit_keys, "usage": show_usage, "reprice": reprice_day, "mark-copy": mark_copy}
 _SWITCH_INTERVAL_S = 0.00005
 _DNS_THREADS = 16
 """Concurrent DNS lookups. An unresponsive server blocks a thread for seconds, so the default 4 is too few."""
@@ -86,12 +88,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     if given is None and args.keys_file is None and args.usage_file is None and not file.exists():
         parser.error(f"{file} not found: specify the configuration with -c FILE")
     try:
-        if args.command == "usage":
-            return show_usage(args, file)
-        if args.command == "reprice":
-            return reprice_day(args, file)
         if args.command:
-            return edit_keys(args, file)
+            return _COMMANDS[args.command](args, file)
         return print_text(dump_expansion(load(file, os.environ))) if args.expand else _start(args, file)
     except ConfigRejected as rejected:
         sys.stderr.write("".join(f"praxis-edge: {problem}\n" for problem in rejected.problems))

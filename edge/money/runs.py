@@ -5,7 +5,7 @@ becomes a share under that name, as in `edge.money.shares`. Its version is the m
 a copy from the middle of a run gives way to the original. A file brings these shares to its first store,
 where the past that two copies have in common therefore counts once. Requests do no work for this.
 
-Releases up to 0.6.0 name no runs. Copies of their files look like gateways that spent equal amounts.
+Releases up to 0.6.0 name no runs. `edge.money.copies` deals with copies of their files.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ def start_run(database: sqlite3.Connection, month: str, books: Mapping[Item, flo
     version = max(0, int(requests))
     alone = Sharing(NO_STORE, writer, version, [], {}, checks_all=True, sends_all=False, refuses=False)
     table = ShareTable(database, alone, month)
+    table.prune()
     _, credited = table.sums(None)
     table.credit(books, credited)
     database.execute("DELETE FROM run")

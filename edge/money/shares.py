@@ -52,6 +52,7 @@ _COPY: Final = """
     INSERT INTO shares SELECT ?, month, kind, name, detail, day, writer, version, amount
     FROM shares WHERE month = ? AND prefix = ?
 """
+_PRUNE: Final = "DELETE FROM shares WHERE month < (SELECT max(month) FROM shares WHERE month < ?)"
 
 NO_STORE: Final = ""
 """The prefix of the shares that `edge.money.runs` keeps for a future store."""
@@ -136,6 +137,10 @@ class ShareTable:
         """Begin with the shares of the file's own runs, unless the month is shared already."""
         if self._database.execute(_MONTH + " LIMIT 1", self._key).fetchone() is None:
             self._database.execute(_COPY, (*self._key, NO_STORE))
+
+    def prune(self) -> None:
+        """Delete earlier months except the last, to which a wrong clock may yet return."""
+        self._database.execute(_PRUNE, (self._key[1],))
 
     def merge(self) -> None:
         """Keep the received shares that are newer than the file's."""

@@ -26,6 +26,7 @@ from edge.money.caps import (
     spend_by_scope,
 )
 from edge.money.charges import Entries, book, create_tables
+from edge.money.copies import EarlierSpend, check_earlier_spend
 from edge.money.liveness_lock import LivenessLock
 from edge.money.runs import start_run
 from edge.money.shares import ESTIMATED, UNPRICED_REQUESTS, Item, Share, ShareTable, Sharing, item_of
@@ -90,6 +91,7 @@ class CommitResult:
         cost_reporters: The upstreams that have reported a cost above 0 this month.
         running: The reservations of this process's running requests, including those just admitted.
         shares: What the store has to be told.
+        earlier: The shares from files of earlier releases; None unless all tenants were checked.
     """
 
     today: str = ""
@@ -102,6 +104,7 @@ class CommitResult:
     cost_reporters: set[Payee] = field(default_factory=set)
     running: list[Reservation] = field(default_factory=list)
     shares: list[Share] = field(default_factory=list)
+    earlier: EarlierSpend | None = None
 
 
 def commit(
@@ -127,6 +130,9 @@ def commit(
                     ShareTable(database, sharing, month).adopt_runs()
             book(database, batch.entries)
             statement = _check_and_reserve(database, liveness_lock, batch, sharing)
+            if sharing is not None and sharing.checks_all:
+                earlier = check_earlier_spend(database, sharing.prefix, batch.today[:7])
+                statement = replace(statement, earlier=earlier)
     except OSError as error:
         raise UsageFileError(f"a lock file beside {file} cannot be used: {error.strerror}") from None
     return replace(statement, is_new_file=is_new_file)

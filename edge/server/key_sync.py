@@ -31,6 +31,7 @@ class KeySync:
         self._shared: SharedKeys | None = None
         self._synced: object = None
         self._listed: set[str] = set()
+        self._imported: set[str] = set()
         self._warnings: list[str] = []
 
     async def run(self, current: Callable[[], RuntimeConfig]) -> None:
@@ -44,7 +45,11 @@ class KeySync:
         plan = config.store[1] if config.store else None
         if self._shared is not None and self._shared.plan is not plan:
             await self.close()
-        if plan is None or plan.keys_file is None:
+        if config.store is None:
+            return
+        store, plan = config.store
+        if plan.keys_file is None:
+            store.note_failure(self, None)
             return
         from edge.key_sharing import SharedKeys
         from edge.store.connection import StoreFailure
@@ -58,9 +63,11 @@ class KeySync:
                 return
             warnings = await self._merge(shared)
             self._synced = state
+            store.note_failure(self, None)
         except (StoreFailure, KeysUnchanged) as error:
             self._synced = None
             warnings = [str(error)]
+            store.note_failure(self, str(error))
         for auth in api_key_filters(config).values():
             auth.revoke(shared.revoked)
         for warning in warnings:
@@ -75,6 +82,13 @@ class KeySync:
         self._listed = await asyncio.to_thread(_key_ids, shared.file)
         for key_id in sorted(missing & self._listed):
             warnings.append(f"key {key_id} was put back into {shared.file}: use `praxis-edge key revoke`")
+        if shared.import_file is not None:
+            imported = await asyncio.to_thread(_key_ids, shared.import_file)
+            self._imported |= imported
+            for key_id in sorted((self._imported - imported) & self._listed):
+                warnings.append(
+                    f"key {key_id} has left {shared.import_file}, but works until `praxis-edge key revoke`"
+                )
         return warnings
 
     async def close(self) -> None:

@@ -27,7 +27,7 @@ from typing import Final
 from pydantic import NonNegativeFloat, TypeAdapter, ValidationError
 
 from edge.money.caps import Reservation
-from edge.money.runs import UNNAMED
+from edge.money.copies import EarlierSpend
 from edge.money.shares import Item, Share, Sharing, item_of
 from edge.money.transaction import Batch, CommitResult
 from edge.store.client import Store
@@ -118,8 +118,13 @@ class SpendSync:
         self._received: list[Share] = []
         self._running: list[Reservation] = []
         self._others: dict[int, list[Reservation]] = {}
-        self._unnamed_writers: dict[tuple[Item, float], str] = {}
+        self._declared: list[Share] = []
         self._has_warned_of_copy = False
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether the store needs another exchange, even if no request comes."""
+        return self._needs_all or not self._is_up
 
     async def before(self, batch: Batch, *, needs_store: bool) -> Sharing:
         """Announce the batch's claims, and return what its transaction must know."""
@@ -149,29 +154,32 @@ class SpendSync:
         """Withdraw the claims, and publish the transaction's result, which is None if it failed."""
         running_before = self._running
         if statement is not None:
-            self._warn_of_copy(self._received + statement.shares)
             self._received = []
             self._needs_all = False
             self._running = statement.running
             self._unsent.update({(each.item, each.writer): each for each in statement.shares})
+            if statement.earlier is not None:
+                self._follow_copy(statement.earlier)
         if batch.claims or self._unsent or self._running != running_before:
             await self._exchange([])
 
     async def close(self) -> None:
+        self._store.note_failure(self, None)
         await self._connection.close()
 
-    def _warn_of_copy(self, shares: list[Share]) -> None:
-        """Report equal amounts from files without named runs. Only the operator knows if one is a copy."""
-        for share in shares:
-            if self._has_warned_of_copy or not share.writer.startswith(UNNAMED):
-                continue
-            if self._unnamed_writers.setdefault((share.item, share.amount), share.writer) != share.writer:
-                self._has_warned_of_copy = True
-                reason = (
-                    f"two usage files of an earlier release have equal amounts on {share.item.day}: "
-                    "if one is a copy, move it away and give all gateways a new store.key_prefix"
-                )
-                log.warning("earlier spend may count twice", extra={"reason": reason})
+    def _follow_copy(self, earlier: EarlierSpend) -> None:
+        """Send what `mark-copy` has withdrawn, or ask for it. Only the operator knows if a file is a copy."""
+        declared = earlier.declared()
+        if declared != self._declared:
+            self._declared = declared
+            self._unsent.update({(each.item, each.writer): each for each in declared})
+        if not self._has_warned_of_copy and earlier.may_be_copy():
+            self._has_warned_of_copy = True
+            reason = (
+                "it is unknown whether this usage file of 0.6.0 or earlier is a copy or backup of another, "
+                "so both count: if it is, run `praxis-edge mark-copy DAY` here, with the day of the copy"
+            )
+            log.warning("earlier spend may count twice", extra={"reason": reason})
 
     async def _exchange(self, claimed: list[Reservation]) -> None:
         """Send and receive all news. While the store is down, only the `Store` client waits for it."""
@@ -188,8 +196,10 @@ class SpendSync:
             self._store.metrics.store_failures.add(reason)
             self._is_up = False
             self._others = {}
-            await self.close()
+            self._store.note_failure(self, reason)
+            await self._connection.close()
         else:
+            self._store.note_failure(self, None)
             self._is_up = True
         self._refresh_at = time.monotonic() + _REFRESH_S
 

@@ -94,7 +94,8 @@ class UsageSaver:
             is_last = self._is_stopped
             self._is_due.clear()
             for journal in tuple(self._journals):
-                if journal.file is not None and journal.needs_file:
+                is_behind = journal in self._syncs and self._syncs[journal].is_behind
+                if journal.file is not None and (journal.needs_file or is_behind):
                     await self._save(journal, journal.file)
             if is_last:
                 return

@@ -71,6 +71,7 @@ class Store:
         self._is_up = False
         self._failures = 0
         self._last_failure: str | None = None
+        self._refusals: set[object] = set()
         self._is_stopping = False
         self._woken = asyncio.Event()
         self._exchanging: asyncio.Task[None] | None = None
@@ -107,8 +108,22 @@ class Store:
         self.wake()
         return waiter
 
+    def note_failure(self, user: object, reason: str | None) -> None:
+        """Record why a *user* with a connection of its own has failed, or None once it has not.
+
+        This client notices outages itself, but not an ACL that refuses only that user's commands or keys.
+        Such a store is reported as down, while quotas and sessions go on using it.
+        """
+        if reason in ("write_refused", "protocol"):
+            self._refusals.add(user)
+            self._failures += 1
+            self._last_failure = reason
+        else:
+            self._refusals.discard(user)
+
     def status(self) -> StoreStatus:
-        return StoreStatus(up=self._is_up, failures=self._failures, last_failure=self._last_failure)
+        is_up = self._is_up and not self._refusals
+        return StoreStatus(up=is_up, failures=self._failures, last_failure=self._last_failure)
 
     def _disconnect(self) -> None:
         for task in (self._exchanging, self._following):
@@ -211,7 +226,7 @@ class Store:
         if not self._is_up:
             log.info("store", extra={"state": "up"})
         self._is_up = self.is_usable = True
-        self.metrics.store_up[()] = 1.0
+        self.metrics.store_up[()] = 0.0 if self._refusals else 1.0
 
     def _mark_down(self, reason: str) -> None:
         if self.is_usable or reason != self._last_failure:

@@ -49,7 +49,7 @@ async def test_the_guide_keeps_keys_budget_and_spend(tmp_path, single):
 
 
 def walk_guide(root, single, key):
-    (added,) = guides.blocks(PAGE, "yaml")
+    added, _for_the_chart = guides.blocks(PAGE, "yaml")
     (balancer,) = guides.blocks(PAGE, "haproxy")
     assert len(added.splitlines()) + added.count("10.0.0.1") <= 10
     guides.shell(*guides.blocks(PAGE, "sh"), cwd=root / "edge-1")

@@ -10,12 +10,15 @@ from contextlib import AsyncExitStack
 import pytest
 import yaml
 
+from edge.admin.secret_check import find_missing_secrets
 from edge.config.problems import ConfigRejected
-from edge.key_store import create_key, list_keys
+from edge.key_store import create_key, list_keys, revoke_keys
 from edge.main import main
 from edge.money.periods import day_of
-from edge.money.usage_file import Amounts, UsageKey, add_usage
-from tests.edge.kit.redis_servers import PATIENT, USES_100, front, redis_server
+from edge.money.runs import start_run
+from edge.money.shares import Item
+from edge.money.usage_file import Amounts, UsageKey, add_usage, writing
+from tests.edge.kit.redis_servers import PATIENT, USES_100, front, quota_config, redis_server
 from tests.kit.backends import backend
 from tests.kit.eventually import soon
 
@@ -123,18 +126,91 @@ async def test_spend_from_before_the_store_counts_once(service, tmp_path, order,
     assert [await spent(last), await spent(first)] == [4, 4]
 
 
-@pytest.mark.parametrize(("other_usd", "warns"), [(2, True), (3, False)])
-async def test_equal_files_of_an_earlier_release_count_with_a_warning(
+async def join_with_earlier_spend(service, name, usd):
+    """Start and stop a gateway whose usage file names no runs, and return the spend that it reports."""
+    starting = service.gateway(name)
+    row = UsageKey(day_of(time.time()), "acme", "", "m", is_paid=True)
+    add_usage(service.folder / name / "praxis.usage.db", {row: Amounts(1, usd=usd)})
+    async with starting as gateway:
+        return await spent(gateway)
+
+
+@pytest.mark.parametrize(("other_usd", "warns"), [(1, True), (2, True), (3, False)])
+async def test_files_of_an_earlier_release_both_count_until_one_is_declared_a_copy(
     service, tmp_path, caplog, other_usd, warns
 ):
-    row = UsageKey(day_of(time.time()), "acme", "", "m", is_paid=True)
-    for name, usd in (("a", 2), ("b", other_usd)):
-        starting = service.gateway(name)
-        add_usage(tmp_path / name / "praxis.usage.db", {row: Amounts(1, usd=usd)})
-        async with starting as gateway:
-            total = await spent(gateway)
-    assert total == 2 + other_usd
-    assert ("earlier spend may count twice" in caplog.messages) == warns
+    await join_with_earlier_spend(service, "a", 2)
+    assert await join_with_earlier_spend(service, "b", other_usd) == 2 + other_usd
+    assert any("mark-copy" in getattr(each, "reason", "") for each in caplog.records) == warns
+
+    def mark(name, at):
+        return main(["mark-copy", day_of(at), "-c", str(tmp_path / name / "praxis.yaml")])
+
+    assert mark("b", time.time() - 86_400) == 1
+    assert mark("b", time.time()) == (0 if warns else 1)
+    copy, original = await service.start("ba")
+    await copy.ask()
+    total = 3 if warns else 6
+    assert [await spent(copy), await spent(original)] == [total, total]
+    assert mark("a", time.time()) == (1 if warns else 0)
+
+
+@pytest.mark.slow
+async def test_two_files_that_are_each_declared_the_copy_still_count_once(service, tmp_path):
+    for name, usd in (("a", 2), ("b", 2), ("a", 0)):
+        await join_with_earlier_spend(service, name, usd)
+    for name in "ab":
+        assert main(["mark-copy", day_of(time.time()), "-c", str(tmp_path / name / "praxis.yaml")]) == 0
+    for name in "abac":
+        assert await join_with_earlier_spend(service, name, 0) == 2
+
+
+def test_only_this_month_and_the_last_one_in_use_keep_their_shares(tmp_path):
+    with writing(tmp_path / "usage.db") as database:
+        for month in ("2026-11", "2026-12", "2027-01", "2030-01", "2030-01"):
+            start_run(database, month, {Item("tenant", "acme", "", f"{month}-01"): 1.0})
+        assert set(database.execute("SELECT month FROM shares")) == {("2027-01",), ("2030-01",)}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["zrangebyscore", "hvals"])
+async def test_a_store_that_refuses_only_spend_or_keys_is_reported_as_down(service, command):
+    service.store.call("ACL", "SETUSER", "default", f"-{command}")
+    (gateway,) = await service.start("a", store=SHARED_KEYS, admin={"address": "127.0.0.1:0"})
+    await soon(lambda: service.store.call("EXISTS", "praxis:probe"), "the probe succeeds")
+    assert await gateway.statuses(1) == [200]
+    store = (await gateway.admin("/status")).json()["store"]
+    assert (store["up"], store["last_failure"]) == (False, "write_refused")
+    service.store.call("ACL", "SETUSER", "default", f"+{command}")
+    await gateway.sees_store(up=True)
+
+
+async def test_an_imported_key_is_shared_and_does_not_outlive_its_revocation(service, tmp_path):
+    (tmp_path / "mounted.json").write_text(json.dumps({"keys": [ACME]}))
+    importing = SHARED_KEYS | {"keys_import_file": str(tmp_path / "mounted.json")}
+    for name in "abc":
+        (tmp_path / name).mkdir()
+    for name, store in (("a", importing), ("b", SHARED_KEYS)):
+        async with service.gateway(name, store=store) as gateway:
+            await gateway.edge.reloader.reload()
+            assert await gateway.statuses(1) == [200]
+    assert await service.revoke("b") == 0
+    async with service.gateway("a", store=importing):
+        service.store.kill()
+    for restarted_or_new in await service.start("ac", store=importing):
+        await restarted_or_new.edge.reloader.reload()
+        assert await restarted_or_new.statuses(1) == [401]
+    unready_for = find_missing_secrets(restarted_or_new.edge.server.config.secrets)
+    assert unready_for == (tmp_path / "c/keys.json",)
+
+
+async def test_a_revoked_key_does_not_return_through_the_configuration(service, tmp_path):
+    (tmp_path / "keys.json").write_text(json.dumps({"keys": [ACME]}))
+    revoke_keys(tmp_path / "keys.json", "acme")
+    config = json.loads(quota_config(service.api.port, default={}))
+    config["filter_chains"][0]["filters"][0]["file"] = "keys.json"
+    async with front(tmp_path, json.dumps(config)) as gateway:
+        assert await gateway.statuses(1) + await gateway.statuses(1, "globex") == [401, 200]
 
 
 async def test_a_quotas_reject_does_not_refuse_tenants_outside_that_quota(service, tmp_path, capfd):

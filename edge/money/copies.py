@@ -1,0 +1,119 @@
+"""Take spend out of the store that a copied or restored usage file of 0.6.0 or earlier has brought twice.
+
+Those releases record nothing that tells a copy from a second gateway with the same totals. So both files
+count, as shares of two *unnamed* writers (see `edge.money.runs`), and the gateway reports the doubt. Once the
+operator declares a copy, its shares get a new version with the amount 0, which travels like any other change.
+A share is withdrawn only if another file's covers it, so repeating that at the original loses nothing.
+
+The file's own books stay as they are. Every function blocks, and runs within the caller's transaction.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from edge.money.runs import UNNAMED
+from edge.money.shares import NO_STORE, Item, Share
+from edge.money.usage_file import ROUNDING_USD
+
+if TYPE_CHECKING:
+    import sqlite3
+
+_UNNAMED_SHARES: Final = """
+    SELECT kind, name, detail, day, writer, version, amount FROM shares
+    WHERE prefix = ? AND month = ? AND writer LIKE ?
+"""
+_SET: Final = """
+    UPDATE shares SET version = version + 1, amount = ?
+    WHERE prefix = ? AND month = ? AND kind = ? AND name = ? AND detail = ? AND day = ? AND writer = ?
+"""
+
+
+class EarlierSpend(NamedTuple):
+    """One month's shares from files of earlier releases.
+
+    Attributes:
+        brought: This file's shares as it first sent them.
+        own: The same shares as they count now.
+        others: The shares of other files.
+    """
+
+    brought: dict[Item, Share]
+    own: list[Share]
+    others: dict[Item, list[Share]]
+
+    def declared(self) -> list[Share]:
+        """Return the own shares that a declaration has changed."""
+        return [share for share in self.own if share != self.brought[share.item]]
+
+    def has_equal(self, share: Share) -> bool:
+        return any(
+            abs(each.amount - share.amount) <= ROUNDING_USD for each in self.others.get(share.item, ())
+        )
+
+    def is_covered(self, share: Share) -> bool:
+        """Return whether another file can contain *share*. A withdrawn share may rely on this one instead."""
+        amounts = [each.amount for each in self.others.get(share.item, ())]
+        if not share.amount or not amounts:
+            return False
+        return self.has_equal(share) or (all(amounts) and share.amount < max(amounts))
+
+    def may_be_copy(self) -> bool:
+        """Return whether an undeclared copy would look like this file.
+
+        A copy has the original's amounts on every day before it was made, and at most those on that day.
+        """
+        if self.declared():
+            return False
+        paid = [share for share in self.own if _is_tenants_usd(share.item)]
+        days = {share.item.day for share in paid}
+        return any(map(self.has_equal, paid)) or (len(days) == 1 and all(map(self.is_covered, paid)))
+
+
+def check_earlier_spend(database: sqlite3.Connection, prefix: str, month: str) -> EarlierSpend:
+    """Read the shares. If files have each withdrawn in favour of the other, restore the first by name."""
+    earlier = _read(database, prefix, month)
+    for at, share in enumerate(earlier.own):
+        others = earlier.others.get(share.item, ())
+        if not share.amount and all(not each.amount and share.writer < each.writer for each in others):
+            amount = earlier.brought[share.item].amount
+            database.execute(_SET, (amount, prefix, month, *share.item, share.writer))
+            earlier.own[at] = share._replace(version=share.version + 1, amount=amount)
+    return earlier
+
+
+def withdraw_copy(database: sqlite3.Connection, last_day: str) -> float:
+    """Withdraw the month's covered shares through *last_day*, and return their USD."""
+    if database.execute("SELECT 1 FROM sqlite_master WHERE name = 'shares'").fetchone() is None:
+        return 0.0
+    month = last_day[:7]
+    withdrawn: dict[Item, float] = {}
+    for (prefix,) in database.execute("SELECT DISTINCT prefix FROM shares").fetchall():
+        earlier = _read(database, prefix, month)
+        for share in earlier.own:
+            if share.item.day <= last_day and earlier.is_covered(share):
+                database.execute(_SET, (0.0, prefix, month, *share.item, share.writer))
+                withdrawn[share.item] = share.amount
+    return sum(usd for item, usd in withdrawn.items() if _is_tenants_usd(item))
+
+
+def _read(database: sqlite3.Connection, prefix: str, month: str) -> EarlierSpend:
+    brought = {share.item: share for share in _unnamed_shares(database, NO_STORE, month)}
+    found = EarlierSpend(brought, [], {})
+    if not brought:
+        return found
+    for share in _unnamed_shares(database, prefix, month):
+        if share.item in brought and share.writer == brought[share.item].writer:
+            found.own.append(share)
+        else:
+            found.others.setdefault(share.item, []).append(share)
+    return found
+
+
+def _unnamed_shares(database: sqlite3.Connection, prefix: str, month: str) -> list[Share]:
+    rows = database.execute(_UNNAMED_SHARES, (prefix, month, f"{UNNAMED}%"))
+    return [Share(Item(*row[:4]), *row[4:]) for row in rows]
+
+
+def _is_tenants_usd(item: Item) -> bool:
+    return item.kind == "tenant" and not item.detail
