@@ -26,10 +26,10 @@ from tests.kit.backends import backend
 from tests.kit.ports import free_port
 
 ROUNDS = 5
-CLIENTS = 16
+CLIENTS = 8  # few, because a saturated gateway batches its transactions, which hides their cost
 STREAMS_PER_CLIENT = 4
 TOKENS = 100
-TOKEN_GAP_S = 0.005
+TOKEN_GAP_S = 0.01
 TOKEN = b'{"choices":[{"delta":{"content":"hi"}}]}'
 USAGE = b'{"choices":[],"usage":{"prompt_tokens":4,"completion_tokens":%d}}' % TOKENS
 
