@@ -1,6 +1,7 @@
-"""Download the programs that tests need into the user's cache: `python -m tests.kind.fetch [basic|long]`.
+"""Download the programs that tests need into the user's cache: `python -m tests.kind.fetch [PART]`.
 
-`basic` stops at those of `make test-slow`, and `long` adds those of `make test-real-long`.
+The part `basic` stops at those of `make test-slow`, and `kubernetes` after Kubernetes' own.
+`long` adds those of `make test-real-long`.
 
 Nothing installed on the machine changes. apt runs with private state on the machine's mirror and checks
 signatures as usual. Single binaries are moved into place by rename, so concurrent runs are safe.
@@ -353,10 +354,12 @@ def main() -> int:
         sys.stdout.write(f"valkey: {unsupported() or valkey()}\n")
         if sys.argv[1:] == ["basic"]:
             return 0
+        sys.stdout.write(f"kubernetes: {unsupported() or kubernetes()}\n")
+        if sys.argv[1:] == ["kubernetes"]:
+            return 0
         for suite in SUITES:
             _say(suite, binary := kind(suite), run([str(binary), "version"]))
         _say("docker", binary := docker() / "dockerd", run([str(binary), "--version"]))
-        sys.stdout.write(f"kubernetes: {unsupported() or kubernetes()}\n")
         sys.stdout.write(f"helm 3: {unsupported() or helm_3()}\n")
         sys.stdout.write(f"registry: {registry()}\n")
         sys.stdout.write(f"nats: {nats_server()}\n")
