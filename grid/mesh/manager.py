@@ -45,7 +45,7 @@ ISOLATED_S: Final = 10.0
 """Report NobodyAnswers after this long without a live peer. The usual cause is a key mismatch."""
 _ISOLATED = (
     "no other site responds: check that the seeds are reachable, that keys and gridIds match, and that this "
-    "site's gossip port takes inbound UDP and TCP, which behind NAT needs port forwards"
+    "site's gossip port takes inbound UDP and TCP, which behind NAT may need port forwards"
 )
 
 
@@ -217,7 +217,9 @@ class MeshManager:
     async def _run(self, group: asyncio.TaskGroup) -> None:
         settings, self._statuses = self.settings, {}
         try:
-            async with open_mesh(group, settings.host, settings.port, self._report) as mesh:
+            async with open_mesh(
+                group, settings.host, settings.port, self._report, in_pod=bool(settings.pod)
+            ) as mesh:
                 mesh.cut = self.cut
                 self.opened = mesh
                 await self._supervise(mesh)

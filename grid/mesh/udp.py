@@ -1,9 +1,8 @@
 """Network I/O and timers for SWIM nodes, on one UDP and one TCP socket.
 
 Networks share the sockets. Each has its own node and keyring, and a datagram belongs to the network whose key
-decrypts it. Datagrams are sent from an unbound socket, because one bound to loopback cannot reach other
-hosts. They go to each address of a name, since nothing tells which ones work, and the receiver drops the
-copies.
+decrypts it. Datagrams go to each address of a name, since nothing tells which ones work, and the receiver
+drops the copies. `grid.mesh.senders` chooses the socket that they leave from.
 """
 
 from __future__ import annotations
@@ -19,6 +18,7 @@ from typing import Final, assert_never
 from grid.mesh.addresses import AddressResolver, HostPort
 from grid.mesh.listener import accepting
 from grid.mesh.pushpull import MAX_FRAME, FrameTooLarge, PushPullServer, push_pull
+from grid.mesh.senders import Senders
 from grid.mesh.tcp_failures import TcpFailures
 from grid.seal.aead import MAX_DATAGRAM, DecryptedMessage, DropReason, Keyring
 from grid.swim.codec import decode_exchange, is_join
@@ -47,13 +47,19 @@ class TooManyNetworks(ValueError):
 
 @dataclass(slots=True, eq=False)
 class HostedNetwork:
-    """One network's SWIM node, keyring and pending timer."""
+    """One network's SWIM node, keyring and pending timer.
+
+    Attributes:
+        was_called: A peer has connected over TCP. Until then this site may be behind NAT, where nobody can
+            fetch its large facts, so it sends them with its own exchanges.
+    """
 
     network: str
     node: SwimNode
     keyring: Keyring
     timer: asyncio.TimerHandle | None = None
     tcp: TcpFailures = field(default_factory=TcpFailures)
+    was_called: bool = False
 
     @property
     def without_tcp(self) -> tuple[str, ...]:
@@ -75,7 +81,9 @@ class MeshTransport(asyncio.DatagramProtocol):
     closed: set once the UDP socket has closed.
     """
 
-    def __init__(self, group: asyncio.TaskGroup, port: int, report: Report) -> None:
+    def __init__(
+        self, group: asyncio.TaskGroup, port: int, report: Report, sender: socket.socket | None = None
+    ) -> None:
         self.counts: Counter[str] = Counter()
         self.cut: frozenset[str] = frozenset()
         self.port = port
@@ -86,7 +94,7 @@ class MeshTransport(asyncio.DatagramProtocol):
         self._loop = asyncio.get_running_loop()
         self._addresses = AddressResolver(self._loop.time)
         self._tasks: set[asyncio.Task[None]] = set()
-        self._senders: dict[int, socket.socket] = {}
+        self._senders = Senders(sender)
         self._recent: deque[bytes] = deque(maxlen=RECENT_DATAGRAMS)
 
     # Networks
@@ -169,6 +177,7 @@ class MeshTransport(asyncio.DatagramProtocol):
         if self.cut and self._is_cut(text):
             self.counts["cut"] += 1
             return None
+        hosted.was_called = True
         reply, outputs = hosted.node.answer(text, self._loop.time())
         self._perform(hosted, outputs)
         return hosted.keyring.seal_frame(reply)
@@ -238,12 +247,8 @@ class MeshTransport(asyncio.DatagramProtocol):
 
     def _send_sealed(self, sealed: bytes, destination: HostPort) -> None:
         """Send a datagram without blocking. Errors are counted and treated as packet loss."""
-        family = socket.AF_INET6 if ":" in destination[0] else socket.AF_INET
         try:
-            if family not in self._senders:
-                self._senders[family] = socket.socket(family, socket.SOCK_DGRAM)
-                self._senders[family].settimeout(0)
-            self._senders[family].sendto(sealed, destination)
+            self._senders.send(sealed, destination)
         except OSError:
             self.counts["send_error"] += 1
         else:
@@ -254,7 +259,7 @@ class MeshTransport(asyncio.DatagramProtocol):
         if not destinations or address in self.cut:
             self.counts["exchange_unreachable"] += 1
             return
-        request = hosted.keyring.seal_frame(hosted.node.offer(self._loop.time()))
+        request = hosted.keyring.seal_frame(hosted.node.offer(self._loop.time(), whole=not hosted.was_called))
         try:
             frame = await push_pull(destinations[0], request, *destinations[1:])
         except (OSError, TimeoutError, EOFError, FrameTooLarge):
@@ -282,8 +287,7 @@ class MeshTransport(asyncio.DatagramProtocol):
             self.drop(network)
         for task in self._tasks:
             task.cancel()
-        for sender in self._senders.values():
-            sender.close()
+        self._senders.close()
 
 
 class _BatchReader(asyncio.DatagramProtocol):
@@ -310,7 +314,7 @@ class _BatchReader(asyncio.DatagramProtocol):
 
 @asynccontextmanager
 async def open_mesh(
-    group: asyncio.TaskGroup, host: str, port: int, report: Report
+    group: asyncio.TaskGroup, host: str, port: int, report: Report, *, in_pod: bool = False
 ) -> AsyncIterator[MeshTransport]:
     """Listen on one port for UDP and TCP; port 0 picks a free one. Raises OSError if binding fails.
 
@@ -319,7 +323,7 @@ async def open_mesh(
     tcp, udp = _bind(host, port)
     with suppress(OSError):
         udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER)
-    mesh = MeshTransport(group, udp.getsockname()[1], report)
+    mesh = MeshTransport(group, udp.getsockname()[1], report, None if in_pod else udp)
     transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(
         lambda: _BatchReader(mesh, udp), sock=udp
     )

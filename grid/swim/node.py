@@ -142,9 +142,9 @@ class SwimNode:
         self.view.publish(lane, payload, next_revision(self.view.revisions.get(lane, 0)), now)
         return self._finish(now)
 
-    def offer(self, now: float) -> bytes:
-        """Build a push/pull request from the members and fact digests."""
-        return self._sender.offer(now)
+    def offer(self, now: float, *, whole: bool = False) -> bytes:
+        """Build a push/pull request from the members and fact digests, and if *whole* our payloads."""
+        return self._sender.offer(now, whole=whole)
 
     def answer(self, text: bytes, now: float) -> tuple[bytes, list[Output]]:
         """Merge a push/pull request, and return the response and the resulting outputs."""

@@ -14,7 +14,7 @@ from grid.swim.facts import StoredFact
 from grid.swim.members import Member, MemberState, MemberUpdate
 from grid.swim.messages import Message, MessageKind, SendTo
 from grid.swim.sampling import RandomSource, sample
-from grid.swim.tuning import MAX_EXCHANGE, MAX_TEXT
+from grid.swim.tuning import MAX_EXCHANGE, MAX_OFFER, MAX_TEXT
 from grid.swim.view import MembershipView
 
 WELCOME_MEMBERS = 64
@@ -81,16 +81,18 @@ class MessageSender:
                 room -= len(member.encoded)
         view.out.append(SendTo(outgoing.address, start + sections(updates, facts)))
 
-    def offer(self, now: float) -> bytes:
+    def offer(self, now: float, *, whole: bool = False) -> bytes:
         """Build a push/pull request with all members, our own facts and the digests of the others.
 
-        It always fits MAX_OFFER, which limits what a receiver reads before authentication.
+        It always fits MAX_OFFER, which limits what a receiver reads before authentication. With *whole*, our
+        large facts have their payloads too if they fit, for peers that cannot connect to fetch them.
         """
         site = self._view.me.site
-        return self._exchange(
-            stored.encode(now, whole=False) if stored.origin == site else stored.encode_digest(now)
+        request = self._exchange(
+            stored.encode(now, whole=whole) if stored.origin == site else stored.encode_digest(now)
             for stored in self._own_first()
         )
+        return self.offer(now) if whole and len(request) > MAX_OFFER else request
 
     def reply(self, request: Message, now: float) -> bytes:
         """Build a push/pull response with all members and the facts that the requester lacks."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import sys
 
 from grid.swim.messages import Lane
@@ -22,7 +23,11 @@ def look(site: MeshSite) -> str:
 async def main(host: str, name: str, seeds: list[str]) -> None:
     lines = asyncio.StreamReader()
     await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
-    async with opened(name, seeds, host=host, port=7946) as site, asyncio.TaskGroup() as group:
+    advertise = os.environ.get("GRID_SWIM_ADVERTISE", "")
+    async with (
+        opened(name, seeds, host=host, port=7946, advertise=advertise) as site,
+        asyncio.TaskGroup() as group,
+    ):
         shown = group.create_task(show(site))
         while line := await lines.readline():
             site.mesh.publish(NETWORK, Lane.STATE, line.strip())

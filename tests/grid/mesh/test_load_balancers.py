@@ -117,3 +117,10 @@ def test_retries_are_paced_and_take_turns():
         failures.record(address, 5, succeeded=False)
     assert len(first) == RETRIES_AT_ONCE
     assert first + failures.due(members, 10) == [each.address for each in members]
+
+
+async def test_a_site_that_nobody_can_connect_to_delivers_its_large_state():
+    async with opened("west") as west, udp_balancer(free_port(), west.mesh.port) as address:
+        west.mesh.readvertise(NETWORK, address)
+        async with opened("east", [address]) as east:
+            await large_state_arrives(west, east)

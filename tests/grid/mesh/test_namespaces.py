@@ -148,3 +148,24 @@ async def test_five_hosts_hold_together_under_loss(hosts: Hosts, argv: tuple[str
         five[3].process.kill()
         rest = [one for one in five if one is not five[3]]
         await soon(lambda: is_one(rest), "the killed is gone, and nobody else", within_s=60)
+
+
+@pytest.mark.long
+async def test_a_host_behind_nat_joins_without_a_port_forward(hosts: Hosts) -> None:
+    require("iptables")
+    home = hosts.name(2)  # its own router: only replies reach the private address
+    for command in (
+        f"-n {home} address add 192.168.7.2/32 dev eth0",
+        f"-n {home} route add 10.88.0.1 dev eth0 src 192.168.7.2",
+        f"netns exec {home} iptables -t nat -A POSTROUTING -o eth0 -j SNAT --to-source 10.88.0.2",
+        f"netns exec {home} iptables -A INPUT -d 10.88.0.2 -j DROP",
+    ):
+        assert ip(*command.split()), command
+    within = ("ip", "netns", "exec", home, "env", f"GRID_SWIM_ADVERTISE=10.88.0.2:{PORT}")
+    behind = MeshCommand("home", "192.168.7.2", (f"10.88.0.1:{PORT}",), within)
+    async with all_started([hosts.starts()[0], behind]) as both:
+        await soon(lambda: is_one(both), "they meet", within_s=60)
+        large = "x" * 20_000
+        for one in both:
+            one.say(large)
+        await soon(lambda: all(large in one.facts.values() for one in both), "states cross", within_s=60)

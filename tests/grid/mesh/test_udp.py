@@ -239,3 +239,17 @@ async def test_twenty_sites_become_one_grid() -> None:
             return all_know(twenty) and len({site.node.view.digest for site in twenty}) == 1
 
         await soon(is_one, "everybody knows everybody, and holds the same", within_s=60)
+
+
+@pytest.mark.parametrize("in_pod", [False, True])
+async def test_only_a_machine_sends_from_the_port_at_which_it_is_answered(in_pod: bool) -> None:
+    with socket.socket(type=socket.SOCK_DGRAM) as seed:
+        seed.bind(("127.0.0.1", 0))
+        seed.settimeout(30)
+        async with (
+            asyncio.TaskGroup() as group,
+            open_mesh(group, "127.0.0.1", 0, lambda *_: None, in_pod=in_pod) as mesh,
+        ):
+            mesh.host(NETWORK, node("home"), keyring(), [f"127.0.0.1:{seed.getsockname()[1]}"])
+            _, (_, port) = await asyncio.to_thread(seed.recvfrom, 2048)
+            assert (port != mesh.port) is in_pod

@@ -30,7 +30,10 @@ _MESH_TYPES = frozenset({"MeshRunning", "SiteNameUnique", "StateFetchable"})
 _ALONE = (
     "this site has no seed and no other site has called it; if the grid has others, list one in spec.seeds"
 )
-_NO_TCP = "gossip needs TCP as well as UDP on one port, or providers go stale. Only UDP reaches "
+_NO_TCP = (
+    "gossip needs TCP as well as UDP on one port, or providers go stale; behind NAT, that takes a port "
+    "forward. Only UDP reaches "
+)
 
 
 @dataclass(frozen=True, slots=True)
