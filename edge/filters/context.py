@@ -72,9 +72,15 @@ class FilterStateStore:
 
 @dataclass(slots=True)
 class SecretReader:
-    """Read secret files for filters, recording their paths so that they can be watched."""
+    """Read secret files for filters, recording their paths so that they can be watched.
+
+    Attributes:
+        seen: The files that the configuration needs.
+        optional: Files that it uses if they exist.
+    """
 
     seen: set[Path] = field(default_factory=set)
+    optional: set[Path] = field(default_factory=set)
 
     def read(self, path: str, *at: str | int, limit: int = _MAX_SECRET) -> bytes:
         """Read a file of at most *limit* bytes. Raises FilterConfigError, which never quotes the content."""

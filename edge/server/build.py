@@ -68,7 +68,9 @@ def build(
         problems.append(loaded.document.problem(("store", "keys_secret_file"), why))
     tls = _listeners_tls(loaded, problems)
     status_tls = _status_tls(loaded, problems)
-    read = frozenset((FilesystemPath(loaded.document.file), *files.seen, *_tls_paths(loaded, clusters)))
+    read = frozenset(
+        (FilesystemPath(loaded.document.file), *files.seen, *files.optional, *_tls_paths(loaded, clusters))
+    )
     read = read.union(topology.watched(options))
     if problems:
         raise ConfigRejected(problems, read)

@@ -6,7 +6,7 @@ _ca/issued/SITE.pem          the request that owns each site name
 _ca/issued/SITE.grant        the region, zone and labels that its invitations grant
 _ca/shared-keys.id           identifies the gossip and affinity keys of the latest invitation
 _ca/retired-keys.ids         identifies the earlier ones
-_ca/secrets/                 the CAs' keys and those two
+_ca/secrets/                 the CAs' keys, those two, and the earlier affinity keys
 SITE/request.pem             the site's public key
 SITE/invitation-N.json       the answer of CA N
 SITE/values.yaml             the site's chart values

@@ -1,6 +1,9 @@
 """The grid CA's answer to a site's request. It is of no use without that site's key, so it may be public.
 
 The shared keys are encrypted to the site's key (ephemeral ECDH, HKDF, AES-GCM), and the CA signs the whole.
+
+After the affinity key has changed, an invitation also has a keyring. Releases up to 0.6.0 verify only the
+fields that they know, so the signature leaves it out. The signed ephemeral key authenticates it instead.
 """
 
 from __future__ import annotations
@@ -10,6 +13,7 @@ from typing import Final, Literal, NamedTuple
 
 import msgspec
 from cryptography import x509
+from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
@@ -17,11 +21,14 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from grid.admin.certificates import Issuer, Key, new_key, pem
+from grid.admin.folder import AdminError
+from grid.contract.accepted_keys import parse_accepted, render_accepted
 from grid.seal.grant import Grant, read_grant
 from grid.seal.signature import SigningKey, verify_signature
 
 VERSION: Final = "invitation.grid.praxis.fast/v1alpha1"
-_NONCE: Final = bytes(12)  # each key encrypts one message
+_NONCE: Final = bytes(12)  # each key encrypts one message under each nonce
+_KEYRING_NONCE: Final = (1).to_bytes(12)
 
 
 class SharedKeys(NamedTuple):
@@ -31,9 +38,21 @@ class SharedKeys(NamedTuple):
     affinity: bytes
 
     @property
+    def affinity_text(self) -> bytes:
+        """The affinity key as an edge reads it."""
+        return self.affinity.hex().encode()
+
+    @property
     def id(self) -> str:
         """A public name for these keys."""
         return _derive_key(b"".join(self), "id").hex()
+
+
+class SealedKeyring(msgspec.Struct, frozen=True):
+    """The encrypted affinity keys with which a site joins, and their public name."""
+
+    id: str
+    encrypted: bytes
 
 
 class Invitation(msgspec.Struct, frozen=True):
@@ -47,9 +66,10 @@ class Invitation(msgspec.Struct, frozen=True):
     encrypted_keys: bytes
     keys_id: str
     signature: bytes = b""
+    keyring: SealedKeyring | msgspec.UnsetType = msgspec.UNSET
 
     def signer(self, authorities: Iterable[x509.Certificate]) -> x509.Certificate | None:
-        message = msgspec.json.encode(msgspec.structs.replace(self, signature=b""))
+        message = msgspec.json.encode(msgspec.structs.replace(self, signature=b"", keyring=msgspec.UNSET))
         return next((ca for ca in authorities if verify_signature(pem(ca), self.signature, message)), None)
 
     def grant(self) -> Grant:
@@ -61,6 +81,23 @@ class Invitation(msgspec.Struct, frozen=True):
         both = _cipher(key, ephemeral).decrypt(_NONCE, self.encrypted_keys, self.ephemeral_key)
         return SharedKeys(both[:32], both[32:])
 
+    def affinity_keys(self, key: Key) -> tuple[bytes, ...]:
+        """Return the keys that a new edge accepts, beginning with the one to use. Raises AdminError."""
+        if self.keyring is msgspec.UNSET:
+            return (self.shared_keys(key).affinity_text,)
+        ephemeral = ec.EllipticCurvePublicKey.from_encoded_point(key.curve, self.ephemeral_key)
+        cipher = _cipher(key, ephemeral)
+        try:
+            return parse_accepted(cipher.decrypt(_KEYRING_NONCE, self.keyring.encrypted, self.ephemeral_key))
+        except InvalidTag:
+            raise AdminError(f"the invitation of {self.site} was altered; get it again") from None
+
+    def has_keyring(self, keyring: tuple[bytes, ...]) -> bool:
+        """Return whether it was written with this keyring, which the CA cannot decrypt again."""
+        if self.keyring is msgspec.UNSET:
+            return len(keyring) <= 1
+        return self.keyring.id == _keyring_id(keyring)
+
 
 def write_invitation(
     site: str,
@@ -69,6 +106,8 @@ def write_invitation(
     seeds: tuple[str, ...],
     keys: SharedKeys,
     issuer: Issuer,
+    *,
+    keyring: tuple[bytes, ...] = (),
 ) -> bytes:
     ephemeral = new_key()
     point = ephemeral.public_key().public_bytes(Encoding.X962, PublicFormat.UncompressedPoint)
@@ -76,12 +115,19 @@ def write_invitation(
     unsigned = Invitation(VERSION, site, pem(certificate).decode(), seeds, point, encrypted, keys.id)
     signature = SigningKey(pem(issuer[0]), issuer[1]).sign(msgspec.json.encode(unsigned))
     signed = msgspec.structs.replace(unsigned, signature=signature)
+    if len(keyring) > 1:
+        sealed = _cipher(ephemeral, site_key).encrypt(_KEYRING_NONCE, render_accepted(keyring), point)
+        signed = msgspec.structs.replace(signed, keyring=SealedKeyring(_keyring_id(keyring), sealed))
     return msgspec.json.format(msgspec.json.encode(signed)) + b"\n"
 
 
 def read_invitation(data: bytes) -> Invitation:
     """Parse an invitation without verifying it. Raises ValueError."""
     return msgspec.json.decode(data, type=Invitation)
+
+
+def _keyring_id(keyring: tuple[bytes, ...]) -> str:
+    return _derive_key(render_accepted(keyring), "keyring id").hex()
 
 
 def _derive_key(secret: bytes, purpose: str) -> bytes:

@@ -9,6 +9,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from grid.admin import certificates, grants
+from grid.admin.affinity_history import read_history, record_history, starting_keys
 from grid.admin.certificates import key_id, new_key, pem
 from grid.admin.folder import AdminError, GridFolder
 from grid.admin.grid_ca import (
@@ -70,6 +71,8 @@ def invite(
     refuse_old_bundle(folder, number)
     check_expiry(folder, issuer[0], now)
     keys = read_keys(folder)
+    history = read_history(folder, trust, keys.affinity_text)
+    keyring = starting_keys(folder, trust, history)
     latest = latest_invitation(folder, site)
     name = f"{site}/invitation-{number}.json"
     earlier = folder.read(latest, read_invitation, "delete it") if folder.has(latest) else None
@@ -79,13 +82,15 @@ def invite(
     granted = grants.recorded_grant(folder, site) or (earlier.grant() if earlier else NO_GRANT)
     grant = grants.changed_grant(granted, options.region, options.zone, options.labels)
     record_keys(folder, keys)
+    record_history(folder, history)
     folder.create(ledger, pem(asked))
     grants.record_grant(folder, site, grant)
-    if earlier and (latest, earlier.seeds, earlier.keys_id, earlier.grant()) == (name, seeds, keys.id, grant):
+    has_same_keys = earlier is not None and earlier.keys_id == keys.id and earlier.has_keyring(keyring)
+    if earlier and has_same_keys and (latest, earlier.seeds, earlier.grant()) == (name, seeds, grant):
         folder.report(f"kept {folder.root / name}")
     else:
         certificate = certificates.site_ca(key, f"{site}.{trust.domain}", issuer, now, grant)
-        folder.write(name, write_invitation(site, key, certificate, seeds, keys, issuer))
+        folder.write(name, write_invitation(site, key, certificate, seeds, keys, issuer, keyring=keyring))
     folder.report(f"invited key: {key_id(asked)}\nsigned by CA: {key_id(issuer[0])}")
     _report_grant(folder, site, granted, grant)
     _warn_of_earlier_grant(folder, site, trust, granted, grant)

@@ -9,6 +9,7 @@ from datetime import datetime
 from cryptography import x509
 
 from grid.admin import certificates, documents, grants, host, host_documents, site_secrets
+from grid.admin.affinity_keys import AffinityKeys, read_held
 from grid.admin.certificates import Issuer, new_key, pem
 from grid.admin.documents import SiteOptions
 from grid.admin.folder import AdminError, GridFolder
@@ -26,6 +27,7 @@ def join(folder: GridFolder, site: str, options: SiteOptions, now: datetime) -> 
     trust = read_trust(folder)
     invitation, issuer = accept_invitation(folder, site, trust)
     keys = current_keys(folder, invitation, issuer[1])
+    affinity = AffinityKeys.of(*invitation.affinity_keys(issuer[1]))
     check_expiry(folder, issuer[0], now)
     grant = invitation.grant()
     if grant.region and options.region not in {"", grant.region} and not has_joined(folder, site):
@@ -44,15 +46,31 @@ def join(folder: GridFolder, site: str, options: SiteOptions, now: datetime) -> 
     site_secrets.create_secret(folder, site, identity, identity_secrets(site, trust, issuer, now)[identity])
     site_secrets.warn_of_old_certificate(folder, site, identity, issuer[0], now)
     if options.host is None:
-        _write_cluster_files(folder, invitation, options, keys, now)
+        _write_cluster_files(folder, invitation, options, affinity, now)
     else:
         if options.host.has_edge:
-            edge_files = _edge_files(folder, site, options, keys, now)
-            for name in ("api-keys.json", "affinity-key"):
-                folder.create(f"{site}/secrets/{name}", edge_files["edge-keys"][name])
+            edge_files = _edge_files(folder, site, options, read_held(folder, site) or affinity, now)
+            for name, content in edge_files["edge-keys"].items():
+                folder.create(f"{site}/secrets/{name}", content)
         host.write_files(folder, invitation, trust, options, options.host)
-    site_secrets.warn_of_old_keys(folder, site, keys)
+    _warn_of_old_keys(folder, site, keys)
     warn_of_other_place(folder, site, grant)
+
+
+def _warn_of_old_keys(folder: GridFolder, site: str, keys: SharedKeys) -> None:
+    """Warn if the site does not yet use the shared keys of its invitation."""
+    with suppress(AdminError):  # the file may be encrypted
+        if site_secrets.read_secret(folder, site, "grid-swim-key") != {"key": keys.gossip}:
+            folder.warn(f"{site} still has an older gossip key; see `grid-admin rotate-gossip --help`")
+    with suppress(AdminError):
+        held = read_held(folder, site)
+        if held is not None and held.in_use != keys.affinity_text:
+            step = "switch" if keys.affinity_text in held.accepted else "add"
+            name = "affinity-key" if host.is_host(folder, site) else "edge-keys.yaml"
+            folder.warn(
+                f"{folder.root / site}/secrets/{name} has another affinity key than the grid's newest; "
+                f"run `grid-admin rotate-gossip {site} --step {step}` when the other sites do"
+            )
 
 
 def refuse_other_platform(folder: GridFolder, site: str, options: SiteOptions) -> None:
@@ -98,7 +116,7 @@ def _uses_cert_manager(folder: GridFolder, site: str, options: SiteOptions) -> b
 
 
 def _write_cluster_files(
-    folder: GridFolder, invitation: Invitation, options: SiteOptions, keys: SharedKeys, now: datetime
+    folder: GridFolder, invitation: Invitation, options: SiteOptions, keys: AffinityKeys, now: datetime
 ) -> None:
     site = invitation.site
     name = f"{site}/values.yaml"
@@ -111,7 +129,7 @@ def _write_cluster_files(
 
 
 def _edge_files(
-    folder: GridFolder, site: str, options: SiteOptions, keys: SharedKeys, now: datetime
+    folder: GridFolder, site: str, options: SiteOptions, keys: AffinityKeys, now: datetime
 ) -> dict[str, dict[str, bytes]]:
     """Create an edge's first API key and public certificate, and return the data of its two Secrets."""
     private = f"{site}/secrets"
@@ -128,10 +146,8 @@ def _edge_files(
                 f"{folder.root / site}/public.crt differs from these options: it is not for "
                 f"{options.hostname}; replace it, or delete it and run this again"
             )
+    affinity = keys.files() if len(keys.accepted) > 1 else {"affinity-key": keys.in_use}
     return {
-        "edge-keys": {
-            "api-keys.json": documents.api_keys(api_key),
-            "affinity-key": keys.affinity.hex().encode(),
-        },
+        "edge-keys": {"api-keys.json": documents.api_keys(api_key), **affinity},
         "public-tls": {"tls.crt": public, "tls.key": pem(key)},
     }

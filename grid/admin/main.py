@@ -28,7 +28,7 @@ _COMMANDS = {
     "join": "write an invited site's Secrets, and its chart values or a machine's files; run it at that site",
     "update-trust": "give a site without Kubernetes the CAs and revocations in grid.yaml; run it there",
     "renew": "replace a site's certificate Secret, using a new key and its latest invitation",
-    "rotate-gossip": "move a site's gossip Secret to the key of its latest invitation; run it at that site",
+    "rotate-gossip": "move a site's gossip and affinity keys to those of its invitation; run it there",
     "new-ca": "create the grid's next CA, to rotate to",
 }
 
@@ -99,7 +99,12 @@ def parser() -> argparse.ArgumentParser:
             add("--zone", type=_place, help="grant it this zone within the region")
             add("--label", action="append", type=_label, help="grant it NAME=VALUE; repeatable; '' for none")
         if name == "rotate-gossip":
-            add("--step", required=True, choices=commands.GOSSIP_STEPS, help="do each at all sites, in order")
+            add(
+                "--step",
+                required=True,
+                choices=commands.GOSSIP_STEPS,
+                help="do each at all sites, in order; retire is optional, and ends earlier stored responses",
+            )
         if name in {"init", "join"}:
             add("--region", type=_place, help="the site's region, for locality and tenant regions")
             add("--model", action="append", type=_model, help="NAME=URL of a model server; repeatable")
@@ -123,7 +128,7 @@ def _add_status_flags(command: argparse.ArgumentParser) -> None:
     add("--context", default="", help="read the cluster of this kubeconfig context")
     add("--kubeconfig", default="", help="read a cluster of this file (default: as kubectl does)")
     add("--namespace", default=NAMESPACE, help="the operator's namespace in a cluster (%(default)s)")
-    add("--probe", action="store_true", help="first send a one-token request for each model through the edge")
+    add("--probe", action="store_true", help="first ask each model's providers for a token, through the edge")
     add("--url", type=_url, help="with --probe, the edge's URL (default: its listener or load balancer)")
     add("--key-file", type=Path, help="with --probe, a file with an API key (default: the site's first key)")
 

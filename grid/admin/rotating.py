@@ -1,4 +1,4 @@
-"""Replace what a running grid has: its trust, a site's certificate, the gossip key and the CA."""
+"""Replace what a running grid has: its trust, a site's certificate, the shared keys and the CA."""
 
 from __future__ import annotations
 
@@ -8,13 +8,15 @@ from datetime import datetime
 from cryptography import x509
 
 from grid.admin import host, host_documents, site_secrets
+from grid.admin.affinity_history import retire_before
+from grid.admin.affinity_keys import AffinityKeys, after_step, read_held, write_held
 from grid.admin.folder import AdminError, GridFolder
 from grid.admin.grid_ca import check_expiry, ensure_ca, how_to_trust, read_trust, signing_ca, trusts_older_ca
 from grid.admin.joining import identity_secrets, warn_of_other_place
 from grid.admin.membership import accept_invitation
 from grid.admin.shared_keys import current_keys
 
-GOSSIP_STEPS = ("add", "switch", "finish")
+GOSSIP_STEPS = ("add", "switch", "finish", "retire")
 
 
 def update_trust(folder: GridFolder, site: str) -> None:
@@ -59,23 +61,45 @@ def _warn_of_replaced_key(folder: GridFolder, chain: bytes, site_ca: x509.Certif
 
 
 def rotate_gossip(folder: GridFolder, site: str, step: str) -> None:
-    """Move a site's gossip Secret one step towards the key of its latest invitation."""
+    """Move a site's gossip and affinity keys one step towards those of its latest invitation."""
     invitation, issuer = accept_invitation(folder, site, read_trust(folder))
-    new = current_keys(folder, invitation, issuer[1]).gossip
-    held = site_secrets.read_secret(folder, site, "grid-swim-key")
-    old = next((key for key in held.values() if key != new), None)
-    if old is None and step != "finish":
+    newest = current_keys(folder, invitation, issuer[1])
+    invited = AffinityKeys.of(*invitation.affinity_keys(issuer[1]))
+    rotates_affinity = len(invited.accepted) > 1 or step == "retire"
+    gossip = _gossip_after(site_secrets.read_secret(folder, site, "grid-swim-key"), newest.gossip, step)
+    if gossip is None and not rotates_affinity:
         raise AdminError(
-            f"{site} already has the key of its invitation; replace gossip.key and invite it again"
+            f"{site} already has the key of its invitation; replace gossip.key or affinity.key, "
+            "and invite it again"
         )
-    states = [{"key": old or new, "previous": new}, {"key": new, "previous": old or new}, {"key": new}]
+    held = read_held(folder, site) if rotates_affinity else None
+    affinity = None if held is None else after_step(held, invited, newest.affinity_text, step)
+    if gossip is not None:
+        site_secrets.replace_data(folder, site, {"grid-swim-key": gossip})
+        folder.report(site_secrets.how_to_apply(folder, site, "grid-swim-key"))
+    if affinity is not None and step != "finish":
+        write_held(folder, site, affinity)
+    if step == "retire":
+        retire_before(folder, newest.affinity_text)
+    elif step != "finish":
+        wait_s = 90 if rotates_affinity else 30  # a mounted Secret is slower than the API
+        following = GOSSIP_STEPS[GOSSIP_STEPS.index(step) + 1]
+        folder.report(f"{wait_s} s after every site has done this, run --step {following}")
+    elif affinity is not None and len(affinity.accepted) > 1:
+        folder.report("earlier affinity keys still open their stored responses; --step retire ends that")
+
+
+def _gossip_after(held: dict[str, bytes], new: bytes, step: str) -> dict[str, bytes] | None:
+    """Return the gossip Secret's data after a step, or None if the step is not about it."""
+    old = next((key for key in held.values() if key != new), None)
+    if old is None:
+        return {"key": new} if step == "finish" else None
+    states = [{"key": old, "previous": new}, {"key": new, "previous": old}, {"key": new}]
     done = states.index(held) if held in states else -1
     wanted = GOSSIP_STEPS.index(step)
     if wanted > done + 1:
         raise AdminError(f"run --step {GOSSIP_STEPS[done + 1]} at every site first")
-    site_secrets.replace_data(folder, site, {"grid-swim-key": states[wanted]})
-    then = "" if step == "finish" else f"; 30 s after every site has, run --step {GOSSIP_STEPS[wanted + 1]}"
-    folder.report(site_secrets.how_to_apply(folder, site, "grid-swim-key") + then)
+    return states[wanted]
 
 
 def new_ca(folder: GridFolder, now: datetime) -> None:

@@ -11,7 +11,6 @@ from cryptography import x509
 from grid.admin import documents, host_check
 from grid.admin.folder import AdminError, GridFolder
 from grid.admin.host import is_host
-from grid.admin.invitation import SharedKeys
 
 
 def secret_file(site: str, secret: str) -> str:
@@ -45,19 +44,6 @@ def how_to_apply(folder: GridFolder, site: str, secret: str) -> str:
     if is_host(folder, site):
         return f"the operator of {site} reads {secret}.yaml by itself"
     return f"next: `kubectl apply --server-side -f {folder.root / secret_file(site, secret)}`"
-
-
-def warn_of_old_keys(folder: GridFolder, site: str, keys: SharedKeys) -> None:
-    """Warn of Secrets whose shared keys are not those of the site's invitation."""
-    with suppress(AdminError):  # the file may be encrypted
-        if read_secret(folder, site, "grid-swim-key") != {"key": keys.gossip}:
-            folder.warn(f"{site} still has an older gossip key; see `grid-admin rotate-gossip --help`")
-    with suppress(AdminError):
-        if read_secret(folder, site, "edge-keys").get("affinity-key") != keys.affinity.hex().encode():
-            folder.warn(
-                f"{folder.root / secret_file(site, 'edge-keys')} has another affinity key than the "
-                "invitation, so sessions move when a client changes edge"
-            )
 
 
 def warn_of_old_certificate(

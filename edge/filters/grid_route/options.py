@@ -82,7 +82,8 @@ class AffinityOptions(StrictModel):
 
     enabled: bind sessions to candidates.
     session_header: the request header with the session ID.
-    secret_file: the key that hashes sessions: at least 16 bytes, used verbatim including any newline.
+    secret_file: the key that hashes sessions: at least 16 bytes, used verbatim including any newline. The
+        keys in `FILE.accepted` beside it, one a line in Base64, are accepted too.
     previous_secret_file: a second key, whose bindings and response IDs are also accepted, for a rotation.
     algorithm: the hash that places new sessions.
     max_session_id_bytes: a session ID of more bytes gets 400.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 import secrets
 from pathlib import Path
 from typing import Final
@@ -13,12 +14,12 @@ from edge.overlay_reload import OverlayFile, count_reload, register_labels
 from edge.routing.affinity import AffinitySecret
 from edge.routing.overlay_store import OverlayStore
 from edge.routing.snapshot import Snapshot, index
+from grid.contract.accepted_keys import MIN_KEY_BYTES, SUFFIX, parse_accepted
 from grid.contract.digest import stable_id
 from grid.contract.overlay import Candidate, Format, Overlay, Scope, Tier
 from grid.contract.reasons import RejectReason
 
 _PUBLIC_KEY: Final = b"praxis-portable-affinity-v1"
-_MIN_SECRET: Final = 16  # bytes; a shorter secret could be brute-forced
 
 
 def read_secrets(options: Options, context: FilterContext) -> tuple[AffinitySecret, ...]:
@@ -37,10 +38,27 @@ def read_secrets(options: Options, context: FilterContext) -> tuple[AffinitySecr
     for name, path in paths.items():
         if path is not None:
             material = context.files.read(path, "affinity", name)
-            if len(material) < _MIN_SECRET:
-                raise FilterConfigError(f"{path} must contain at least {_MIN_SECRET} bytes", "affinity", name)
-            found.append(AffinitySecret(material))
-    return tuple(found)
+            if len(material) < MIN_KEY_BYTES:
+                raise FilterConfigError(
+                    f"{path} must contain at least {MIN_KEY_BYTES} bytes", "affinity", name
+                )
+            found.append(material)
+    for material in _accepted_keys(affinity.secret_file + SUFFIX, context):
+        if material not in found:
+            found.append(material)
+    return tuple(AffinitySecret(each) for each in found)
+
+
+def _accepted_keys(path: str, context: FilterContext) -> tuple[bytes, ...]:
+    """Read the further keys of a rotation, if there are any. Raises FilterConfigError."""
+    context.files.optional.add(Path(path))
+    if not os.path.lexists(path):
+        return ()
+    content = context.files.read(path, "affinity", "secret_file")
+    try:
+        return parse_accepted(content)
+    except ValueError as invalid:
+        raise FilterConfigError(f"{path} is invalid: {invalid}", "affinity", "secret_file") from None
 
 
 def overlay_file(options: Options, context: FilterContext) -> OverlayFile | None:

@@ -214,6 +214,8 @@ def replace_gossip_key():
 
 def test_a_site_that_joins_after_a_rotation_gets_the_current_affinity_key():
     (HOME / "_ca/secrets/affinity.key").write_bytes(NEW_KEY)
+    for command in ("invite east", "rotate-gossip east --step add", "rotate-gossip east --step switch"):
+        assert admin(HOME, command) == 0
     assert admin(HOME, "invite west") == 0
     send(HOME, AWAY)
     assert admin(AWAY, "join west") == 0
