@@ -54,6 +54,7 @@ class RequestState(Handler):
         "first_byte_s",
         "first_event_at",
         "identity",
+        "is_directed",
         "is_external",
         "is_unjudged",
         "key_models",
@@ -105,6 +106,7 @@ class RequestState(Handler):
         self.model: str | None = None  # json_body_field
         self.logical_model: str | None = None  # grid_route: what the client named, once `model` is replaced
         self.candidate: str | None = None  # grid_route, provider_route: stable_id
+        self.is_directed = False  # grid_route: a probe's ticket named the candidate
         self.session: bytes | None = None  # grid_route: the affinity key, never the raw id
         self.decision: str | None = None  # grid_route: the selection reason
         self.cluster: str | None = None  # router, grid_route, provider_route

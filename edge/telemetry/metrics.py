@@ -59,6 +59,7 @@ REFUSALS = (
     "overlay_expired",
     "overloaded",
     "peer_not_trusted",
+    "probe_refused",
     "quota_exceeded",
     "quota_unavailable",
     "rate_limit_exceeded",

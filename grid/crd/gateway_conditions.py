@@ -72,7 +72,7 @@ def _stores_reachable(network: GridNetwork, statuses: Statuses) -> Iterator[Cond
             has_store = True
             if not status.store.up:
                 cut_off.append(
-                    f"the gateway {ref.name} cannot use its store, so it shares no quotas or sessions"
+                    f"the gateway {ref.name} cannot use its store, so it shares no limits, keys or sessions"
                 )
     if has_store:
         reason = "StoreDown" if cut_off else "AllReachable"

@@ -50,6 +50,7 @@ SECRET = ResourceKind("Secret", "", "v1", "secrets", namespaced=True)
 SERVICE = ResourceKind("Service", "", "v1", "services", namespaced=True)
 ENDPOINT_SLICE = ResourceKind("EndpointSlice", "discovery.k8s.io", "v1", "endpointslices", namespaced=True)
 DEPLOYMENT = ResourceKind("Deployment", "apps", "v1", "deployments", namespaced=True)
+STATEFUL_SET = ResourceKind("StatefulSet", "apps", "v1", "statefulsets", namespaced=True)
 EVENT = ResourceKind("Event", "events.k8s.io", "v1", "events", namespaced=True)
 
 

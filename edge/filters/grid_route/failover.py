@@ -25,7 +25,7 @@ from edge.routing.bindings import BindingOutcome
 from edge.routing.decision import Reason
 from edge.routing.health import Result
 from edge.routing.placement import Session
-from edge.routing.select import RouteQuery
+from edge.routing.select import RouteQuery, select
 from edge.routing.snapshot import Snapshot
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.pool import Cluster
@@ -109,6 +109,20 @@ class RequestFailover:
         self._exchange.decision = _BOUND
         routing.decision_counts[_BOUND].value += 1
         self._send_to(routing.target(self._snapshot, candidate), self._began_at)
+
+    def pin_if_eligible(self, stable_id: str) -> bool:
+        """Pin a candidate if the request could fail over to it now, and return whether it could."""
+        routing = self._routing
+        query = self._query()
+        route = self._snapshot.routes.get((query.kind, self._model))
+        if route is None:
+            return False
+        query.tried = tuple(each.stable_id for each in route.candidates if each.stable_id != stable_id)
+        decision = select(self._snapshot, query, routing.rules.policy, usable=routing.serves(self._snapshot))
+        if decision.candidate is None:
+            return False
+        self.pin(decision.candidate)
+        return True
 
     @property
     def candidate(self) -> Candidate:

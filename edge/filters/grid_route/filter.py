@@ -19,6 +19,7 @@ from edge.filters.failure_policy import discourage_long_retry
 from edge.filters.grid_route.balanced import start_failover
 from edge.filters.grid_route.budget import over_budget, within_budget
 from edge.filters.grid_route.decision_log import DecisionFormatter
+from edge.filters.grid_route.directed_probe import route_probe
 from edge.filters.grid_route.in_force import move_to_current_config
 from edge.filters.grid_route.mcp_catalog import ToolCatalog
 from edge.filters.grid_route.mcp_endpoint import McpEndpoint
@@ -48,6 +49,7 @@ from edge.routing.restrictions import Restrictions
 from edge.routing.select import SelectionPolicy, Spread
 from edge.routing.snapshot import Snapshot
 from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
+from grid.contract.probe_ticket import HEADER as PROBE_HEADER
 
 _STRIPPED: Final = (b"x-ai-routing-", b"x-grid-peer-")
 _CHAT: Final = b"/v1/chat/completions"  # the busiest path skips the Responses API check
@@ -182,6 +184,7 @@ class GridRoute(_FilterMetadata):
 
     def _route_by(self, snapshot: Snapshot, exchange: Exchange, session: Session | None) -> Response | None:
         """Route by a snapshot that has only what the tenant may use."""
+        ticket = exchange.request.fields.pop(PROBE_HEADER, None)
         if exchange.mcp is not None:
             return self.tools.route(exchange, exchange.mcp, snapshot, session)
         responses = self.responses
@@ -190,6 +193,8 @@ class GridRoute(_FilterMetadata):
             if isinstance(outcome, Reason):
                 return refusal(exchange, self._classify(outcome, exchange.model or ""))
             return outcome
+        if ticket is not None:
+            return route_probe(self.routing, self.affinity, exchange, snapshot, ticket)
         if exchange.model is None:
             return self._without_model(exchange, snapshot)
         reason = start_failover(self.routing, exchange, exchange.model, snapshot, session).begin()

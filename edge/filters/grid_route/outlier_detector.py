@@ -127,6 +127,8 @@ class OutlierDetector:
             return
         if exchange.request.method != b"POST" or exchange.mcp is not None or status == 501:
             return
+        if exchange.is_directed:  # a client's request could have gone to another candidate
+            return
         cause = f"the gateway's own {status} {code or 'response'}"
         asked = exchange.model or ANY_MODEL
         models: tuple[str, ...] = (asked,)

@@ -9,6 +9,7 @@ from http import HTTPStatus
 from pathlib import Path
 
 from grid.admin.folder import AdminError
+from grid.admin.status.cluster_edge import add_public_side
 from grid.admin.status.snapshot import GatewayView, Snapshot
 from grid.contract.names import OPERATOR_LEASE
 from grid.crd.gateway_report import GatewayReport
@@ -78,6 +79,7 @@ async def _fill(snapshot: Snapshot, kube: KubeApi, namespace: str, now: datetime
     snapshot.gateways = [await _with_pods(gateway, kube) for gateway in snapshot.gateways]
     for gateway in snapshot.gateways:
         snapshot.edge_url = snapshot.edge_url or await _public_url(gateway, kube)
+        await add_public_side(snapshot, gateway, kube, now)
 
 
 async def _with_pods(gateway: GatewayView, kube: KubeApi) -> GatewayView:

@@ -13,8 +13,9 @@ from pathlib import Path
 from grid.admin.folder import AdminError, GridFolder
 from grid.admin.status.diagnosis import Diagnosis, diagnose
 from grid.admin.status.machine import read_machine
-from grid.admin.status.models import lacks_answers, models_to_probe, second_names
-from grid.admin.status.probe import EdgeClient, ProbeFailure, edge_client
+from grid.admin.status.models import lacks_answers, models_to_probe
+from grid.admin.status.probe import EdgeClient, edge_client
+from grid.admin.status.probe_run import run_probes
 from grid.admin.status.snapshot import Snapshot
 from grid.folder import layout
 
@@ -52,7 +53,7 @@ def status(folder: GridFolder, options: StatusOptions, now: Callable[[], datetim
         snapshot = _probed(source, options) if options.probe else source.read()
         diagnosis = diagnose(snapshot)
         is_sound = is_sound and diagnosis.is_sound
-        reports.append("\n".join(map(_printable, _lines(snapshot.title, diagnosis))))
+        reports.append("\n".join(map(_printable, _lines(snapshot, diagnosis))))
     folder.report("\n\n".join(reports))
     return is_sound
 
@@ -85,32 +86,17 @@ def _probed(source: _Source, options: StatusOptions) -> Snapshot:
     try:
         client = _edge_client(snapshot, source, options)
         client.check_key()
-        failures = _ask_each(client, models, second_names(snapshot))
+        results = run_probes(client, snapshot, models)
     except AdminError as error:
         snapshot.problems.append(f"not probed: {error}")
         return snapshot
-    answered = {model for model, failure in failures.items() if not failure}
     deadline = time.monotonic() + _RECORD_S
     snapshot = source.read()
-    while lacks_answers(snapshot, answered) and time.monotonic() < deadline:
+    while lacks_answers(snapshot, results) and time.monotonic() < deadline:
         time.sleep(0.5)
         snapshot = source.read()
-    snapshot.failed_probes = {model: failure for model, failure in failures.items() if failure}
+    snapshot.probes = results
     return snapshot
-
-
-def _ask_each(
-    client: EdgeClient, models: list[str], first_names: dict[str, str]
-) -> dict[str, ProbeFailure | None]:
-    """Probe the sorted *models*, except those that have just answered under their first name."""
-    failures: dict[str, ProbeFailure | None] = {}
-    answered: set[str] = set()
-    for model in models:
-        if first_names.get(model) not in answered:
-            failures[model] = client.failure(model)
-            if failures[model] is None:
-                answered.add(model)
-    return failures
 
 
 def _edge_client(snapshot: Snapshot, source: _Source, options: StatusOptions) -> EdgeClient:
@@ -128,8 +114,9 @@ def _site_folders(folder: Path) -> list[Path]:
     return [path.parent for path in settings if (path.parent / layout.STATE).is_dir()]
 
 
-def _lines(title: str, diagnosis: Diagnosis) -> Iterator[str]:
-    yield title
+def _lines(snapshot: Snapshot, diagnosis: Diagnosis) -> Iterator[str]:
+    yield snapshot.title
+    yield from dict.fromkeys(snapshot.remarks)
     sites = [(row.name, row.ca, *row.verdict) for row in diagnosis.sites]
     yield from _table(("SITE", "CA", "STATE", "CAUSE"), sites)
     models = [

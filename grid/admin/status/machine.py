@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Iterator, Mapping
-from contextlib import closing
+from collections.abc import Mapping
+from contextlib import closing, suppress
 from dataclasses import replace
-from datetime import datetime, timedelta
+from datetime import datetime
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Any
 
 import yaml
-from cryptography import x509
 
 from grid.admin.folder import AdminError
 from grid.admin.host_documents import LOOPBACK_OF_WILDCARD
+from grid.admin.status.public_side import add_certificate, add_key_sharing, certificate_paths
 from grid.admin.status.snapshot import Snapshot
 from grid.contract.status import FULL_QUERY, GatewayStatus, StatusRejected, read_status
 from grid.crd.gateway_conditions import gateway_conditions
@@ -29,7 +29,6 @@ from grid.kube.api import CONFIG_MAP
 from grid.mesh.addresses import join, split
 
 _TIMEOUT_S = 5.0
-_CERTIFICATE_WARNING = timedelta(days=7)
 _MAX_BYTES = 1 << 24
 _CONFIG_REJECTED = "praxis_config_rejected 1.0"
 _DEFAULT_ADMIN_ADDRESS = "127.0.0.1:9090"
@@ -79,7 +78,7 @@ def _ask_gateway(snapshot: Snapshot, name: str, config: Path, now: datetime) -> 
         settings = yaml.safe_load(config.read_bytes())
         if name == "edge":
             snapshot.edge_url = _url_of(settings["listeners"][0])
-            snapshot.problems += _ending_certificates(settings["listeners"][0], config.parent, now)
+            _add_public_side(snapshot, settings, config.parent, now)
         address = str(settings["admin"]["address"])
         readiness = str(settings["admin"].get("readiness_address"))
     except (FileNotFoundError, KeyError):  # the site has no such gateway, or it has no admin port
@@ -117,18 +116,11 @@ def _is_silent(address: str) -> bool:
     return _get(join(LOOPBACK_OF_WILDCARD.get(host, host), port), "/readyz") is None
 
 
-def _ending_certificates(listener: Mapping[str, Any], folder: Path, now: datetime) -> Iterator[str]:
-    """Name the listener's certificates that end within a week, or for short-lived ones within a day."""
-    for entry in (listener.get("tls") or {}).get("certificates", ()):
-        try:
-            path = folder / entry["cert_path"]
-            certificate = x509.load_pem_x509_certificate(path.read_bytes())
-        except (OSError, KeyError, ValueError):  # the gateway reports a file that it cannot use
-            continue
-        end = certificate.not_valid_after_utc
-        is_short_lived = end - certificate.not_valid_before_utc < 4 * _CERTIFICATE_WARNING
-        if end - now < (timedelta(days=1) if is_short_lived else _CERTIFICATE_WARNING):
-            yield f"the public certificate {path} is valid only until {end:%Y-%m-%d %H:%M} UTC; replace it"
+def _add_public_side(snapshot: Snapshot, settings: Mapping[str, Any], folder: Path, now: datetime) -> None:
+    for name in certificate_paths(settings):
+        with suppress(OSError):  # the gateway reports a file that it cannot read
+            add_certificate(snapshot, str(folder / name), (folder / name).read_bytes(), now)
+    add_key_sharing(snapshot, settings)
 
 
 def _add_limits(snapshot: Snapshot, gateway: tuple[str, str], status: GatewayStatus | None) -> None:

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 
 from grid.admin.status.offers import Offer, offers
-from grid.admin.status.probe import ProbeFailure
+from grid.admin.status.probe import ProbeFailure, ProbeResults
 from grid.admin.status.rows import OUT_OF_USE, ModelRow, Verdict
 from grid.admin.status.snapshot import GatewayView, Snapshot
 from grid.contract.names import INFERENCE_MODEL
@@ -27,11 +27,12 @@ _MEANINGS = {
 def model_rows(snapshot: Snapshot, sites: Mapping[str, Verdict]) -> Iterator[ModelRow]:
     listed = offers(snapshot)
     rows_of = Counter((offer.name, offer.site) for offer in listed)
+    routes_of = Counter((offer.name, offer.site, offer.cluster) for offer in listed)
     for offer in listed:
         verdict = _verdict(offer, snapshot, sites.get(offer.site))
-        failure = snapshot.failed_probes.get(offer.name)
-        if failure and verdict.state not in OUT_OF_USE:
-            verdict = _with_failed_probe(verdict, failure)
+        if snapshot.probes is not None and verdict.state not in OUT_OF_USE:
+            shares_route = routes_of[offer.name, offer.site, offer.cluster] > 1
+            verdict = _with_probes(verdict, offer, snapshot.probes, shares_route=shares_route)
         if rows_of[offer.name, offer.site] > 1:
             provider = f"(provider {offer.provider or offer.cluster})"
             verdict = Verdict(verdict.state, f"{verdict.cause} {provider}".lstrip())
@@ -65,20 +66,45 @@ def second_names(snapshot: Snapshot) -> dict[str, str]:
     return found
 
 
-def lacks_answers(snapshot: Snapshot, models: set[str]) -> bool:
-    """Whether gateways that report on requests show no answer yet for one of the *models*."""
+def lacks_answers(snapshot: Snapshot, probes: ProbeResults) -> bool:
+    """Whether gateways that report on requests do not yet show each answer that the probes got."""
     reporting = [each for each in snapshot.gateways if each.report and each.report.outcomes is not None]
-    answered = set()
+    models = {name for name, failure in probes.models.items() if failure is None}
+    keys = {key for key, failure in probes.offers.items() if failure is None}
     for gateway in reporting:
-        for candidate in gateway.overlay.candidates:
+        for key, candidate in gateway.candidates.items():
             outcome = gateway.outcomes.get(candidate.stable_id)
             if outcome is not None and outcome.answered:
-                answered.add(candidate.name)
-    return bool(reporting) and not models <= answered
+                models.discard(candidate.name)
+                keys.discard(key)
+    return bool(reporting) and bool(models or keys)
 
 
 def _is_untried(verdict: Verdict) -> bool:
     return verdict.cause.startswith(_UNTRIED)
+
+
+def _with_probes(verdict: Verdict, offer: Offer, probes: ProbeResults, *, shares_route: bool) -> Verdict:
+    """Add what the probes met at an offer, or that none is known to have reached it."""
+    name = probes.first_names.get(offer.name, offer.name)
+    key = (name, offer.site, offer.cluster)
+    failure = probes.offers.get(key, probes.models.get(name))
+    if failure is not None:
+        return _with_failed_probe(verdict, failure)
+    if verdict.is_wrong:
+        return verdict
+    if name not in probes.models:
+        remark = "not probed"
+    elif key not in probes.offers:
+        remark = f"not probed: {probes.skipped.get(key, 'it stands by')}"
+    elif shares_route:
+        remark = "not probed: another provider has the same route; give each a routingClusterRef"
+    elif name != offer.name:
+        remark = f"probed as {name}"
+    else:
+        return verdict
+    earlier = verdict.cause.removeprefix(_UNTRIED).lstrip(":; ")
+    return Verdict(verdict.state, "; ".join(filter(None, (remark, earlier))))
 
 
 def _with_failed_probe(verdict: Verdict, failure: ProbeFailure) -> Verdict:
@@ -86,6 +112,8 @@ def _with_failed_probe(verdict: Verdict, failure: ProbeFailure) -> Verdict:
         return Verdict(verdict.state, f"{verdict.cause}; the probe got {failure.text}")
     if failure.is_callers_fault:
         return Verdict(verdict.state, f"not probed: the key got {failure.text}; try another with --key-file")
+    if failure.is_held_back:
+        return Verdict(verdict.state, f"not probed: the edge answered with {failure.text}")
     return Verdict("failing", f"the probe of this model got {failure.text}")
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import ssl
+import time
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
@@ -13,7 +14,9 @@ from pathlib import Path
 from typing import NamedTuple, cast
 from urllib.parse import urlsplit
 
-from grid.admin.folder import AdminError
+from grid.admin.affinity_keys import read_held
+from grid.admin.folder import AdminError, GridFolder
+from grid.contract import probe_ticket
 
 _TIMEOUT_S = 120.0  # a server may first have to load the model
 _CONNECT_S = 10.0
@@ -36,6 +39,7 @@ _ABOUT_THE_CALLER = (
     "unauthorized",
 )
 """The edge's error codes for a key's grants and limits. If a server sends one, the edge reports that."""
+_HELD_BACK = ("probe_refused", "upstream_spending_cap")
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
 
 
@@ -45,26 +49,58 @@ class ProbeFailure(NamedTuple):
     Attributes:
         text: The status and the error's message.
         is_callers_fault: The probe's key or address was refused, which says nothing about the model.
+        is_held_back: A limit or a rule kept the edge from asking the one provider that the probe named.
     """
 
     text: str
     is_callers_fault: bool = False
+    is_held_back: bool = False
+
+
+OfferKey = tuple[str, str, str]
+"""A model's name, a site and a cluster."""
+
+
+@dataclass(slots=True)
+class ProbeResults:
+    """What the probes met. None stands for an answer.
+
+    Attributes:
+        models: By model, the result of a request that the edge routed as any other.
+        offers: The results of the providers that were asked.
+        skipped: Why a provider that takes new sessions was not asked.
+        first_names: For each second name of a model, the name that was asked for instead.
+    """
+
+    models: dict[str, ProbeFailure | None] = field(default_factory=dict)
+    offers: dict[OfferKey, ProbeFailure | None] = field(default_factory=dict)
+    skipped: dict[OfferKey, str] = field(default_factory=dict)
+    first_names: dict[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
 class EdgeClient:
-    """A client of one edge. certificate: the edge's own, in DER, which is trusted under any name."""
+    """A client of one edge.
+
+    Attributes:
+        certificate: The edge's own, in DER, which is trusted under any name.
+        affinity_key: Signs the tickets that name a candidate; empty if it is not at hand.
+    """
 
     url: str
     key: str = field(repr=False)
     certificate: bytes = b""
+    affinity_key: bytes = field(default=b"", repr=False)
 
-    def failure(self, model: str) -> ProbeFailure | None:
-        """Return what a request got instead of an answer, if so. Raises AdminError if none can be sent."""
+    def failure(self, model: str, candidate: str = "") -> ProbeFailure | None:
+        """Return what a request got instead of an answer, if so. Raises AdminError if none can be sent.
+
+        *candidate* is the stable ID of the provider to ask. Without it, the edge chooses.
+        """
         failures = []
         for path, request in _REQUESTS.items():
-            status, failure = self._post(path, {"model": model, **request})
-            if failure is None or failure.is_callers_fault:
+            status, failure = self._post(path, {"model": model, **request}, candidate)
+            if failure is None or failure.is_callers_fault or failure.is_held_back:
                 return failure
             failures.append(failure)
             if status not in _OTHER_API:
@@ -73,20 +109,34 @@ class EdgeClient:
 
     def check_key(self) -> None:
         """Raise AdminError if the edge refuses the key, which would look like a fault of every model."""
-        with closing(self._connect()) as connection:
-            try:
-                connection.request("GET", self._path("/v1/models"), headers=self._headers())
-                status = connection.getresponse().status
-            except (OSError, HTTPException) as error:
-                raise self._unreachable(error) from None
-        if status == HTTPStatus.UNAUTHORIZED:
+        if self._list_models() == HTTPStatus.UNAUTHORIZED:
             raise AdminError(f"the edge at {self.url} needs a valid API key; pass one with --key-file")
 
-    def _post(self, path: str, request: dict[str, object]) -> tuple[int, ProbeFailure | None]:
+    def ticket_obstacle(self) -> str:
+        """Return why a request cannot name its candidate, or "" if it can. Raises AdminError."""
+        if not self.affinity_key:
+            return "no folder under --dir has the site's affinity key"
+        status = self._list_models(candidate="none")
+        if status == HTTPStatus.NO_CONTENT:
+            return ""
+        if status == HTTPStatus.OK:
+            return "it is too old to be asked for one"
+        return f"it answered {status} to a ticket signed with the folder's affinity key"
+
+    def _list_models(self, candidate: str = "") -> int:
+        """Return the status of a request that costs nothing."""
+        with closing(self._connect()) as connection:
+            try:
+                connection.request("GET", self._path("/v1/models"), headers=self._headers(candidate))
+                return connection.getresponse().status
+            except (OSError, HTTPException) as error:
+                raise self._unreachable(error) from None
+
+    def _post(self, path: str, request: dict[str, object], candidate: str) -> tuple[int, ProbeFailure | None]:
         with closing(self._connect()) as connection:
             try:
                 connection.sock.settimeout(_TIMEOUT_S)
-                connection.request("POST", self._path(path), json.dumps(request), self._headers())
+                connection.request("POST", self._path(path), json.dumps(request), self._headers(candidate))
                 response = connection.getresponse()
                 code, message = _read_error(response.read(_MAX_BYTES))
             except TimeoutError:
@@ -96,15 +146,19 @@ class EdgeClient:
         if response.status == HTTPStatus.OK and not message:
             return response.status, None
         text = f"status {response.status}" + (f" ({message})" if message else "")
-        return response.status, ProbeFailure(text, code in _ABOUT_THE_CALLER)
+        is_held_back = bool(candidate) and code in _HELD_BACK
+        return response.status, ProbeFailure(text, code in _ABOUT_THE_CALLER, is_held_back)
 
     def _path(self, path: str) -> str:
         return urlsplit(self.url).path.rstrip("/").removesuffix("/v1") + path
 
-    def _headers(self) -> dict[str, str]:
+    def _headers(self, candidate: str) -> dict[str, str]:
         headers = {"Content-Type": "application/json", "User-Agent": "grid-admin-probe"}
         if self.key:
             headers["Authorization"] = f"Bearer {self.key}"
+        if candidate:
+            ticket = probe_ticket.write_ticket(self.affinity_key, candidate, time.time())
+            headers[probe_ticket.HEADER.decode()] = ticket.decode()
         return headers
 
     def _connect(self) -> HTTPConnection:
@@ -131,7 +185,7 @@ class EdgeClient:
 
 
 def edge_client(url: str, site_folder: Path | None, key_file: Path | None) -> EdgeClient:
-    """Take the key and the certificate from the site's folder, as far as it has them. Raises AdminError."""
+    """Take the keys and the certificate from the site's folder, as far as it has them. Raises AdminError."""
     certificate = b""
     if site_folder is not None:
         with suppress(OSError, ValueError):
@@ -140,7 +194,17 @@ def edge_client(url: str, site_folder: Path | None, key_file: Path | None) -> Ed
         first_key = site_folder / "secrets/api-key.header"
         if key_file is None and first_key.exists():
             key_file = first_key
-    return EdgeClient(url, _read_key(key_file) if key_file else "", certificate)
+    return EdgeClient(url, _read_key(key_file) if key_file else "", certificate, _affinity_key(site_folder))
+
+
+def _affinity_key(site_folder: Path | None) -> bytes:
+    if site_folder is None:
+        return b""
+    try:
+        held = read_held(GridFolder(site_folder, report=lambda _: None, warn=lambda _: None), ".")
+    except AdminError:  # its Secret may be encrypted
+        return b""
+    return held.in_use if held else b""
 
 
 def _read_key(path: Path) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from grid.admin.status.probe import ProbeFailure
+from grid.admin.status.probe import ProbeResults
 from grid.contract.names import OVERLAY_KEY
 from grid.contract.overlay import Admission, Candidate, Overlay
 from grid.contract.parse import parse
@@ -56,9 +56,11 @@ class GatewayView:
 class Snapshot:
     """One site's view.
 
-    problems: those that no resource's status shows.
-    edge_url: where clients reach its edge, or "".
-    failed_probes: by model, what the request of `--probe` got instead of an answer.
+    Attributes:
+        problems: Those that no resource's status shows.
+        remarks: Facts that are no fault, such as those to compare with other sites.
+        edge_url: Where clients reach its edge, or "".
+        probes: What the requests of `--probe` met; None if there were none.
     """
 
     title: str
@@ -67,8 +69,9 @@ class Snapshot:
     providers: list[InferenceProvider] = field(default_factory=list)
     gateways: list[GatewayView] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
+    remarks: list[str] = field(default_factory=list)
     edge_url: str = ""
-    failed_probes: dict[str, ProbeFailure] = field(default_factory=dict)
+    probes: ProbeResults | None = None
 
     def add(self, plural: str, document: Document) -> None:
         try:

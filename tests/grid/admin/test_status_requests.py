@@ -11,6 +11,7 @@ from edge.key_store import create_key
 from tests.grid.kit.broken_sites import BREAKAGES, check_breakage, model_server, quicken
 from tests.grid.kit.chart_sites import admin
 from tests.grid.kit.host_sites import HostSite, await_status, edit_yaml, status, wait_for
+from tests.grid.kit.resources import provider
 from tests.kit.guides import blocks
 
 pytestmark = pytest.mark.slow
@@ -92,6 +93,24 @@ def test_a_new_readiness_address_asks_for_a_restart(east):
 @pytest.mark.parametrize("breakage", BREAKAGES)
 def test_it_fails_exactly_while_requests_do(east, server, breakage):
     check_breakage(breakage, east, server, ["--dir", east.folder])
+
+
+def test_a_probe_tries_a_fallback_or_says_that_it_did_not(east, monkeypatch):
+    flags = ["--dir", east.folder, "--probe"]
+    file = east.folder / "resources/paid.yaml"
+    with model_server() as paid:
+        fields = {"backendKind": "api_provider", "endpoint": paid.url, "routingClusterRef": "paid"}
+        file.write_text(yaml.safe_dump(provider("paid", "m", **fields) | {"metadata": {"name": "paid"}}))
+        try:
+            await_status(flags, 0, "none (provider m)", "none (provider paid)")
+            paid.status = 500
+            with monkeypatch.context() as patch:
+                patch.setattr("grid.admin.status.probe._affinity_key", lambda _: b"of another grid")
+                assert status(*flags)[1].count("not probed: the edge chose") == 2
+            await_status(flags, 1, "ok Available none (provider m)", "(out of order) (provider paid)")
+        finally:
+            file.unlink()
+            await_status(flags, 0, "m east ok Available none\n")
 
 
 @pytest.mark.long

@@ -1,0 +1,55 @@
+"""Send the requests of `--probe`, and record which providers they tried.
+
+Each model is first asked for as by a client. That tries only the provider that the edge prefers, so if
+several take new sessions, each is then asked by a ticket. A provider that was not asked is "not probed",
+whatever it answered to earlier requests.
+"""
+
+from __future__ import annotations
+
+from grid.admin.status.models import second_names
+from grid.admin.status.probe import EdgeClient, OfferKey, ProbeResults
+from grid.admin.status.snapshot import Snapshot
+from grid.contract.names import INFERENCE_MODEL
+from grid.contract.overlay import Admission
+
+
+def run_probes(client: EdgeClient, snapshot: Snapshot, models: list[str]) -> ProbeResults:
+    """Probe the sorted *models*, but none under two names. Raises AdminError if nothing can be sent."""
+    results = ProbeResults()
+    first_names = second_names(snapshot)
+    candidates = _open_candidates(snapshot)
+    has_choices = any(len(of_model) > 1 for of_model in candidates.values())
+    obstacle = client.ticket_obstacle() if has_choices else ""
+    for model in models:
+        first_name = first_names.get(model, "")
+        if first_name in results.models:
+            results.first_names[model] = first_name
+            continue
+        failure = client.failure(model)
+        results.models[model] = failure
+        if failure is not None and failure.is_callers_fault:
+            continue
+        of_model = candidates.get(model, {})
+        if len(of_model) == 1:
+            results.offers.update(dict.fromkeys(of_model, failure))
+        elif obstacle:
+            why = f"the edge chose among the providers, because {obstacle}"
+            results.skipped.update(dict.fromkeys(of_model, why))
+        else:
+            for key, stable_id in of_model.items():
+                results.offers[key] = client.failure(model, stable_id)
+            tried = [results.offers[key] for key in of_model]
+            if failure is not None and all(each is None or each.is_held_back for each in tried):
+                results.offers.update(dict.fromkeys(of_model, failure))  # no provider explains it
+    return results
+
+
+def _open_candidates(snapshot: Snapshot) -> dict[str, dict[OfferKey, str]]:
+    """Return the stable IDs of the candidates that take new sessions, by model and offer."""
+    found: dict[str, dict[OfferKey, str]] = {}
+    for gateway in snapshot.gateways:
+        for key, candidate in gateway.candidates.items():
+            if candidate.kind == INFERENCE_MODEL and candidate.admission is Admission.NEW_AND_EXISTING:
+                found.setdefault(candidate.name, {})[key] = candidate.stable_id
+    return found

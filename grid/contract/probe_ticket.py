@@ -1,0 +1,37 @@
+"""The header with which `grid-admin status --probe` asks an edge to use one candidate.
+
+    Praxis-Probe: SIGNATURE EXPIRY STABLE_ID
+
+A client must not choose its provider, or it could send all of its work to a paid fallback. So the ticket is
+signed with the affinity key, which only administrators have. It replaces no API key and lifts no limit.
+
+An edge answers 204 to a request with a valid ticket and no model, which tells it from a release that would
+ignore the header.
+"""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import Callable
+from typing import Final
+
+HEADER: Final = b"praxis-probe"
+_PURPOSE: Final = b"praxis-probe-v1 "
+_LIFETIME_S: Final = 300  # allows for clocks that differ
+
+
+def write_ticket(key: bytes, stable_id: str, now: float) -> bytes:
+    """Return the header's value. *now* is in Unix seconds."""
+    claim = f"{int(now) + _LIFETIME_S} {stable_id}".encode()
+    return hmac.digest(key, _PURPOSE + claim, "sha256").hex().encode() + b" " + claim
+
+
+def read_ticket(ticket: bytes, sign: Callable[[bytes], bytes], now: float) -> str | None:
+    """Return the stable ID, or None if the ticket is not valid. *sign* is HMAC-SHA-256 with the key."""
+    signature, _, claim = ticket.partition(b" ")
+    if not hmac.compare_digest(signature, sign(_PURPOSE + claim).hex().encode()):
+        return None
+    expiry, _, stable_id = claim.partition(b" ")
+    if not expiry.isdigit() or float(expiry) < now:
+        return None
+    return stable_id.decode(errors="replace")
