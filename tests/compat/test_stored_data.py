@@ -16,12 +16,6 @@ from tests.kit.ports import dead_port, free_port
 pytestmark = pytest.mark.slow
 
 
-@pytest.fixture(scope="module")
-def released(tmp_path_factory):
-    """The release's tree. `python -m` imports from the working directory first."""
-    return release.unpack(tmp_path_factory.mktemp("release"), "0.4.0")
-
-
 @contextmanager
 def serving(tree, *arguments):
     with subprocess.Popen([sys.executable, "-m", *arguments], cwd=tree, stdout=subprocess.DEVNULL) as process:
@@ -111,7 +105,9 @@ def test_a_usage_file_keeps_what_each_person_has_spent_of_their_budget(model_url
 
 
 @pytest.mark.long
-def test_a_sites_folder_goes_on_serving_with_its_spend(released, model_url, tmp_path, monkeypatch):
+@pytest.mark.parametrize("version", ["0.4.0", "0.5.0", "0.6.0"])
+def test_a_sites_folder_goes_on_serving_with_its_spend(version, model_url, tmp_path, monkeypatch):
+    released = release.source(version)  # `python -m` imports from the working directory first
     address = f"127.246.{os.getpid() % 250}.1"
     output(
         released,
@@ -134,6 +130,6 @@ def test_a_sites_folder_goes_on_serving_with_its_spend(released, model_url, tmp_
             site.start()
             wait_for(lambda: site.ask("m"), "ok")
             wait_for(site.cents, cents)
-        await_status(["--dir", site.folder], 0, "m east ok")
+        await_status(["--dir", site.folder, "--probe"], 0, "m east ok")
     finally:
         site.kill()
