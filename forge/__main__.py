@@ -10,7 +10,7 @@ import sys
 
 
 def main() -> None:
-    gc.set_threshold(100_000)  # at the default, collections during imports are a fifth of a short command
+    gc.set_threshold(250_000)  # at the default, collections during imports are a fifth of a short command
     if None in (sys.stdin, sys.stdout, sys.stderr):
         _reopen_closed_streams()
     if isinstance(sys.stdout, io.TextIOWrapper):  # JSON and YAML are UTF-8 in every locale

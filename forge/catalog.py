@@ -4,25 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from importlib import import_module
 from typing import TYPE_CHECKING
 
-from forge.kinds import (
-    authority,
-    certificate,
-    certificate_secret,
-    cluster,
-    forward,
-    image,
-    image_load,
-    link,
-    load_balancer,
-    mirrors,
-    network,
-    routes,
-    secret,
-    service,
-    volume,
-)
 from forge.plan.fingerprint import keyed
 from forge.plan.interfaces.resource_kind import (
     CheckedKind,
@@ -35,33 +19,85 @@ from forge.plan.interfaces.resource_kind import (
 from forge.plan.resources import ClusterResource
 from forge.plan.values import Desired, Key
 from forge.spec.model import Environment
-from forge.stack import kind as step
 from forge.stack.dependencies import with_dependencies
 from forge.stack.flatten import flatten
+from forge.threads import IMPORT_LOCK
 
-KINDS: Mapping[str, ResourceKind] = {
-    "network": network,
-    "image": image,
-    "volume": volume,
-    "authority": authority,
-    "certificate": certificate,
-    "secret": secret,
-    "cluster": cluster,
-    "routes": routes,
-    "mirrors": mirrors,
-    "balancer": load_balancer,
-    "load": image_load,
-    "certificate-secret": certificate_secret,
-    "step": step,
-    "service": service,
-    "forward": forward,
-    "link": link,
+_MODULES = {
+    "network": "forge.kinds.network",
+    "image": "forge.kinds.image",
+    "volume": "forge.kinds.volume",
+    "authority": "forge.kinds.authority",
+    "certificate": "forge.kinds.certificate",
+    "secret": "forge.kinds.secret",
+    "cluster": "forge.kinds.cluster",
+    "routes": "forge.kinds.routes",
+    "mirrors": "forge.kinds.mirrors",
+    "balancer": "forge.kinds.load_balancer",
+    "load": "forge.kinds.image_load",
+    "certificate-secret": "forge.kinds.certificate_secret",
+    "step": "forge.stack.kind",
+    "service": "forge.kinds.service",
+    "forward": "forge.kinds.forward",
+    "link": "forge.kinds.link",
 }
 """Each kind's module, in the order of their traits in forge/plan/kinds.py."""
-CHECKED_KINDS = {name: kind for name, kind in KINDS.items() if isinstance(kind, CheckedKind)}
 
 
-if TYPE_CHECKING:  # `isinstance` sees only the names of the optional methods, so mypy checks their types here
+class _Kinds(Mapping[str, ResourceKind]):
+    """The kinds by name. Each is imported on first use, because most labs have only a few."""
+
+    def __getitem__(self, name: str) -> ResourceKind:
+        with IMPORT_LOCK:
+            return import_module(_MODULES[name])
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(_MODULES)
+
+    def __len__(self) -> int:
+        return len(_MODULES)
+
+
+KINDS: Mapping[str, ResourceKind] = _Kinds()
+
+if TYPE_CHECKING:  # mypy checks each module against its protocols here; `isinstance` sees only method names
+    from forge.kinds import (
+        authority,
+        certificate,
+        certificate_secret,
+        cluster,
+        forward,
+        image,
+        image_load,
+        link,
+        load_balancer,
+        mirrors,
+        network,
+        routes,
+        secret,
+        service,
+        volume,
+    )
+    from forge.stack import kind as step
+
+    _ALL: tuple[ResourceKind, ...] = (
+        network,
+        image,
+        volume,
+        authority,
+        certificate,
+        secret,
+        cluster,
+        routes,
+        mirrors,
+        load_balancer,
+        image_load,
+        certificate_secret,
+        step,
+        service,
+        forward,
+        link,
+    )
     _LATE: tuple[LateKind, ...] = (certificate, certificate_secret, step, service)
     _CHECKED: CheckedKind = routes
     _SEQUENCE: SequenceKind = step
@@ -107,6 +143,8 @@ def _used_kinds(spec: Environment) -> Iterator[str]:
         "certificate-secret": bool(wanted.certificates),
         "secret": bool(wanted.secrets),
         "cluster": bool(wanted.clusters),
+        "routes": bool(wanted.clusters),
+        "mirrors": bool(wanted.clusters),
         "balancer": bool(wanted.clusters),
         "load": bool(wanted.clusters),
         "step": bool(wanted.clusters),

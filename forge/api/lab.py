@@ -31,6 +31,7 @@ from forge.app import lab as labs
 from forge.app.logs.bundle import export_logs
 from forge.app.logs.follow import LabLogs, LogRequest
 from forge.app.monitor.monitor import Monitor
+from forge.app.run_options import DEFAULT_PARALLEL, DEFAULTS, RunOptions
 from forge.errors import ForgeError, UsageError
 from forge.host import command
 from forge.plan.interfaces.host import LogLine
@@ -76,7 +77,7 @@ def open_lab(
         )
     if runtime not in (None, *_RUNTIMES):
         raise invalid(f"{runtime!r} is not a runtime", f"choose from {', '.join(_RUNTIMES)}")
-    parallel = setting(None, "PARALLEL") or str(up.DEFAULT_PARALLEL)
+    parallel = setting(None, "PARALLEL") or str(DEFAULT_PARALLEL)
     if not re.fullmatch("[0-9]{1,3}", parallel) or not 1 <= int(parallel) <= 256:
         raise invalid(f"FORGE_PARALLEL={parallel} is out of range", "write 1 to 256")
     file, folder = (
@@ -84,8 +85,8 @@ def open_lab(
     )
     lock_s = seconds(setting(None, "LOCK_TIMEOUT") or 300, "FORGE_LOCK_TIMEOUT")
     options = labs.LabOptions(file, folder, runtime, lock_s, name, tuple((inputs or {}).items()))
-    timeout_s = seconds(setting(timeout, "TIMEOUT") or up.DEFAULTS.timeout_s, "timeout")
-    return Lab(labs.find(options), up.RunOptions(int(parallel), timeout_s))
+    timeout_s = seconds(setting(timeout, "TIMEOUT") or DEFAULTS.timeout_s, "timeout")
+    return Lab(labs.find(options), RunOptions(int(parallel), timeout_s))
 
 
 class Lab:
@@ -96,7 +97,7 @@ class Lab:
     """
 
     def __init__(
-        self, located: labs.Lab, options: up.RunOptions = up.DEFAULTS, *, timeline: Timeline | None = None
+        self, located: labs.Lab, options: RunOptions = DEFAULTS, *, timeline: Timeline | None = None
     ) -> None:
         self._lab = located
         self._runner = Runner(located, options)

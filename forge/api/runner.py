@@ -12,7 +12,7 @@ from typing import TypeVar
 
 from forge.app.adapters import Adapters
 from forge.app.lab import Lab
-from forge.app.up import RunListener, RunOptions
+from forge.app.run_options import RunListener, RunOptions
 from forge.errors import ForgeError, Interrupted
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import ActionEvent, RunOutcome

@@ -25,8 +25,8 @@ from forge.app.faults.entrances import (
     read_socket_table,
 )
 from forge.app.faults.inject import active_faults
+from forge.app.run_options import RunOptions
 from forge.app.services import service_runs
-from forge.app.up import RunOptions
 from forge.errors import ForgeError
 from forge.plan.crashes import ServiceRun, crashes, unexplained_exits
 from forge.plan.faults import Fault

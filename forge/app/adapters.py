@@ -14,27 +14,25 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
 from forge.app.lab import Lab
 from forge.errors import ForgeError
 from forge.host.files import LabFiles
-from forge.plan.interfaces import resource_kind
-from forge.plan.interfaces.clusters import Balancers, Clusters, Images
-from forge.plan.interfaces.containers import Containers
-from forge.plan.interfaces.files import Files
-from forge.plan.interfaces.forwards import Forwards
-from forge.plan.interfaces.jobs import JobHistory
-from forge.plan.interfaces.key_material import KeyMaterial
-from forge.plan.interfaces.kube import Kube
-from forge.plan.interfaces.links import Links
-from forge.plan.interfaces.resource_kind import LabAdapters
-from forge.plan.interfaces.tools import Tools
 from forge.plan.resources import Driver
 from forge.plan.values import Owner
 from forge.state.model import State
 from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
-    from forge.spec.model import Environment
-
-if TYPE_CHECKING:
     from forge.host.kube.client import KubernetesClient
+    from forge.plan.interfaces import resource_kind
+    from forge.plan.interfaces.clusters import Balancers, Clusters, Images
+    from forge.plan.interfaces.containers import Containers
+    from forge.plan.interfaces.files import Files
+    from forge.plan.interfaces.forwards import Forwards
+    from forge.plan.interfaces.jobs import JobHistory
+    from forge.plan.interfaces.key_material import KeyMaterial
+    from forge.plan.interfaces.kube import Kube
+    from forge.plan.interfaces.links import Links
+    from forge.plan.interfaces.resource_kind import LabAdapters
+    from forge.plan.interfaces.tools import Tools
+    from forge.spec.model import Environment
 
 T = TypeVar("T")
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from forge import atomic
 from forge.app.lab import Lab, require_running
 from forge.app.reconcile.desired import load_desired_state
-from forge.app.up import DEFAULTS, RunOptions
+from forge.app.run_options import DEFAULTS, RunOptions
 from forge.errors import ForgeError, NotOurs, ToolMissing, UsageError
 from forge.host.kube import kubeconfig as private_kubeconfig
 from forge.host.kube import user_kubeconfig as files

@@ -12,7 +12,7 @@ from forge.app.adapters import tool_images
 from forge.app.lab import Lab
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
 from forge.app.reconcile.held_ports import held_ports
-from forge.app.up import RunOptions
+from forge.app.run_options import RunOptions
 from forge.errors import ForgeError, ToolMissing
 from forge.host.clusters.kind.preflight import missing_node_images
 from forge.host.embedded.link_tables import why_services_cannot_link

@@ -25,9 +25,9 @@ from forge.app.reconcile.desired import RuntimeFactories
 from forge.app.reconcile.executor import Executor, ExecutorContext
 from forge.app.reconcile.losses import LossFinder
 from forge.app.reconcile.suspension import thaw
+from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.app.secrets import captured_secrets
 from forge.app.shutdown import service_dependencies
-from forge.app.up import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, UsageError
 from forge.host.files import LabFiles
 from forge.plan.data import is_named_volume

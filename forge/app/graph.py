@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from forge.app.lab import Lab
 from forge.app.reconcile.desired import DesiredState, Note, load_desired_state
-from forge.app.up import DEFAULTS, RunOptions
+from forge.app.run_options import DEFAULTS, RunOptions
 from forge.plan.values import Owner
 
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from forge.app.lab import Lab
 from forge.app.reconcile.desired import load_desired_state
-from forge.app.up import DEFAULTS, RunOptions
+from forge.app.run_options import DEFAULTS, RunOptions
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.node_images import why_not_cached
 

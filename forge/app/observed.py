@@ -21,8 +21,10 @@ from forge.plan.interfaces.host import Host
 from forge.plan.lifetimes import with_exit_judged
 from forge.plan.pushes import pushed_images
 from forge.plan.resources import ClusterResource, ImageResource
+from forge.plan.runtimes import traits_of
 from forge.plan.values import PENDING, Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase
-from forge.stack.step_drift import check_drift, with_current_fingerprint
+from forge.state.model import State
+from forge.threads import IMPORT_LOCK, in_background
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +48,29 @@ class ObservedState:
     faults: tuple[Fault, ...] = ()
 
 
+class EarlyObservation:
+    """An observation of the host that runs in the background while forge.yaml is loaded.
+
+    It asks for the recorded resources. If the file turns out to name others, the host is observed again.
+    """
+
+    def __init__(self, host: Host, owner: Owner, recorded: Mapping[Key, Recorded]) -> None:
+        self._host = host
+        self._question = (owner, _host_names({}, recorded))
+        self._answer = in_background(lambda: host.observe(*self._question))
+
+    def observe(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
+        found = self._answer.result()
+        return found if (owner, wanted) == self._question else self._host.observe(owner, wanted)
+
+
+def begin_observing(state: State | None, open_host: Callable[[str], Host]) -> EarlyObservation | None:
+    """Start the calls to a container engine, each of which is a process that takes a while."""
+    if state is None or not state.resources or not state.runtime or not traits_of(state.runtime).runs_images:
+        return None
+    return EarlyObservation(open_host(state.runtime), state.owner, state.resources)
+
+
 def observe_lab(
     live_state: ObservedState,
     desired: Mapping[Key, Desired],
@@ -53,6 +78,7 @@ def observe_lab(
     *,
     partial: bool = False,
     trust_builds: bool = False,
+    early: EarlyObservation | None = None,
 ) -> dict[Key, Observed]:
     """Observe every desired, recorded or labelled resource. *partial* skips undesired records.
 
@@ -65,7 +91,7 @@ def observe_lab(
     """
     recorded = {k: r for k, r in live_state.recorded.items() if not partial or k in desired}
     found: dict[Key, Observed] = {}
-    for part in _run_concurrently(_readers(live_state, desired, recorded, clusters, partial=partial)):
+    for part in _run_concurrently(_readers(live_state, desired, recorded, clusters, early, partial=partial)):
         for key, live in part.items():
             found[key] = keyed(live, live_state.key)
             if key in desired:
@@ -87,15 +113,14 @@ def _readers(
     desired: Mapping[Key, Desired],
     recorded: Mapping[Key, Recorded],
     clusters: Mapping[Key, ClusterResource],
+    early: EarlyObservation | None,
     *,
     partial: bool,
 ) -> list[Callable[[], Mapping[Key, Observed]]]:
     """Return a call for each place where the lab has something: host, clusters, disk, forwards and links."""
     keys = {*desired, *recorded}
-    names = {d.key: d.name for d in desired.values() if d.key.traits.place == "host"}
-    names |= {k: r.name for k, r in recorded.items() if k not in names and k.traits.place == "host"}
     calls: list[Callable[[], Mapping[Key, Observed]]] = [
-        lambda: live_state.host.observe(live_state.owner, names)
+        lambda: (early or live_state.host).observe(live_state.owner, _host_names(desired, recorded))
     ]
     if any(key.traits.is_cluster for key in keys):
         calls.append(lambda: _observe_clusters(live_state, clusters, recorded, desired, partial=partial))
@@ -108,6 +133,12 @@ def _readers(
     if linked:
         calls.append(lambda: _observe_links(live_state, linked, desired))
     return calls
+
+
+def _host_names(desired: Mapping[Key, Desired], recorded: Mapping[Key, Recorded]) -> dict[Key, str]:
+    names = {d.key: d.name for d in desired.values() if d.key.traits.place == "host"}
+    names |= {k: r.name for k, r in recorded.items() if k not in names and k.traits.place == "host"}
+    return names
 
 
 def _with_build_checked(
@@ -171,6 +202,9 @@ def _observe_contents(
     partial: bool,
 ) -> Mapping[Key, Observed]:
     """Observe one cluster's contents. For a cluster that is not running, trust the records."""
+    with IMPORT_LOCK:
+        from forge.stack.step_drift import check_drift, with_current_fingerprint
+
     name = cluster.key.name
     records: dict[Key, Recorded] = {}
     for key, record in recorded.items():
@@ -210,8 +244,12 @@ def _recorded_loads(loads: Iterable[Key], recorded: Mapping[Key, Recorded]) -> d
 def _with_drift(live: Observed, desired: Desired, lab: resource_kind.LabAdapters) -> Observed:
     """Mark a resource as broken if its kind has a drift check of its own, and that finds something."""
     is_current = live.phase is Phase.PRESENT and live.fingerprint == desired.fingerprint
-    kind = catalog.CHECKED_KINDS.get(live.key.kind)
-    if kind and is_current and (drift := kind.find_drift(desired, lab)):
+    kind: object = catalog.KINDS.get(live.key.kind)
+    if (
+        is_current
+        and isinstance(kind, resource_kind.CheckedKind)
+        and (drift := kind.find_drift(desired, lab))
+    ):
         return replace(live, phase=Phase.BROKEN, detail=drift)
     return live
 

@@ -17,7 +17,7 @@ from forge.plan.ownership import is_owned
 from forge.plan.reports.object_diff import ObjectDiff, field_changes, secret_values
 from forge.plan.resources import Driver, StepResource
 from forge.plan.values import Desired, Key, Owner, Phase, Verb
-from forge.spec.steps import ForEachStep
+from forge.spec.stacks import ForEachStep
 from forge.stack.cluster_view import ClusterView
 from forge.stack.handover import HELM_MANAGER, has_forge_fields, release_of
 from forge.stack.helm.crds import chart_crds

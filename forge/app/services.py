@@ -10,8 +10,9 @@ from forge.app import lab as labs
 from forge.app.journal import Journal
 from forge.app.lab import Lab, now
 from forge.app.live_services import LiveServices, observe_services, select_services
+from forge.app.run_options import RunListener, RunOptions
 from forge.app.shutdown import Shutdown, service_dependencies
-from forge.app.up import RunListener, RunOptions, plan, up
+from forge.app.up import plan, up
 from forge.errors import ForgeError, LockHeld, UsageError
 from forge.plan.crashes import ServiceRun
 from forge.plan.deletion_policy import DeletionPolicy
@@ -25,7 +26,7 @@ from forge.plan.registries import with_registry_services
 from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import PortBinding
 from forge.plan.values import Key, Observed, Phase, Plan, Recorded, RecordPhase
-from forge.spec.services import Lifetime
+from forge.spec.lifetime import Lifetime
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from forge.app import up as use_case
 from forge.app.lab import Lab, require_running
 from forge.app.reconcile.desired import Note, load_desired_state
 from forge.app.reconcile.prepare import PreparedPlan
-from forge.app.up import DEFAULTS, RunListener, RunOptions
+from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.errors import UsageError
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel

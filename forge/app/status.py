@@ -6,18 +6,14 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
-from forge.app.faults.checks import lapses
 from forge.app.lab import Lab, now
-from forge.app.observed import ObservedState, observe_lab
+from forge.app.observed import ObservedState, begin_observing, observe_lab
 from forge.app.readiness.services import service_health
 from forge.app.readiness.waits import configured_uptime_s
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
-from forge.app.restarts.made_workloads import MadeWorkloads
 from forge.app.restarts.tracker import RestartTracker
-from forge.app.up import DEFAULTS, RunOptions
-from forge.app.workloads import programs_of
+from forge.app.run_options import DEFAULTS, RunOptions
 from forge.errors import ForgeError
-from forge.host.clusters.input_digests import InputDigests
 from forge.plan.faults import faulted_uids
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.resource_kind import LabAdapters
@@ -39,6 +35,7 @@ def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS
     """Observe the lab, probe services and check rollouts. Takes no lock and changes nothing."""
     state = lab.store.read()
     factories = request.factories(lab, state.owner if state is not None else Owner("", ""))
+    early = begin_observing(state, factories.host)
     desired_state, host, config_error = _try_load(lab, state, note, factories)
     if host is None or state is None:
         name = desired_state.environment if desired_state else state.owner.environment if state else ""
@@ -63,7 +60,7 @@ def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS
         state.key,
         state.faults,
     )
-    observed = observe_lab(live_state, desired, clusters)
+    observed = observe_lab(live_state, desired, clusters, early=early)
     live = {k: o for k, o in observed.items() if o.owner in (state.owner, None) or k in desired}
     probes = _judge_services(host, desired, live)
     probes |= _judge_workloads(lab, live_state, desired, clusters, live, note)
@@ -104,9 +101,16 @@ def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS
         state.faults,
         is_stopped,
         overdue,
-        tuple(lapses(lab, request).items()) if state.faults else (),
+        _lapses(lab, request) if state.faults else (),
         is_suspended,
     )
+
+
+def _lapses(lab: Lab, request: RunOptions) -> tuple[tuple[str, str], ...]:
+    with IMPORT_LOCK:
+        from forge.app.faults.checks import lapses
+
+    return tuple(lapses(lab, request).items())
 
 
 def _try_load(
@@ -155,6 +159,9 @@ def _judge_workloads(
         from forge.app.readiness.owned import OwnedWorkloads
         from forge.app.readiness.resources import ResourceTarget, resources_of
         from forge.app.readiness.workloads import WorkloadTarget
+        from forge.app.restarts.made_workloads import MadeWorkloads
+        from forge.app.workloads import programs_of
+        from forge.host.clusters.input_digests import InputDigests
 
     adapters, records = live_state.lab, live_state.recorded
     exempt = {key for key in desired if not awaits_readiness(desired[key])}

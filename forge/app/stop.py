@@ -9,8 +9,9 @@ from forge.app.journal import Journal
 from forge.app.lab import Lab, now
 from forge.app.observed import ObservedState, observe_lab
 from forge.app.reconcile.suspension import thaw
+from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.app.shutdown import Shutdown, service_dependencies
-from forge.app.up import DEFAULTS, RunListener, RunOptions, up
+from forge.app.up import up
 from forge.errors import ForgeError, Interrupted
 from forge.plan.facts import RuntimeFacts
 from forge.plan.interfaces.progress import Cancel

@@ -9,7 +9,7 @@ from forge.app.faults import timer
 from forge.app.journal import Journal
 from forge.app.lab import Lab, now, require_running
 from forge.app.reconcile import suspension
-from forge.app.up import DEFAULTS, RunOptions
+from forge.app.run_options import DEFAULTS, RunOptions
 from forge.errors import OperationFailed
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import Key

@@ -13,7 +13,8 @@ from pathlib import Path
 from forge.app.adapters import Adapters
 from forge.app.input_files import InputFiles
 from forge.app.lab import Lab
-from forge.app.up import RunListener, RunOptions, up
+from forge.app.run_options import RunListener, RunOptions
+from forge.app.up import up
 from forge.errors import OperationFailed, Unhealthy
 from forge.plan.deletion_policy import SAVE, UP
 from forge.plan.interfaces.progress import Cancel

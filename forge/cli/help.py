@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from typer.core import TyperArgument, TyperGroup
+from typer.core import TyperGroup
+
+from forge.cli.command_table import CommandTable
 
 SECTIONS = {
     "Set up a lab": ("config", "doctor", "plan", "up", "apply", "down"),
@@ -22,15 +24,17 @@ class CommandsByTask(TyperGroup):
 
     def __init__(self, **settings: Any) -> None:
         super().__init__(**settings)
-        _hide_argument_types(self)
+        self.commands = CommandTable()  # type: ignore[assignment]  # typer only reads it
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Suggest `service restart` for `restart`, rather than a command that is only spelt alike."""
         name = args[0]
+        if name in self.commands or ctx.resilient_parsing:
+            return super().resolve_command(ctx, args)
         groups = [
             group for group, command in self.commands.items() if name in getattr(command, "commands", ())
         ]
-        if groups and name not in self.commands and not ctx.resilient_parsing:
+        if groups:
             meant = " or ".join(f"'{group} {name}'" for group in groups)
             ctx.fail(f"No such command {name!r}. Did you mean {meant}?")
         return super().resolve_command(ctx, args)
@@ -44,12 +48,3 @@ class CommandsByTask(TyperGroup):
                 rows.append((name.ljust(width), summary))
             with formatter.section(title):
                 formatter.write_dl(rows)
-
-
-def _hide_argument_types(command: Any) -> None:
-    """typer prints an argument's Python type, such as `<list[str]>`, and has no setting for that."""
-    for parameter in command.params:
-        if isinstance(parameter, TyperArgument) and parameter.metavar:
-            vars(parameter)["display_type_rich"] = lambda **_: None
-    for child in getattr(command, "commands", {}).values():
-        _hide_argument_types(child)

@@ -13,8 +13,8 @@ from forge.app.logs.crashes import Crash, watch_pod_crashes, watch_service_crash
 from forge.app.logs.follow import LabLogs, LogRequest
 from forge.app.logs.pods import start_thread
 from forge.app.masker import Masker
+from forge.app.run_options import RunListener
 from forge.app.secrets import add_service_values, all_secrets
-from forge.app.up import RunListener
 from forge.cli.console import Console
 from forge.errors import ForgeError
 from forge.plan.interfaces.host import LogLine

@@ -1,4 +1,4 @@
-"""The `praxis-forge` command tree."""
+"""The root of the `praxis-forge` command tree. forge/cli/command_table.py lists its commands."""
 
 from __future__ import annotations
 
@@ -10,22 +10,6 @@ from typing import Annotated, Final
 import typer
 
 from forge import __version__
-from forge.cli import completion
-from forge.cli.commands import (
-    cache,
-    cluster,
-    config,
-    environment,
-    evidence,
-    explain,
-    export,
-    fault,
-    host,
-    logs,
-    service,
-    stack,
-    ui,
-)
 from forge.cli.help import CommandsByTask
 from forge.cli.options import GLOBAL_FLAGS, GlobalFlags, global_flags
 
@@ -46,20 +30,6 @@ app = typer.Typer(
     rich_markup_mode=None,
     pretty_exceptions_enable=False,
 )
-app.add_typer(environment.app)
-app.add_typer(logs.app)
-app.add_typer(service.app, name="service", no_args_is_help=True)
-app.add_typer(cluster.app, name="cluster", no_args_is_help=True)
-app.add_typer(stack.app, name="stack", no_args_is_help=True)
-app.add_typer(config.app, name="config", no_args_is_help=True)
-app.add_typer(fault.app, name="fault", no_args_is_help=True)
-app.add_typer(evidence.app, name="evidence", no_args_is_help=True)
-app.add_typer(export.app, name="export", no_args_is_help=True)
-app.add_typer(cache.app, name="cache", no_args_is_help=True)
-app.add_typer(ui.app)
-app.add_typer(host.app)
-app.add_typer(explain.app)
-app.add_typer(completion.app)
 
 
 def _print_version(context: typer.Context, requested: bool) -> None:
@@ -82,7 +52,7 @@ def root(
 
 @functools.cache
 def parser() -> Callable[..., object]:
-    """Return the function that parses and runs a command line. It is slow to build."""
+    """Return the function that parses and runs a command line."""
     return typer.main.get_command(app).main
 
 

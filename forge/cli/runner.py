@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from typer import Exit
 
-from forge.app.up import RunListener
+from forge.app.run_options import RunListener
 from forge.cli.console import Console
 from forge.cli.progress import ProgressDisplay
 from forge.cli.session import exit_code

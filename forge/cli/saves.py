@@ -6,7 +6,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 
-from forge.app.up import RunListener
+from forge.app.run_options import RunListener
 from forge.cli.console import Console, clock
 from forge.errors import ForgeError
 from forge.plan.reports.run import UNCHANGED, ActionEvent, ActionEventType, RunOutcome

@@ -13,8 +13,8 @@ from rich.control import Control
 from typer import Exit
 
 from forge.app.lab import Lab
+from forge.app.run_options import RunListener, RunOptions
 from forge.app.status import status
-from forge.app.up import RunListener, RunOptions
 from forge.app.watch import LabWatcher
 from forge.cli import streams
 from forge.cli.console import Console

@@ -32,9 +32,10 @@ from forge.plan.runtimes import traits_of
 from forge.plan.values import Change, Condition, Desired, Key, Need, Observed, Verb
 from forge.spec.container_settings import InlineFile
 from forge.spec.images import declared_name
+from forge.spec.lifetime import Lifetime
 from forge.spec.model import Environment
 from forge.spec.services import HealthCheck as HealthCheckSpec
-from forge.spec.services import Lifetime, Service, Volume
+from forge.spec.services import Service, Volume
 from forge.stack.dependencies import reads_runtime_values
 from forge.stack.service_env import env_sources, service_env
 from forge.stack.template import TemplateFailed, render_service

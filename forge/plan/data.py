@@ -7,11 +7,15 @@ volume without a record is kept, so a lost state deletes nothing.
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
-from forge.plan.interfaces.resource_kind import PlanContext
 from forge.plan.resources import DiskResource
 from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded
-from forge.spec.services import NamedVolume
+
+if TYPE_CHECKING:
+    from forge.plan.interfaces.resource_kind import PlanContext
+    from forge.spec.services import NamedVolume
+
 
 KEEP = "keep"
 DISPOSABLE = "disposable"

@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Desired, Key, Observed, Phase, Recorded
-from forge.spec.services import Lifetime
+from forge.spec.lifetime import Lifetime
 
 EXITED = (
     "exited with 0 after `up` left it running; in forge.yaml, give it `job: true` if its work is done, "

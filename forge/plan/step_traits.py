@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from forge.plan.resources import StepResource
 from forge.plan.values import PENDING, Desired, Observed, Phase
-from forge.spec.steps import StepType
+from forge.spec.stacks import StepType
 
 
 def only_waits(desired: Desired) -> bool:

@@ -13,7 +13,7 @@ from enum import StrEnum
 from forge.plan.kinds import NO_TRAITS, TRAITS, KindTraits
 from forge.plan.objects import UNDO, HelmRelease, ObjectRef, StepOutput
 from forge.plan.resources import LabResource, Resource
-from forge.spec.services import Lifetime
+from forge.spec.lifetime import Lifetime
 
 
 @dataclass(frozen=True, slots=True, order=True)

@@ -32,10 +32,12 @@ from forge.spec.fields import (
 )
 from forge.spec.forwards import Forward
 from forge.spec.images import Image
+from forge.spec.lifetime import Lifetime
 from forge.spec.links import Links
 from forge.spec.registry import Registry
-from forge.spec.services import Lifetime, NamedVolume, PortMapping, Service
-from forge.spec.steps import Stack
+from forge.spec.services import NamedVolume, PortMapping, Service
+from forge.spec.stacks import DeferredStack
+from forge.spec.stacks import Stack as Stack  # noqa: PLC0414 - a released name
 
 API_VERSION = "forge.praxis.dev/v1alpha1"
 
@@ -170,7 +172,7 @@ class EnvironmentSpec(SpecModel):
     certificates: Certificates | None = Field(default=None, description="Certificates to issue.")
     secrets: tuple[GeneratedSecret, ...] = Field(default=(), description="Secrets to generate.")
     inputs: tuple[Input, ...] = Field(default=(), description="Variables ${env:NAME} may use.")
-    stacks: Mapping[Label, Stack] = Field(default_factory=dict, description="Stacks by name.")
+    stacks: Mapping[Label, DeferredStack] = Field(default_factory=dict, description="Stacks by name.")
     root: Text = Field(
         default=".",
         pattern=r"^(\./?|(\.\./)*\.\./?)$",

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from enum import StrEnum
 from operator import not_
 from typing import Annotated, Any, Literal, Self
 
@@ -46,6 +45,7 @@ from forge.spec.fields import (
     field_error,
     or_string,
 )
+from forge.spec.lifetime import Lifetime
 from forge.spec.port_ranges import MAX_RANGE_PORTS
 
 _NO_IMAGE = object()
@@ -70,22 +70,6 @@ def _disk_size(size: int) -> int:
             "FG0104", "a volume's size must be at least 16m", "write it with a unit, such as 256m"
         )
     return size
-
-
-class Lifetime(StrEnum):
-    """What forge.yaml tells of whether a service is meant to end.
-
-    Attributes:
-        JOB: It has `job: true`, or another service waits for its completion.
-        SERVER: It has `job: false`, a port, a health check, or a policy that always restarts it.
-        SERVER_OR_SETUP: A Compose service with only a health check, which set-up containers have too.
-        UNKNOWN: Nothing tells.
-    """
-
-    JOB = "job"
-    SERVER = "server"
-    SERVER_OR_SETUP = "server or set-up"
-    UNKNOWN = "unknown"
 
 
 class PortMapping(SpecModel):

@@ -1,30 +1,12 @@
-"""The registry of step types, and the stacks and loops that hold steps."""
+"""The registry of step types. Importing it loads them all, so other code imports forge.spec.stacks."""
 
 from __future__ import annotations
 
-from functools import reduce
-from operator import not_, or_
 from pkgutil import resolve_name
-from typing import TYPE_CHECKING, Annotated, Literal, TypeAlias
 
-from pydantic import Field
-
-from forge.spec.fields import NonBlank, SpecModel, Text
-from forge.stack.step import BaseStep, StepType
+from forge.spec.stacks import BaseStep, ForEachStep, Stack, Step, StepType
 
 __all__ = ["STEP_TYPES", "BaseStep", "ForEachStep", "Stack", "Step", "StepType"]
-
-
-class ForEachStep(BaseStep):
-    """Repeats steps for each item of a list among the cluster's properties."""
-
-    TEMPLATED = ("property",)
-    type: Literal["for-each"] = Field(description="Repeat steps for each item of a list.")
-    property: NonBlank = Field(description="Name of the list in clusters[].properties; at most 256 items.")
-    steps: tuple[Step, ...] = Field(min_length=1, description="Steps to repeat; `item` is the current item.")
-
-    def leaves(self) -> list[StepType]:
-        return [leaf for inner in self.steps for leaf in inner.leaves()]
 
 
 STEP_TYPES: tuple[type[Step], ...] = (
@@ -49,20 +31,3 @@ STEP_TYPES: tuple[type[Step], ...] = (
     resolve_name("forge.stack.steps.http_wait:HttpWaitStep"),
 )
 """In the order that messages and the schema list them."""
-
-if TYPE_CHECKING:  # other code sees only what every type states
-    Step: TypeAlias = StepType | ForEachStep
-else:
-    Step = Annotated[reduce(or_, STEP_TYPES), Field(discriminator="type")]
-
-
-class Stack(SpecModel):
-    """Steps that are applied to a cluster in order."""
-
-    description: Text | None = Field(default=None, description="Purpose of the stack.")
-    after: tuple[Annotated[Text, Field(pattern=r"^([a-z0-9-]+/)?[a-z0-9-]+$")], ...] = Field(
-        default=(),
-        exclude_if=not_,
-        description="Stacks to apply first: `<cluster>/<stack>`, or `<stack>` for every cluster that has it.",
-    )
-    steps: tuple[Step, ...] = Field(default=(), description="The steps, in order.")

@@ -24,7 +24,7 @@ from forge.plan.values import Desired, Key, Need
 from forge.spec.expression import bound_expressions
 from forge.spec.model import Cluster, Environment
 from forge.spec.services import Service
-from forge.spec.steps import ForEachStep, Step
+from forge.spec.stacks import ForEachStep, Step
 from forge.stack.file_order import StepDependencies
 from forge.stack.late_certificates import late_keys, with_late_certificates
 from forge.stack.load_balancer import may_install_cni, needs_load_balancer

@@ -23,7 +23,7 @@ from forge.stack.step import StepSources, StepType
 from forge.stack.template import Scope, TemplateFailed, render, render_deep, should_run, with_item
 
 if TYPE_CHECKING:  # the registry imports the step types, which use this module
-    from forge.spec.steps import ForEachStep, Step
+    from forge.spec.stacks import ForEachStep, Step
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ from forge.spec.expression import bound_expressions
 from forge.spec.model import Cluster, Environment
 from forge.spec.rules.captures import captures_in
 from forge.spec.rules.template_uses import StackInstance, TemplateAnalysis, in_stack
-from forge.spec.steps import Step
+from forge.spec.stacks import Step
 
 KIND = "step"
 

@@ -25,7 +25,7 @@ from forge.plan.values import Change, Desired, Key, Observed, Recorded, Verb
 from forge.spec.expression import evaluate_when
 from forge.spec.model import Cluster, Environment
 from forge.spec.rules.template_uses import render_static
-from forge.spec.steps import ForEachStep, Step
+from forge.spec.stacks import ForEachStep, Step
 from forge.stack.cluster_view import ClusterView
 from forge.stack.commands import first_captures
 from forge.stack.deleted_jobs import LookupWithDeletedJobs

@@ -10,7 +10,7 @@ from forge.plan.facts import RuntimeFacts
 from forge.plan.interfaces.files import Files
 from forge.plan.values import Key
 from forge.spec.model import Environment
-from forge.spec.steps import ForEachStep, Step
+from forge.spec.stacks import ForEachStep, Step
 from forge.stack.expand import RenderedStep, expand_step
 from forge.stack.flatten import flatten
 from forge.stack.manifests import read

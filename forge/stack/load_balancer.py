@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from forge.plan.interfaces.files import Files
-from forge.spec.steps import ForEachStep, Step
+from forge.spec.stacks import ForEachStep, Step
 
 
 def needs_load_balancer(step: Step, files: Files | None) -> bool:

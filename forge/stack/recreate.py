@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from forge import delete
 from forge.errors import ForgeError
 from forge.plan.objects import ObjectRef
-from forge.stack.task import StepTask
+
+if TYPE_CHECKING:
+    from forge.stack.task import StepTask
+
 
 _NEVER_RECREATED = ("Namespace", "CustomResourceDefinition", "PersistentVolumeClaim", "PersistentVolume")
 """Deleting one of these would destroy more than the step can restore."""

@@ -12,10 +12,13 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
-
-from filelock import FileLock, Timeout
+from typing import TYPE_CHECKING
 
 from forge.errors import LockHeld, OperationFailed
+
+if TYPE_CHECKING:
+    from filelock import FileLock
+
 
 _POLL_S = 0.05
 _ATTEMPTS = 20
@@ -79,10 +82,12 @@ def locked(
 
 def sweep(directory: Path) -> None:
     """Remove a state directory that is empty or holds only a killed command's lock file."""
+    import filelock
+
     lock = directory / "lock"
     with suppress(OSError):
         if [path.name for path in directory.iterdir()] == [lock.name]:
-            with FileLock(lock, blocking=False):  # Timeout is an OSError
+            with filelock.FileLock(lock, blocking=False):  # Timeout is an OSError
                 lock.unlink()
         directory.rmdir()
 
@@ -95,12 +100,14 @@ def host_directory() -> Path:
 
 @contextmanager
 def _hold(path: Path, holder: LockHolder, wait: Callable[[Path], None]) -> Iterator[None]:
+    import filelock  # commands that only read take no lock
+
     def write_holder(descriptor: int) -> None:
         with suppress(OSError):  # `down` must work on a full disk
             os.ftruncate(descriptor, 0)
             os.pwrite(descriptor, json.dumps(asdict(holder)).encode(), 0)
 
-    lock = FileLock(path, mode=0o600, blocking=False, on_acquired=write_holder)
+    lock = filelock.FileLock(path, mode=0o600, blocking=False, on_acquired=write_holder)
     while not _try_acquire(lock, path):
         wait(path)
     try:
@@ -112,6 +119,8 @@ def _hold(path: Path, holder: LockHolder, wait: Callable[[Path], None]) -> Itera
 
 
 def _try_acquire(lock: FileLock, path: Path) -> bool:
+    import filelock
+
     def acquire() -> None:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         lock.acquire()
@@ -123,7 +132,7 @@ def _try_acquire(lock: FileLock, path: Path) -> bool:
                 acquire()
                 return True
         acquire()
-    except Timeout:
+    except filelock.Timeout:
         return False
     except OSError as error:
         raise OperationFailed(

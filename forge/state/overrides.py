@@ -15,7 +15,7 @@ OVERRIDES_FILE = "secrets/_overrides.json"
 """Relative to the state directory. A secret's name cannot start with an underscore."""
 
 
-class Overrides(BaseModel):
+class Overrides(BaseModel, defer_build=True):
     """A lab's name and input values from the command line."""
 
     name: str | None = None

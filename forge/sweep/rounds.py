@@ -19,7 +19,7 @@ from forge.app import stop
 from forge.app.faults import renewal
 from forge.app.live_services import observe_services
 from forge.app.logs.bundle import workload_logs
-from forge.app.up import RunOptions
+from forge.app.run_options import RunOptions
 from forge.errors import ForgeError, Unhealthy
 from forge.plan.faults import FaultTarget
 from forge.plan.renewal import LabSurvey, Renewal

@@ -13,8 +13,9 @@ from forge.app.faults.workloads import ANY_POD, replicas
 from forge.app.user_folders import user_folders
 from forge.plan.faults import KINDS, TargetType
 from forge.plan.values import Phase
+from forge.spec.lifetime import Lifetime
 from forge.spec.model import Cluster
-from forge.spec.services import Lifetime, Service
+from forge.spec.services import Service
 from forge.sweep.selection import Experiment
 from forge.sweep.workloads import (
     Workload,

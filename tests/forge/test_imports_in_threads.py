@@ -76,7 +76,11 @@ def test_every_import_on_first_use_holds_the_lock():
             "forge.app.logs.follow, forge.host.engine.host, forge.host.embedded.host",
             {"forge.spec.model", "forge.plan.diff", "forge.catalog"},
         ),
-        ("forge.app.status", {"jsonpath", "e2b_dockerfile_utils", "pathspec", "kubernetes", "rich"}),
+        ("forge.app.logs.follow, forge.host.engine.host", {"forge.spec.services", "asyncio", "filelock"}),
+        (
+            "forge.app.status",
+            {"jsonpath", "e2b_dockerfile_utils", "pathspec", "kubernetes", "rich", "forge.app.up"},
+        ),
     ],
 )
 def test_a_command_does_not_import_what_it_may_not_need(module, unused):
@@ -84,3 +88,26 @@ def test_a_command_does_not_import_what_it_may_not_need(module, unused):
         [sys.executable, "-c", f"import sys, {module}; print(*sys.modules)"], text=True
     )
     assert unused.intersection(loaded.split()) == set()
+
+
+_PLAN = """
+import sys
+from forge.cli.main import run
+
+assert run(["plan", "--runtime", "embedded"]) == 0
+print(*sys.modules)
+"""
+_ONE_SERVICE = """
+apiVersion: forge.praxis.dev/v1alpha1
+kind: Environment
+metadata: {name: small}
+spec: {services: [{name: web, command: [sleep, "60"]}]}
+"""
+
+
+def test_a_lab_without_clusters_is_planned_without_steps_faults_or_other_commands(tmp_path):
+    (tmp_path / "forge.yaml").write_text(_ONE_SERVICE)
+    loaded = subprocess.check_output([sys.executable, "-c", _PLAN], cwd=tmp_path, text=True).split()
+    assert "forge.kinds.service" in loaded
+    unused = {"forge.stack.steps", "forge.stack.run", "forge.app.faults.kinds", "forge.cli.commands.fault"}
+    assert unused.intersection(loaded) == set()

@@ -6,7 +6,7 @@ from forge.app.faults.entrances import OwnConnections
 from forge.app.faults.kinds import KINDS
 from forge.app.faults.view import LabView
 from forge.app.lab import Lab
-from forge.app.up import DEFAULTS, RunOptions
+from forge.app.run_options import DEFAULTS, RunOptions
 
 
 def lapses(lab: Lab, request: RunOptions = DEFAULTS) -> dict[str, str]:

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-from forge.app.faults.kind import RestoreContext
-from forge.app.faults.kinds import KINDS
 from forge.app.journal import Journal
 from forge.app.reconcile.link_sync import LinkSync
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.values import Key
+from forge.threads import IMPORT_LOCK
 
 
 def restore_fault(
     journal: Journal, links: LinkSync, key: Key, context: ApplyContext, *, faults_remain: bool = False
 ) -> None:
     """End a fault whose target kept running, or lies in a cluster."""
+    with IMPORT_LOCK:
+        from forge.app.faults.kind import RestoreContext
+        from forge.app.faults.kinds import KINDS
+
     for fault in journal.state.faults:
         if fault.key == key:
             KINDS[fault.mode].restore(fault, RestoreContext(journal, links, context, faults_remain))

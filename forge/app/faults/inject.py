@@ -17,7 +17,7 @@ from forge.app.faults.targets import FaultContext, parse_target, refusal, target
 from forge.app.journal import Journal
 from forge.app.lab import Lab, now, require_running
 from forge.app.reconcile.link_sync import LinkSync
-from forge.app.up import DEFAULTS, RunListener, RunOptions
+from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, UsageError
 from forge.plan.faults import (
     Fault,

@@ -15,8 +15,9 @@ from forge.app.faults.inject import locked_context
 from forge.app.lab import Lab
 from forge.app.live_services import observe_services
 from forge.app.reconcile.prepare import PreparedPlan
+from forge.app.run_options import RunListener, RunOptions
 from forge.app.shutdown import Shutdown, service_dependencies
-from forge.app.up import RunListener, RunOptions, plan
+from forge.app.up import plan
 from forge.app.user_folders import folder_in_use
 from forge.host.system.container_ports import has_listener
 from forge.host.system.cpu_waits import is_in_container
@@ -30,8 +31,9 @@ from forge.plan.renewal import LabSurvey, Renewal, written_volumes
 from forge.plan.step_traits import runs_a_command
 from forge.plan.values import Key, Phase
 from forge.retry import Deadline
+from forge.spec.lifetime import Lifetime
 from forge.spec.model import EnvironmentSpec
-from forge.spec.services import Lifetime, Service
+from forge.spec.services import Service
 from forge.threads import parallel_map
 
 _COMMAND = "praxis-forge fault sweep"

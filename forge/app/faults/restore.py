@@ -16,7 +16,8 @@ from forge.app.journal import Journal
 from forge.app.lab import Lab, now
 from forge.app.observed import ObservedState, observe_lab
 from forge.app.reconcile.link_sync import LinkSync
-from forge.app.up import RunListener, RunOptions, up
+from forge.app.run_options import RunListener, RunOptions
+from forge.app.up import up
 from forge.app.user_folders import FOLDER_IN_USE
 from forge.errors import ForgeError, Interrupted, LockHeld, OperationFailed
 from forge.plan.facts import RuntimeFacts

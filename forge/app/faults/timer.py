@@ -21,7 +21,7 @@ from typing import Final
 import forge
 from forge.app.faults.restore import end_faults
 from forge.app.lab import Lab, LabOptions, now
-from forge.app.up import DEFAULTS, RunListener, RunOptions
+from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, OperationFailed
 from forge.plan.faults import Fault
 

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from forge.app.adapters import Adapters
 from forge.app.lab import Lab
 from forge.app.monitor.clusters import KINDS
+from forge.app.run_options import RunOptions
 from forge.app.status import status
-from forge.app.up import RunOptions
 from forge.plan.faults import faulted_uids
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef

@@ -29,7 +29,7 @@ from forge.plan.readiness import (
 from forge.plan.resources import HealthCheck, ProbeType, ServiceResource
 from forge.plan.values import Condition, Desired, Key, Observed, Phase
 from forge.probes.result import ProbeResult
-from forge.spec.services import Lifetime
+from forge.spec.lifetime import Lifetime
 from forge.threads import in_background
 
 LOG_LINES = 20

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from forge.app.journal import Journal
 from forge.app.readiness.builds import NodeBuilds
@@ -14,7 +15,6 @@ from forge.app.readiness.workloads import ForwardTarget, WorkloadTarget
 from forge.app.reconcile.events import TaskEvents
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.reconcile.service_waits import ServiceWaits
-from forge.app.restarts.workloads import WorkloadRestarts
 from forge.app.workloads import programs_of
 from forge.errors import ForgeError, Unhealthy
 from forge.plan.faults import faulted_uids
@@ -28,6 +28,9 @@ from forge.plan.schedule import Task
 from forge.plan.step_traits import awaits_readiness, has_passed, runs_a_command
 from forge.plan.values import Condition, Desired, Key, Recorded
 from forge.threads import IMPORT_LOCK
+
+if TYPE_CHECKING:
+    from forge.app.restarts.workloads import WorkloadRestarts
 
 
 class RunWaits:

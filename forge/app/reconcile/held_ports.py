@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories
-from forge.borrowed_ports import is_borrowed
 from forge.host.system.host_network import udp_port_in_use
 from forge.plan.host_ports import host_ports
 from forge.plan.interfaces.host import PortHolder
 from forge.plan.resources import Driver, PortBinding
 from forge.plan.values import Key, Phase
 from forge.state.model import State
+from forge.threads import IMPORT_LOCK
 
 
 def held_ports(
@@ -28,12 +28,19 @@ def held_ports(
             continue
         if port.protocol == "tcp":
             tcp.append((port.bind, port.host))
-        elif udp_port_in_use(port.bind, port.host) and not is_borrowed(port.host, "udp"):
+        elif udp_port_in_use(port.bind, port.host) and not _is_borrowed(port):
             held.append(PortHolder(port.bind, port.host, "another process (UDP)"))
     for holder in factories.host(desired.runtime).survey(tcp).ports if tcp else ():
         if state is None or not _is_own(holder, state, factories):
             held.append(holder)
     return tuple(sorted(held, key=lambda holder: holder.port))
+
+
+def _is_borrowed(port: PortBinding) -> bool:
+    with IMPORT_LOCK:
+        from forge.borrowed_ports import is_borrowed
+
+    return is_borrowed(port.host, port.protocol)
 
 
 def _hides_its_owner(key: Key, port: PortBinding, desired: DesiredState) -> bool:

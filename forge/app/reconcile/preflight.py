@@ -19,7 +19,7 @@ from forge.plan.runtimes import traits_of
 from forge.plan.values import Key, Observed, Owner, Phase, Plan, Verb
 from forge.spec.container_settings import ContainerSettings
 from forge.spec.model import Environment
-from forge.spec.steps import StepType
+from forge.spec.stacks import StepType
 from forge.stack.cluster_view import ClusterView
 from forge.stack.embedded_limits import embedded_limit
 from forge.stack.inventory import identities

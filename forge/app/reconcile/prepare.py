@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
 from forge.app.lab import Lab, now
-from forge.app.observed import ObservedState, observe_lab
+from forge.app.observed import ObservedState, begin_observing, observe_lab
 from forge.app.reconcile.changes import plan_changes
 from forge.app.reconcile.desired import (
     DesiredState,
@@ -84,6 +84,7 @@ def prepare(  # noqa: PLR0913 - independent options
     is_save: bool = False,
 ) -> PreparedPlan:
     """Plan the resources in *only*, or all. For *pull*, see `choose_runtime`."""
+    early = None if only or trust_records else begin_observing(state, factories.host)
     desired_state, host = load_desired_state(lab, state, factories, note, pull)
     known = state or State(Owner(desired_state.environment, ""))
     recorded = known.resources
@@ -100,6 +101,7 @@ def prepare(  # noqa: PLR0913 - independent options
         desired_state.clusters,
         partial=bool(only),
         trust_builds=trust_builds,
+        early=early,
     )
     observed = _selected_observations(found, desired_state, only)
     named = set(only) - {fault.key for fault in known.faults}

@@ -19,7 +19,7 @@ from forge.plan.patience import PATIENCE_S, SHORT_PATIENCE_S, Expectation
 from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Condition, Desired, Key, Phase, Verb
-from forge.spec.services import Lifetime
+from forge.spec.lifetime import Lifetime
 
 _PORT_PATIENCE_S = 15.0
 """The wait for a service to listen, before it is named. Some publish a port that they use only at times."""

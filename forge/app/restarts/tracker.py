@@ -15,14 +15,13 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from threading import Event
+from typing import TYPE_CHECKING
 
 from forge.app.observed import ObservedState
 from forge.app.restarts.live_updates import LiveUpdates
 from forge.app.restarts.reloads import copy_update
 from forge.app.restarts.services import ServiceInputs
-from forge.app.restarts.workloads import WorkloadRestarts
 from forge.errors import ForgeError
-from forge.host.clusters.input_digests import InputDigests
 from forge.plan.interfaces.containers import Container
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import (
@@ -34,7 +33,11 @@ from forge.plan.resources import (
 from forge.plan.restarts import RestartTrigger
 from forge.plan.step_traits import runs_a_command
 from forge.plan.values import Action, Change, Desired, Key, Need, Observed, Phase, Recorded, Verb
-from forge.threads import in_background
+from forge.threads import IMPORT_LOCK, in_background
+
+if TYPE_CHECKING:
+    from forge.app.restarts.workloads import WorkloadRestarts
+
 
 _PROXY_SYNC_S = 1.0
 """kube-proxy rewrites its rules at most once in this time."""
@@ -65,8 +68,7 @@ class RestartTracker:
         self.services = ServiceInputs(state_dir, self.live_updates, self._desired, observed)
         built = [key.name for key in self._built]
         self._clusters = {
-            k.name: WorkloadRestarts(InputDigests(state_dir, k.name), self.live_updates, built)
-            for k in clusters
+            k.name: _workload_restarts(state_dir, k.name, self.live_updates, built) for k in clusters
         }
         self._kind_clusters: list[str] = []
         for key, cluster in clusters.items():
@@ -246,3 +248,13 @@ def _built_images(desired: Mapping[Key, Desired]) -> Iterator[tuple[Key, ImageRe
     for key, one in desired.items():
         if isinstance(one.resource, ImageResource) and one.resource.build is not None:
             yield key, one.resource
+
+
+def _workload_restarts(
+    state_dir: Path, cluster: str, live_updates: LiveUpdates, built: list[str]
+) -> WorkloadRestarts:
+    with IMPORT_LOCK:
+        from forge.app.restarts.workloads import WorkloadRestarts
+        from forge.host.clusters.input_digests import InputDigests
+
+    return WorkloadRestarts(InputDigests(state_dir, cluster), live_updates, built)

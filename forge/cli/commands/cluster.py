@@ -26,11 +26,12 @@ ClusterName = Annotated[
 def create(flags: GlobalFlags, *, name: ClusterName, timeout: Timeout = TIMEOUT_S) -> None:
     """Create one cluster from forge.yaml, without its stacks."""
     from forge.app import up
+    from forge.app.run_options import RunOptions
     from forge.cli.runner import run_plan, show_plan
     from forge.plan.values import Key
 
     with session(flags) as (lab, console):
-        request = up.RunOptions(timeout_s=timeout, only=(Key("cluster", name),))
+        request = RunOptions(timeout_s=timeout, only=(Key("cluster", name),))
         if flags.dry_run:
             show_plan(up.plan(lab, console.note, request).plan, console)
         else:

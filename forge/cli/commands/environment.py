@@ -49,10 +49,11 @@ def _show_plan(
     """Print the plan and return whether it has changes."""
     from forge.app import up as use_case
     from forge.app.plan_diff import plan_diff
+    from forge.app.run_options import RunOptions
     from forge.cli.runner import show_plan
 
     with session(flags) as (lab, console):
-        request = use_case.RunOptions(replace=tuple(replacements), rebuild=rebuild)
+        request = RunOptions(replace=tuple(replacements), rebuild=rebuild)
         prepared = use_case.plan(lab, console.note, request)
         show_plan(prepared.plan, console, plan_diff(prepared) if diff else None)
     return not prepared.plan.is_empty
@@ -89,7 +90,7 @@ def up(
     if watch and rebuild:
         raise typer.BadParameter("--watch cannot be combined with --rebuild; run `up --rebuild` first")
     if watch:
-        from forge.app.up import RunOptions
+        from forge.app.run_options import RunOptions
         from forge.cli.watch import watch_up
 
         with session(flags) as (lab, console):
@@ -126,6 +127,7 @@ def _up(
     wait: bool = False,
 ) -> None:
     from forge.app import up as use_case
+    from forge.app.run_options import RunOptions
     from forge.cli.lab_output import LabOutput
     from forge.cli.runner import run_plan
 
@@ -133,7 +135,7 @@ def _up(
         _show_plan(flags, replacements, rebuild=rebuild)
         return
     with session(flags) as (lab, console):
-        request = use_case.RunOptions(
+        request = RunOptions(
             parallel=parallel, timeout_s=timeout, replace=tuple(replacements), rebuild=rebuild, wait=wait
         )
         with LabOutput(lab, console) as output:
@@ -168,7 +170,7 @@ def start(flags: GlobalFlags, *, parallel: Parallel = PARALLEL, timeout: Timeout
     Like `up`, it applies edits to forge.yaml, but refuses those that may delete data.
     """
     from forge.app import stop as stopping
-    from forge.app.up import RunOptions
+    from forge.app.run_options import RunOptions
     from forge.cli.runner import run_plan
 
     with session(flags) as (lab, console):
@@ -201,7 +203,7 @@ def resume(flags: GlobalFlags, *, timeout: Timeout = TIMEOUT_S) -> None:
     """
     from forge.app import stop as stopping
     from forge.app import suspend as use_case
-    from forge.app.up import RunOptions
+    from forge.app.run_options import RunOptions
     from forge.cli.runner import run_plan
     from forge.cli.signals import cancel_on_signal
 

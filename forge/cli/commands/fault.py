@@ -341,7 +341,7 @@ def _inject(
 ) -> None:
     from forge.app.faults import inject as use_case
     from forge.app.faults.network import ALL_TRAFFIC
-    from forge.app.up import RunListener
+    from forge.app.run_options import RunListener
     from forge.cli.signals import cancel_on_signal
     from forge.plan.faults import FaultMode
     from forge.render.faults import faults_json, injected_lines
@@ -392,7 +392,7 @@ def restore(
       praxis-forge fault restore --all
     """
     from forge.app.faults import inject as use_case
-    from forge.app.up import RunOptions
+    from forge.app.run_options import RunOptions
     from forge.cli.runner import run_plan
 
     with session(flags) as (lab, console):

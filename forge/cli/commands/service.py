@@ -50,7 +50,7 @@ def start(
 ) -> None:
     """Start services and their dependencies, and wait until ready."""
     from forge.app import services
-    from forge.app.up import RunOptions
+    from forge.app.run_options import RunOptions
     from forge.cli.runner import run_plan
 
     with session(flags) as (lab, console):
@@ -67,7 +67,7 @@ def restart(
 ) -> None:
     """Restart services, leaving their dependencies running."""
     from forge.app import services
-    from forge.app.up import RunOptions
+    from forge.app.run_options import RunOptions
     from forge.cli.runner import run_plan
 
     with session(flags) as (lab, console):
@@ -91,7 +91,7 @@ def stop(
 ) -> None:
     """Stop services until `up` or `service start`."""
     from forge.app import services
-    from forge.app.up import RunListener
+    from forge.app.run_options import RunListener
 
     with session(flags) as (lab, console):
         listener = RunListener(console.note, lambda _: None, lambda _: None)

@@ -80,7 +80,7 @@ def apply_stacks(
     timeout: float,
 ) -> None:
     from forge.app import stacks as use_case
-    from forge.app.up import RunOptions
+    from forge.app.run_options import RunOptions
     from forge.cli.runner import run_plan
 
     if flags.dry_run:

@@ -87,7 +87,7 @@ def sweep(
       praxis-forge fault sweep --url https://web/cart -k -H @headers.txt -d item=1
       praxis-forge fault sweep --command ./check.sh --hold 30s --expect proxy
     """
-    from forge.app.up import RunOptions
+    from forge.app.run_options import RunOptions
     from forge.cli import sweep as use_case
     from forge.sweep.curl_flags import request_shape
     from forge.sweep.rounds import Rounds

@@ -32,7 +32,7 @@ def ui(
     import asyncio
 
     from forge.api import Lab
-    from forge.app.up import RunOptions
+    from forge.app.run_options import RunOptions
     from forge.ui.command import serve
 
     with session(flags, search=()) as (located, console), Lab(located, RunOptions(timeout_s=timeout)) as lab:

@@ -7,7 +7,6 @@ client pulls, and its result counts. The client also handles other engines.
 
 from __future__ import annotations
 
-import asyncio
 import json
 from collections.abc import Mapping
 from typing import Any
@@ -18,6 +17,7 @@ from forge.host.engine import Engine, EngineError, errors
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ImageResource, PullPolicy
 from forge.spec.images import DEFAULT_PLATFORM_VARIABLE, qualify
+from forge.threads import IMPORT_LOCK
 
 _REGISTRY_S = 600.0
 """The engine stays silent until the registry responds or the engine gives up on it."""
@@ -96,6 +96,9 @@ class PullProgress:
 def _pull(engine: Engine, image: ImageResource, progress: Progress, cancel: Cancel) -> str:
     """Return the engine's error message, or an empty string."""
     if not engine.is_podman and engine.endpoint.startswith("unix://"):
+        with IMPORT_LOCK:
+            import asyncio
+
         failure = asyncio.run(_pull_until_cancelled(engine.endpoint, image, progress, cancel))
         if not failure:
             return ""
@@ -112,7 +115,10 @@ async def _pull_until_cancelled(
     endpoint: str, image: ImageResource, progress: Progress, cancel: Cancel
 ) -> str:
     """On return, asyncio.run cancels the request, and the closed connection ends the engine's pull."""
-    import httpx  # slow, and most commands download nothing
+    with IMPORT_LOCK:  # these are slow, and most commands download nothing
+        import asyncio
+
+        import httpx
 
     request = asyncio.ensure_future(_pull_by_api(endpoint, image, PullProgress(progress)))
     while not request.done() and not cancel.is_set():

@@ -1,25 +1,33 @@
-"""The probes of `forge.probes`, as blocking calls."""
+"""The probes of `forge.probes`, as blocking calls. They need asyncio and ssl, which are slow to import."""
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Coroutine
 from concurrent.futures import ThreadPoolExecutor
 
-from forge.probes import network
 from forge.probes.result import ProbeResult, http_request, status_result, timeout_result
+from forge.threads import IMPORT_LOCK
 
 __all__ = ["http", "http_request", "status_result", "tcp", "timeout_result"]
 
 
 def tcp(address: str, port: int, timeout_s: float, *, proxied: bool = False) -> ProbeResult:
+    with IMPORT_LOCK:
+        from forge.probes import network
+
     return _wait(network.tcp(address, port, timeout_s, proxied=proxied))
 
 
 def http(address: str, port: int, path: str, timeout_s: float) -> ProbeResult:
+    with IMPORT_LOCK:
+        from forge.probes import network
+
     return _wait(network.http(address, port, path, timeout_s))
 
 
 def _wait(probe: Coroutine[None, None, ProbeResult]) -> ProbeResult:
+    with IMPORT_LOCK:
+        import asyncio
+
     with ThreadPoolExecutor(1) as pool:  # the caller's thread may be running an event loop
         return pool.submit(asyncio.run, probe).result()

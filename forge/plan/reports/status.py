@@ -11,7 +11,7 @@ from forge.plan.lifetimes import EXITED, IF_A_JOB, starts_again
 from forge.plan.readiness import Program, judge, service_state
 from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded
 from forge.probes.result import ProbeResult
-from forge.spec.services import Lifetime
+from forge.spec.lifetime import Lifetime
 
 
 class Health(StrEnum):

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from forge.plan.resources.fields import HASHED_IF_SET
 
 if TYPE_CHECKING:
-    from forge.spec.steps import Step
+    from forge.spec.stacks import Step
 
 
 class Driver(StrEnum):

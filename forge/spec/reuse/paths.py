@@ -19,6 +19,7 @@ from forge.spec.fields import MountSource, RelativePath
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, child
 from forge.spec.services import Volume
+from forge.spec.stacks import BaseStep, step_types
 
 _PATH_MARKS = (get_args(RelativePath)[-2], get_args(MountSource)[-1])
 """The validators that tell a path from other text."""
@@ -98,6 +99,8 @@ def _options(annotation: Any) -> Iterator[Any]:
     elif origin in (Union, UnionType):
         for one in arguments:
             yield from _options(one)
+    elif annotation is BaseStep:
+        yield from step_types()
     else:
         yield annotation
 

@@ -17,7 +17,7 @@ from forge.spec.problems import Problem
 from forge.spec.rules.walk import all_leaf_steps, field_path
 from forge.spec.services import Service
 from forge.spec.source import Source
-from forge.spec.steps import StepType
+from forge.spec.stacks import StepType
 
 _TEMPLATE = re.compile(r"\{\{.*?\}\}")
 

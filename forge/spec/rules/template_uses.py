@@ -28,7 +28,7 @@ from forge.spec.parser.nodes import Path
 from forge.spec.reuse.template_files import pieces
 from forge.spec.rules.walk import field_path, templated_fields, texts
 from forge.spec.source import Source
-from forge.spec.steps import ForEachStep, Step, StepType
+from forge.spec.stacks import ForEachStep, Step, StepType
 
 MAX_STEPS = 50_000
 """Maximum steps to analyse, since nested for-each steps multiply. The rest are checked at run time."""

@@ -30,7 +30,7 @@ from forge.spec.problems import Excerpt, Problem, Severity
 from forge.spec.rules.template_uses import MAX_STEPS, TemplateAnalysis, TemplateUse, certificate_names
 from forge.spec.rules.walk import all_steps, texts
 from forge.spec.source import Source
-from forge.spec.steps import StepType
+from forge.spec.stacks import StepType
 from forge.spec.suggestions import did_you_mean
 
 

@@ -9,7 +9,7 @@ from pydantic.alias_generators import to_camel
 
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path
-from forge.spec.steps import BaseStep, ForEachStep, Step, StepType
+from forge.spec.stacks import BaseStep, ForEachStep, Step, StepType
 
 
 def all_steps(environment: Environment) -> Iterator[tuple[Path, Step]]:

@@ -1,0 +1,80 @@
+"""The top-level commands of `praxis-forge`, each built when it is first looked up.
+
+typer inspects every flag of every command that it is given. A command line runs only one of them, so only
+the module of that one is imported and handed to typer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from functools import cache
+from importlib import import_module
+from typing import Any
+
+import typer
+from typer.core import TyperArgument
+
+_MODULES = {
+    "plan": "forge.cli.commands.environment",
+    "up": "forge.cli.commands.environment",
+    "apply": "forge.cli.commands.environment",
+    "stop": "forge.cli.commands.environment",
+    "start": "forge.cli.commands.environment",
+    "suspend": "forge.cli.commands.environment",
+    "resume": "forge.cli.commands.environment",
+    "down": "forge.cli.commands.environment",
+    "status": "forge.cli.commands.environment",
+    "doctor": "forge.cli.commands.environment",
+    "graph": "forge.cli.commands.environment",
+    "logs": "forge.cli.commands.logs",
+    "service": "forge.cli.commands.service",
+    "cluster": "forge.cli.commands.cluster",
+    "stack": "forge.cli.commands.stack",
+    "config": "forge.cli.commands.config",
+    "fault": "forge.cli.commands.fault",
+    "evidence": "forge.cli.commands.evidence",
+    "export": "forge.cli.commands.export",
+    "cache": "forge.cli.commands.cache",
+    "ui": "forge.cli.commands.ui",
+    "ls": "forge.cli.commands.host",
+    "gc": "forge.cli.commands.host",
+    "explain": "forge.cli.commands.explain",
+    "completion": "forge.cli.completion",
+}
+"""By command, the module whose `app` defines it."""
+_GROUPS = ("service", "cluster", "stack", "config", "fault", "evidence", "export", "cache")
+"""The commands that have subcommands. Each is the whole `app` of its module."""
+
+
+class CommandTable(Mapping[str, Any]):
+    """typer's commands, by name."""
+
+    def __init__(self) -> None:
+        self._build = cache(_build)
+
+    def __getitem__(self, name: str) -> Any:
+        return self._build(_MODULES[name], name if name in _GROUPS else None)[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(_MODULES)
+
+    def __len__(self) -> int:
+        return len(_MODULES)
+
+
+def _build(module: str, group: str | None) -> Mapping[str, Any]:
+    """Build the commands of a module, below *group* if there is one."""
+    parent = typer.Typer(rich_markup_mode=None)
+    parent.add_typer(import_module(module).app, name=group, no_args_is_help=True)
+    built = typer.main.get_group(parent)
+    _hide_argument_types(built)
+    return built.commands
+
+
+def _hide_argument_types(command: Any) -> None:
+    """typer prints an argument's Python type, such as `<list[str]>`, and has no setting for that."""
+    for parameter in command.params:
+        if isinstance(parameter, TyperArgument) and parameter.metavar:
+            vars(parameter)["display_type_rich"] = lambda **_: None
+    for child in getattr(command, "commands", {}).values():
+        _hide_argument_types(child)

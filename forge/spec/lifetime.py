@@ -1,0 +1,21 @@
+"""Whether a service is meant to end. Commands that read only the state need this, but not the schema."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+
+class Lifetime(StrEnum):
+    """What forge.yaml tells of whether a service is meant to end.
+
+    Attributes:
+        JOB: It has `job: true`, or another service waits for its completion.
+        SERVER: It has `job: false`, a port, a health check, or a policy that always restarts it.
+        SERVER_OR_SETUP: A Compose service with only a health check, which set-up containers have too.
+        UNKNOWN: Nothing tells.
+    """
+
+    JOB = "job"
+    SERVER = "server"
+    SERVER_OR_SETUP = "server or set-up"
+    UNKNOWN = "unknown"
