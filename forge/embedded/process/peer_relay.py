@@ -123,7 +123,9 @@ class PeerRelay:
         if client_port in self._dialed:
             self._dialed[client_port].close()
         self._dialed[client_port] = server
-        self._loop.call_later(_HANDSHAKE_S, expire)
+        self._accept_one()  # on loopback, the handshake is normally over when `connect` returns
+        if client_port in self._dialed:
+            self._loop.call_later(_HANDSHAKE_S, expire)
 
     def _await_listener(self, deadline: float) -> None:
         if self._loop.time() >= deadline or has_listener(self._endpoint):
@@ -155,28 +157,33 @@ class PeerRelay:
         return server
 
     def _accept(self) -> None:
-        while True:
-            try:
-                client, peer = self._listener.accept()
-            except (BlockingIOError, ConnectionError):
-                return
-            except OSError:  # out of descriptors
-                self._loop.remove_reader(self._listener)
-                self._loop.call_later(_ACCEPT_PAUSE_S, self._resume)
-                return
-            if self._plug is not None and peer == self._plug.getsockname():
-                client.close()
-                continue
-            try:
-                server = self._dialed.pop(peer[1], None) or self._new_socket()
-            except OSError:
-                client.close()
-                continue
-            connection = PeerConnection(
-                self._loop, client, peer, server, self._endpoint, self._connections.discard
-            )
-            connection.follow(self._route)
-            self._connections.add(connection)
+        while self._accept_one():
+            pass
+
+    def _accept_one(self) -> bool:
+        """Relay the next waiting client. Returns False if there is none to accept."""
+        try:
+            client, peer = self._listener.accept()
+        except (BlockingIOError, ConnectionError):
+            return False
+        except OSError:  # out of descriptors
+            self._loop.remove_reader(self._listener)
+            self._loop.call_later(_ACCEPT_PAUSE_S, self._resume)
+            return False
+        if self._plug is not None and peer == self._plug.getsockname():
+            client.close()
+            return True
+        try:
+            server = self._dialed.pop(peer[1], None) or self._new_socket()
+        except OSError:
+            client.close()
+            return True
+        connection = PeerConnection(
+            self._loop, client, peer, server, self._endpoint, self._connections.discard
+        )
+        connection.follow(self._route)
+        self._connections.add(connection)
+        return True
 
     def _resume(self) -> None:
         if self._listener.fileno() >= 0 and self._plug is None:

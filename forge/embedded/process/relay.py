@@ -18,8 +18,7 @@ import socket
 import struct
 from collections import deque
 from collections.abc import Callable, Sequence
-from functools import partial
-from typing import Self
+from typing import Any, Self
 
 from forge.embedded.process.shapers import DIRECT, Route, Shaper
 
@@ -186,7 +185,7 @@ class Connection:
         self._pumps: list[_Pump] = []
         self._client = client
         self._server = server
-        self._ended = partial(ended, self)
+        self._ended: Callable[[Any], None] = ended
         self._flowing = 2
         self._closed = False
         for end in (client, server):
@@ -255,7 +254,7 @@ class Connection:
         self._stop_dialing()
         self._client.close()
         self._server.close()
-        self._ended()
+        self._ended(self)
 
 
 class _Pump:
