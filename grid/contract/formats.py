@@ -112,6 +112,8 @@ def _routes(value: object) -> frozenset[tuple[str, str, bool]]:
         match entry:
             case [str(model), str(cluster), bool(is_external)]:
                 routes.add((model, cluster, is_external))
+            case _:
+                continue
     return frozenset(routes)
 
 
