@@ -10,7 +10,7 @@ from typing import get_args
 
 import pytest
 
-from forge.spec.steps import Step
+from forge.spec.steps import STEP_TYPES
 from tests.real.convergence import model
 from tests.real.convergence.lab import ModelLab
 
@@ -20,7 +20,7 @@ def test_the_model_has_every_field_of_every_step_type():
         get_args(cls.model_fields["type"].annotation)[0]: {
             f.alias or name for name, f in cls.model_fields.items()
         }
-        for cls in get_args(get_args(Step)[0])
+        for cls in STEP_TYPES
     }
     listed = {kind: {*fields, *model.NOT_VARIED.get(kind, ())} for kind, fields in model.FIELDS.items()}
     assert {kind: {"type", *model.COMMON, *model.FIXED, *fields} for kind, fields in listed.items()} == schema
