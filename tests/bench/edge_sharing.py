@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import tempfile
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -27,8 +28,8 @@ from tests.kit.ports import free_port
 
 ROUNDS = 5
 CLIENTS = 8  # few, because a saturated gateway batches its transactions, which hides their cost
-STREAMS_PER_CLIENT = 4
-TOKENS = 100
+STREAMS_PER_CLIENT = 3
+TOKENS = int(os.environ.get("EDGE_BENCH_TOKENS", "300"))  # as many as in the gateway's main benchmark
 TOKEN_GAP_S = 0.01
 TOKEN = b'{"choices":[{"delta":{"content":"hi"}}]}'
 USAGE = b'{"choices":[],"usage":{"prompt_tokens":4,"completion_tokens":%d}}' % TOKENS
