@@ -21,6 +21,7 @@ from grid.kube.api import (
     INFERENCE_PROVIDER,
     LEASE,
     SERVICE,
+    STATEFUL_SET,
     Document,
     KubeApi,
     KubeError,
@@ -83,14 +84,15 @@ async def _fill(snapshot: Snapshot, kube: KubeApi, namespace: str, now: datetime
 
 
 async def _with_pods(gateway: GatewayView, kube: KubeApi) -> GatewayView:
-    """Of a gateway without a status page, the Deployment can at least show that nothing runs."""
+    """Of a gateway without a status page, the workload can at least show that nothing runs."""
     if gateway.report is not None:
         return gateway
-    deployment = await _find(kube, DEPLOYMENT, gateway)
-    if deployment is None or deployment.get("status", {}).get("readyReplicas"):
-        return gateway
-    why = f"the Deployment {gateway.namespace}/{gateway.name} has no ready pod"
-    return replace(gateway, report=GatewayReport(answers=False), if_silent=why)
+    for kind in (DEPLOYMENT, STATEFUL_SET):
+        workload = await _find(kube, kind, gateway)
+        if workload is not None and not workload.get("status", {}).get("readyReplicas"):
+            why = f"the {kind.name} {gateway.namespace}/{gateway.name} has no ready pod"
+            return replace(gateway, report=GatewayReport(answers=False), if_silent=why)
+    return gateway
 
 
 async def _public_url(gateway: GatewayView, kube: KubeApi) -> str:
