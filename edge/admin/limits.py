@@ -13,12 +13,18 @@ from edge.config.warnings import idle_limits
 from edge.filters.grid_route.filter import GridRoute
 from edge.filters.quota.filter import Quota
 from edge.filters.usage.filter import Usage
+from edge.filters.usage.options import read_budgets
 from edge.money.tariffs import ANY_EXTERNAL, Tariff
 from edge.routing.snapshot import Snapshot
 from edge.server.runtime_config import RuntimeConfig
 from grid.contract.names import INFERENCE_MODEL
 from grid.contract.overlay import Candidate
 from grid.contract.status import LimitReport, merge_limits
+
+_UNSTOPPED = (
+    "the budgets in usage count {model} at the cluster {cluster} but cannot stop it, since only quota.prices "
+    "prices it: give it spending in usage.upstreams or usage.paid"
+)
 
 
 def limit_report(config: RuntimeConfig) -> LimitReport:
@@ -34,6 +40,7 @@ def limit_report(config: RuntimeConfig) -> LimitReport:
         quotas = [step.filter for step in chain.steps if isinstance(step.filter, Quota)]
         has_tenants = any("tenant" in step.filter.traits.writes for step in chain.steps)
         unpriced = []
+        unstopped = []
         for candidate in _candidates(chain):
             tariffs = list(_tariffs_of(chain, candidate.name, candidate.cluster, candidate.external is True))
             matched.update((tariff.cluster, candidate.name) for tariff in tariffs)
@@ -41,6 +48,8 @@ def limit_report(config: RuntimeConfig) -> LimitReport:
             has_quota_price = any(quota.prices.of(candidate.name) for quota in quotas)
             if has_tenants and not (has_tariff or has_quota_price):
                 unpriced.append(candidate.name)
+            if not has_tariff and _passes_budgets(chain, quotas, candidate.name):
+                unstopped.append(_UNSTOPPED.format(model=candidate.name, cluster=candidate.cluster))
         for snapshot in _snapshots(chain):
             for model, cluster, is_external in snapshot.overlay.unavailable_routes:
                 matched.update(
@@ -48,7 +57,11 @@ def limit_report(config: RuntimeConfig) -> LimitReport:
                 )
         caps.update(_caps_to_check(chain))
         has_quota_prices = any(quota.options.prices for quota in quotas)
-        reports.append(LimitReport(unpriced=tuple(unpriced), has_quota_prices=has_quota_prices))
+        reports.append(
+            LimitReport(
+                unpriced=tuple(unpriced), idle_caps=tuple(unstopped), has_quota_prices=has_quota_prices
+            )
+        )
     reports.append(LimitReport(idle_caps=tuple(_describe(*cap) for cap in caps - matched)))
     return merge_limits(reports)
 
@@ -73,6 +86,18 @@ def _tariffs_of(chain: Chain, model: str, cluster: str, is_external: bool) -> It
             tariff = step.filter.tariff_at(cluster, model, is_external)
             if tariff is not None:
                 yield tariff
+
+
+def _passes_budgets(chain: Chain, quotas: list[Quota], model: str) -> bool:
+    """Return whether a model without a tariff adds to a tenant's budget, which only a tariff enforces."""
+    usages = [step.filter for step in chain.steps if isinstance(step.filter, Usage)]
+    if not any(read_budgets(usage.options).are_set for usage in usages):
+        return False
+    for quota in reversed(quotas):
+        prices = quota.prices.of(model)
+        if prices is not None:
+            return not prices.is_free(0.0)  # typed prices are the same at any time
+    return False
 
 
 def _caps_to_check(chain: Chain) -> Iterator[tuple[str, str]]:

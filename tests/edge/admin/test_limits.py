@@ -98,6 +98,18 @@ async def test_a_limit_that_cannot_apply_fails_a_condition(tmp_path, server, pri
     assert of_older_gateway.holds is not True
 
 
+@pytest.mark.parametrize(
+    ("price", "budget", "applies"),
+    [(PRICE, {"usd_per_day": 3}, False), ({"input": 0}, {"usd_per_day": 3}, True), (PRICE, {}, True)],
+)
+async def test_a_budget_that_counts_a_model_without_stopping_it(tmp_path, server, price, budget, applies):
+    own = candidate(name="own", cluster="unused")
+    async with gateway(tmp_path, server, {"own": price}, {"paid": {"m": CAP}} | budget, [own]) as (made, _):
+        (condition,) = judged(full_status(made.readiness))
+    assert condition.holds is applies
+    assert ("count own at the cluster unused" in condition.message) is not applies
+
+
 async def test_an_older_operator_gets_no_field_that_it_would_reject(tmp_path, server):
     newer = {"spend", "outcomes", "limits"}
     async with gateway(tmp_path, server, {}, capped_at("vendor")) as (made, client):
