@@ -2,6 +2,7 @@
 
 The prices are those that would be booked: an upstream's own in the `usage` filter, or else a quota's for the
 model. A candidate without a price is not free, and neither is one whose API has reported a cost.
+An API outside the grid needs prices of its own: it may have reported its costs only to another process.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from edge.chain import Chain, Exchange, Response, refuse
 from edge.filters.metering.meter import TokenMeter
 from edge.money.periods import format_time
 from edge.routing.snapshot import Snapshot, build_route
+from edge.telemetry.model_calls import runs_model
 from grid.contract.names import INFERENCE_MODEL
 from grid.contract.overlay import Candidate
 
@@ -20,14 +22,17 @@ def within_budget(exchange: Exchange, snapshot: Snapshot, model: str, wall: floa
     """Return the snapshot by which the tenant can afford *model*; None if it cannot."""
     if exchange.model is None or exchange.tenant not in snapshot.overlay.exhausted_tenants:
         return snapshot
+    if not runs_model(exchange.request, model):  # such as counting tokens
+        return snapshot
     route = snapshot.routes.get((INFERENCE_MODEL, model))
     if route is None:
-        return None
+        # A model that is down may be free, and clients do not retry after `budget_exhausted`.
+        return snapshot if model in snapshot.overlay.unavailable_models else None
     free = tuple(each for each in route.candidates if _is_free(exchange, each, wall))
+    if len(free) == len(route.candidates):  # also a logical model whose candidates are all down
+        return snapshot
     if not free:
         return None
-    if len(free) == len(route.candidates):
-        return snapshot
     narrowed = build_route(INFERENCE_MODEL, model, free, tiered=route.tiered)
     return replace(snapshot, routes={(INFERENCE_MODEL, model): narrowed}, is_derived=True)
 
@@ -49,7 +54,7 @@ def _is_free(exchange: Exchange, candidate: Candidate, wall: float) -> bool:
             if by_tariff is not None:
                 return by_tariff
     meter = exchange.usage
-    if not isinstance(meter, TokenMeter):
+    if candidate.external is True or not isinstance(meter, TokenMeter):
         return False
     if any(candidate.stable_id in table.cost_reporters for table in meter.quota_prices):
         return False

@@ -110,6 +110,8 @@ class Quota(_FilterMetadata):
         if options.prices:
             spend = context.spend_counter()
         prices = ModelPrices(options.prices)
+        first_prices = state.get_or_create(name, ModelPrices, partial(ModelPrices, options.prices))
+        prices.cost_reporters = first_prices.cost_reporters  # a reload must not make them free again
         tenants = {tenant: _allowance(limits, options) for tenant, limits in options.tenants.items()}
         default = _allowance(options.default, options)
         return cls(

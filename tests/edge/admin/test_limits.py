@@ -40,11 +40,17 @@ async def gateway(folder, server, prices, usage, others=(), **overlay):
         current([candidate(name="m", cluster="vendor", external=True), *others], **overlay),
     )
     key = create_key(folder / "keys.json", "acme")
+    (folder / "affinity-key").write_text("k" * 32)
     filters = [
         {"filter": "api_key_auth", "file": "keys.json"},
         {"filter": "json_body_field", "field": "model", "header": "X-Model"},
         {"filter": "quota", "prices": prices},
-        {"filter": "grid_route", "overlay_file": "overlay.json"},
+        {
+            "filter": "grid_route",
+            "overlay_file": "overlay.json",
+            "affinity": {"secret_file": "affinity-key"},
+            "logical_models": {"alias": {"models": ["down"]}},
+        },
         {"filter": "usage", "file": "usage.db", "spend_path": "/v1/spend", **usage},
         {"filter": "load_balancer"},
     ]
@@ -189,7 +195,8 @@ OWN_SERVER = candidate(name="m", cluster="unused", external=False, rank=1)
 @pytest.mark.parametrize(
     ("prices", "usage", "others", "code"),
     [
-        (FREE, {}, [], 200),
+        (FREE, {}, [OWN_SERVER], 200),
+        (FREE, {}, [], 429),
         ({"m": PRICE}, {"paid": {"m": CAP | {"input_price": 0}}}, [], 200),
         (FREE, {"paid": {"m": CAP}}, [OWN_SERVER], 200),
         (FREE, {"paid": {"m": CAP}}, [], 429),
@@ -209,6 +216,49 @@ async def test_a_tenant_at_the_grids_cap_keeps_what_is_priced_0(
 
 async def test_an_api_that_reports_a_cost_is_not_free_at_the_grids_cap(tmp_path, server, monkeypatch):
     monkeypatch.setattr(server, "answer", server.answer.replace("}}", ', "cost": 1}}'))
-    async with gateway(tmp_path, server, FREE, {}, **AT_CAP) as (_, client):
+    async with gateway(tmp_path, server, FREE, {}, [OWN_SERVER], **AT_CAP) as (made, client):
         for code in (200, 429):
             assert (await client.post(CHAT, json={"model": "m"})).status_code == code
+        create_key(tmp_path / "keys.json", "another")
+        assert await made.reloader.reload()
+        assert (await client.post(CHAT, json={"model": "m"})).status_code == 429
+
+
+@pytest.mark.parametrize(
+    ("path", "model", "code"),
+    [(CHAT, "down", 503), (CHAT, "alias", 503), ("/v1/messages/count_tokens", "m", 200)],
+)
+async def test_the_grids_cap_is_not_blamed_for_what_costs_nothing(
+    tmp_path, server, monkeypatch, path, model, code
+):
+    monkeypatch.setattr(server, "path", path)
+    async with gateway(tmp_path, server, FREE, {}, unavailable_models=["down"], **AT_CAP) as (_, client):
+        assert (await client.post(path, json={"model": model})).status_code == code
+
+
+async def test_a_response_at_a_paid_provider_cannot_be_continued_at_the_grids_cap(
+    tmp_path, server, monkeypatch
+):
+    path = "/v1/responses"
+    monkeypatch.setattr(server, "path", path)
+    monkeypatch.setattr(
+        server, "answer", '{"id": "resp_1", "usage": {"input_tokens": 1000, "output_tokens": 1}}'
+    )
+    setup = (tmp_path, server, FREE, {"paid": {"m": CAP}}, [OWN_SERVER])
+    async with gateway(*setup) as (_, client):
+        paid = (await client.post(path, json={"model": "m"})).json()["id"]
+    async with gateway(*setup, **AT_CAP) as (_, client):
+        refused = await client.post(path, json={"model": "m", "previous_response_id": paid})
+        assert (refused.status_code, refused.json()["error"]["code"]) == (429, "budget_exhausted")
+        assert (await client.get(f"{path}/{paid}")).is_success
+        free = (await client.post(path, json={"model": "m"})).json()["id"]
+        assert (await client.post(path, json={"model": "m", "previous_response_id": free})).is_success
+
+
+@pytest.mark.parametrize("usage", [{}, {"paid": {"m": {"input_price": 0, "output_price": 0}}}])
+async def test_a_restart_does_not_make_an_api_that_reports_costs_free(tmp_path, server, monkeypatch, usage):
+    monkeypatch.setattr(server, "answer", server.answer.replace("}}", ', "cost": 1}}'))
+    for overlay, code in (({}, 200), (AT_CAP, 429)):
+        async with gateway(tmp_path, server, FREE, usage, **overlay) as (_, client):
+            assert (await client.post(CHAT, json={"model": "m"})).status_code == code
+            assert (await client.get("/v1/spend")).json()["month"]["usd"] == 1
