@@ -91,7 +91,12 @@ class SharedKeys:
                 warnings.append(f"key {key.id} has other settings at other gateways: revoke and replace it")
         in_force = {key.sha256: key for key in keys}
         for key in imported:
-            if in_force.get(key.sha256, key) != key:
+            if key.sha256 in revoked:
+                warnings.append(
+                    f"remove the revoked key {key.id} from {self.import_file}: a gateway that reads that "
+                    "file without sharing, as after a rollback, accepts it"
+                )
+            elif in_force[key.sha256] != key:
                 warnings.append(
                     f"key {key.id} keeps the settings that it was imported with: revoke and replace it"
                 )

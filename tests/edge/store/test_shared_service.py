@@ -185,7 +185,7 @@ async def test_a_store_that_refuses_only_spend_or_keys_is_reported_as_down(servi
     await gateway.sees_store(up=True)
 
 
-async def test_an_imported_key_is_shared_and_does_not_outlive_its_revocation(service, tmp_path):
+async def test_an_imported_key_is_shared_and_does_not_outlive_its_revocation(service, tmp_path, caplog):
     (tmp_path / "mounted.json").write_text(json.dumps({"keys": [ACME]}))
     importing = SHARED_KEYS | {"keys_import_file": str(tmp_path / "mounted.json")}
     for name in "abc":
@@ -197,6 +197,7 @@ async def test_an_imported_key_is_shared_and_does_not_outlive_its_revocation(ser
     assert await service.revoke("b") == 0
     async with service.gateway("a", store=importing):
         service.store.kill()
+    assert any("remove the revoked key" in getattr(each, "reason", "") for each in caplog.records)
     for restarted_or_new in await service.start("ac", store=importing):
         await restarted_or_new.edge.reloader.reload()
         assert await restarted_or_new.statuses(1) == [401]
