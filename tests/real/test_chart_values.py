@@ -284,4 +284,5 @@ def test_an_old_edge_upgrades_to_shared_keys_on_lasting_volumes(cluster, tmp_pat
     files = [each["file"] for each in config["filter_chains"][0]["filters"] if "file" in each]
     volume = mounts[claim["metadata"]["name"]]
     assert files == [f"{volume}/api-keys.json", f"{volume}/usage.db"]
+    assert config["filter_chains"][0]["filters"][-3]["spend_path"] == "/v1/spend"
     assert config["store"] == store | {"keys_import_file": "/etc/praxis/keys/api-keys.json"}

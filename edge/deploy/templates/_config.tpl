@@ -109,6 +109,7 @@ filter_chains:
       {{- end }}
       {{- with $usage }}
       {{- if ($.Values.persistence).enabled }}{{ $_ := merge . (dict "file" "/var/lib/praxis/usage.db") }}{{ end }}
+      {{- if and $edge ($.Values.persistence).enabled (not (hasKey . "spend_path")) }}{{ $_ := set . "spend_path" "/v1/spend" }}{{ end }}
       - {{ toJson . }}
       {{- end }}
       - filter: credential_inject
