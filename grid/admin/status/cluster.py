@@ -87,12 +87,15 @@ async def _with_pods(gateway: GatewayView, kube: KubeApi) -> GatewayView:
     """Of a gateway without a status page, the workload can at least show that nothing runs."""
     if gateway.report is not None:
         return gateway
-    for kind in (DEPLOYMENT, STATEFUL_SET):
+    why = ""
+    for kind in (DEPLOYMENT, STATEFUL_SET):  # both exist during a switch to persistence
         workload = await _find(kube, kind, gateway)
-        if workload is not None and not workload.get("status", {}).get("readyReplicas"):
-            why = f"the {kind.name} {gateway.namespace}/{gateway.name} has no ready pod"
-            return replace(gateway, report=GatewayReport(answers=False), if_silent=why)
-    return gateway
+        if workload is None:
+            continue
+        if workload.get("status", {}).get("readyReplicas"):
+            return gateway
+        why = f"the {kind.name} {gateway.namespace}/{gateway.name} has no ready pod"
+    return replace(gateway, report=GatewayReport(answers=False), if_silent=why) if why else gateway
 
 
 async def _public_url(gateway: GatewayView, kube: KubeApi) -> str:
