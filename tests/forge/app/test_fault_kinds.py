@@ -16,7 +16,7 @@ from tests.kit.guides import ROOT, blocks
 TRIAL = """
 import sys
 from forge.api import open_lab
-from forge.sweep.targets import take_inventory
+from forge.sweep.targets import list_experiments
 from forge.ui.offers import offers
 
 with open_lab(sys.argv[1], runtime="embedded") as lab:
@@ -24,7 +24,7 @@ with open_lab(sys.argv[1], runtime="embedded") as lab:
     lab.fault.restore()
     lab.fault.random("a", kinds=["throttle"], rounds=1, hold=0.01, seed=1)
     print([span.text for span in lab.fault.spans()][-1], lab.fault.active())
-    print("throttle:a" in map(str, take_inventory(lab).experiments))
+    print("throttle:a" in map(str, list_experiments(lab)))
     groups = offers(lab.monitor().snapshot(60), "service/a", {})
     print("throttle" in [button.action for group in groups for button in group.offers])
 """
