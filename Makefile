@@ -100,7 +100,7 @@ GRID_LAB := tests/e2e/test_grid_edge_kind.py
 MODELS   := tests/real/convergence tests/forge/data_safety
 
 test: $(TOOLS) ## run the tests that need neither root nor Docker
-	$(PYTEST) $(PARALLEL) -m 'not (long or slow or $(REAL))'
+	$(PYTEST) $(PARALLEL) --quick-modules -m 'not (long or slow or $(REAL))'
 
 test-slow: $(TOOLS) ## run the slower tests on the embedded runtime
 	$(PYTEST) $(PARALLEL) --modules-marked=slow -m 'slow and not (long or $(REAL))'

@@ -13,8 +13,9 @@ from tests.kit import release
 from tests.kit.certs import Authority
 from tests.kit.ports import free_port
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 @pytest.mark.parametrize("version", [*release.VERSIONS, "current"])
 async def test_a_probe_reads_the_current_certificate(tmp_path, version):
     source = release.ROOT if version == "current" else release.source(version)

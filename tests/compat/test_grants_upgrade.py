@@ -11,6 +11,8 @@ from tests.grid.kit.chart_sites import admin
 from tests.grid.kit.joined_sites import JoinedSite, converge
 from tests.kit import release
 
+pytestmark = pytest.mark.slow
+
 JOIN = """
 from grid.admin.main import main
 for command in ("init home", "request guest", "invite guest --seed a:1", "join guest --region eu"):
@@ -36,7 +38,6 @@ RESTRICTED = {
 }
 
 
-@pytest.mark.slow
 def test_a_released_site_keeps_its_region_and_gains_a_label(tmp_path):
     env = os.environ | {"PYTHONPATH": str(release.source("0.3.0"))}
     sites = tmp_path / "sites"

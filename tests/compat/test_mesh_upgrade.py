@@ -8,10 +8,11 @@ from tests.grid.kit.three_cluster_grid import EAST, WEST, grid
 from tests.kit import release
 from tests.kit.eventually import becomes
 
+pytestmark = pytest.mark.slow
+
 OLDEST, *BETWEEN, NEWEST = release.COMMITS
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "version", [OLDEST, NEWEST, *(pytest.param(version, marks=pytest.mark.long) for version in BETWEEN)]
 )

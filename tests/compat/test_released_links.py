@@ -7,6 +7,8 @@ import yaml
 
 from tests.kit import release
 
+pytestmark = pytest.mark.slow
+
 SHIPPED = ("forge", "grid", "edge", "e2e", "helm", "environments")
 PAGE = re.compile(r"(?<![\w/])docs/[\w/-]+\.md")
 DOCSTRING = re.compile(r'(?ms)^ *""".*?"""')
@@ -27,7 +29,6 @@ def redirects():
     return {f"docs/{old}": f"docs/{new.partition('#')[0]}" for old, new in moves.items()}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("version", release.VERSIONS)
 def test_a_page_that_a_release_names_can_be_reached(version):
     moved = redirects()

@@ -19,6 +19,8 @@ from tests.edge.kit.two_hops import response
 from tests.kit.backends import backend
 from tests.kit.ports import free_port
 
+pytestmark = pytest.mark.slow
+
 # An answer has 11 input and 7 output tokens, and so costs 0.25 USD.
 PRICE = {"input_price": 10_000, "output_price": 20_000}
 BOB = "bob+ai@example.com"
@@ -181,7 +183,6 @@ def test_a_budget_that_could_not_hold_is_refused(tmp_path, settings, said):
         built(write(tmp_path, json.dumps({"models": [{"name": "m", "servers": [server]}], **settings})))
 
 
-@pytest.mark.slow
 async def test_a_budget_holds_across_workers_and_the_sdks_give_up_at_once(tmp_path):
     port, admin_port = free_port(), free_port()
     key = create_key(tmp_path / "keys.json", BOB)

@@ -19,6 +19,8 @@ from tests.grid.kit.gossiped_providers import announce
 from tests.kit.overlays import GENERATED_AT_S, candidate, document, encoded
 from tests.kit.ports import dead_port
 
+pytestmark = pytest.mark.slow
+
 EU_ONLY = {"tenant_regions": {"acme": ["eu"]}}
 CHAT = {"logical_models": {"chat": {"models": ["big", "small"]}}}
 ASK_CHAT = b'{"model":"chat","messages":[]}'

@@ -15,6 +15,8 @@ from tests.edge.kit.vendor import DOCUMENT, PRICES, Vendor
 from tests.kit.backends import backend
 from tests.kit.ports import free_port
 
+pytestmark = pytest.mark.slow
+
 CAP = 8
 CLIENTS = 12
 
@@ -54,7 +56,6 @@ async def first_refusal(chance, gpt, claude):
     return None
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 8))])
 async def test_the_books_match_the_bill_which_passes_the_cap_by_one_request_at_most(tmp_path, seed):
     chance = random.Random(seed)

@@ -24,6 +24,8 @@ from tests.kit.backends import backend
 from tests.kit.eventually import becomes
 from tests.kit.ports import free_port
 
+pytestmark = pytest.mark.slow
+
 # USES_100 reports 40 tokens in and 60 out: one dollar.
 PRICES = {"shared-model": {"input": 10_000, "output": 10_000}}
 
@@ -120,7 +122,6 @@ class Site:
         return next((each["spendUsd"] for each in status.get("budgetStatus", ())), None)
 
 
-@pytest.mark.slow
 async def test_a_budget_holds_through_restarts_and_a_partition(tmp_path: Path) -> None:
     async with (
         backend(USES_100) as models,

@@ -29,6 +29,8 @@ from tests.edge.kit.filter_bench import FilterHarness
 from tests.grid.kit.observed_states import NOW, lab, provider_site, settle
 from tests.grid.kit.resources import gateway, network, provider, site
 
+pytestmark = pytest.mark.slow
+
 NETWORKS, SITES, EDGES = ("red", "blue"), ("provider-east", "provider-west"), ("edge-a", "edge-b")
 CONTROL = "edge-control"
 READERS = {"GridNetwork": read_network, "GridSite": read_site, "InferenceProvider": read_provider}
@@ -216,7 +218,6 @@ def check_seed(seed):
     return len(before), len(after)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seeds", [range(60), pytest.param(range(60, 600), marks=pytest.mark.long)], ids=str)
 def test_no_fault_widens_who_may_be_served_where(seeds):
     before, after = zip(*map(check_seed, seeds), strict=True)

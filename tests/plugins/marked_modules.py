@@ -1,7 +1,8 @@
 """A plugin that spares a stage from importing the modules that hold none of its tests.
 
-`--modules-marked=kind,docker` collects only modules whose text says `mark.kind` or `mark.docker`. Every run
-without the option checks that this would miss no test.
+`--modules-marked=kind,docker` collects only modules whose text says `mark.kind` or `mark.docker`.
+`--quick-modules` leaves out the modules whose `pytestmark` gives them wholly to such a stage. So some stage
+collects each module, and checks that it names every marker that its tests have.
 """
 
 import re
@@ -11,10 +12,14 @@ from pathlib import Path
 import pytest
 
 _MARKERS = ("docker", "kind", "apiserver", "llama", "slow")
+_WHOLE_MODULE = re.compile(rf"(?m)^pytestmark = [^#\n]*\bmark\.({'|'.join(_MARKERS)})\b")
 
 
 def pytest_addoption(parser):
     parser.addoption("--modules-marked", help=f"import only modules that name one of {','.join(_MARKERS)}")
+    parser.addoption(
+        "--quick-modules", action="store_true", help="import no module that is marked so as a whole"
+    )
 
 
 def pytest_configure(config):
@@ -23,12 +28,14 @@ def pytest_configure(config):
 
 
 def pytest_ignore_collect(collection_path, config):
+    if not collection_path.match("test_*.py"):
+        return None
     wanted = _wanted(config)
-    return (
-        True
-        if wanted and collection_path.match("test_*.py") and not wanted & _named(collection_path)
-        else None
-    )
+    if wanted and not wanted & _named(collection_path):
+        return True
+    if config.getoption("quick_modules") and _WHOLE_MODULE.search(collection_path.read_text("utf-8")):
+        return True
+    return None
 
 
 @pytest.hookimpl(wrapper=True)

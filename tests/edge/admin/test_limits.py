@@ -20,6 +20,8 @@ from tests.grid.kit.broken_sites import model_server
 from tests.grid.kit.observed_states import lab, settle
 from tests.kit.overlays import candidate, current, put
 
+pytestmark = pytest.mark.slow
+
 CAP = {"usd_per_month": 100, "input_price": 2000, "output_price": 0}
 PRICE = {"input": 1000}
 CHAT = "/v1/chat/completions"

@@ -19,6 +19,8 @@ from tests.edge.kit.in_process_gateway import Edge, edge
 from tests.kit import simulators
 from tests.kit.eventually import soon
 
+pytestmark = pytest.mark.slow
+
 KEY = "client-key"
 QUESTION: list[openai.types.chat.ChatCompletionMessageParam] = [
     {"role": "user", "content": "count to three, please"}
@@ -190,7 +192,6 @@ async def _what_arrives(answer: httpx.Response) -> str:
     return text
 
 
-@pytest.mark.slow
 async def test_a_failing_backend_opens_its_circuit_and_comes_back(
     made: tuple[Edge, SimulatorProcess],
 ) -> None:

@@ -27,6 +27,8 @@ from tests.kit.backends import Backend, Received, Wire
 from tests.kit.certs import Authority, client_context
 from tests.kit.eventually import soon
 
+pytestmark = pytest.mark.slow
+
 CLIENTS = 12
 MAX_GROWTH = 64 * 1024 * 1024  # resident bytes; a leak of 10 KB a request would be several times that
 
@@ -135,7 +137,6 @@ def descriptors() -> int:
     return len(list(Path("/proc/self/fd").iterdir()))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "seconds", [pytest.param(6, id="short"), pytest.param(120, id="long", marks=pytest.mark.long)]
 )

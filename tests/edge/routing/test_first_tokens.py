@@ -16,6 +16,8 @@ from tests.edge.routing.prefill_scenes import (
     play,
 )
 
+pytestmark = pytest.mark.slow
+
 DOCUMENTS = Scene(("documents",))
 INLINE = Scene(("inline",))
 AGENTS = Scene(("agents",))
@@ -73,7 +75,6 @@ def test_affinity_is_never_clearly_worse_than_none(scene):
     assert mean_s(scene, Gateway) <= 1.1 * mean_s(scene, GatewayWithoutAffinity)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "scene",
     [
@@ -88,7 +89,6 @@ def test_affinity_costs_nothing_on_servers_without_a_cache(scene):
     assert mean_s(cacheless, Gateway) <= 1.05 * mean_s(cacheless, GatewayWithoutAffinity)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("reports", [True, False])
 def test_affinity_returns_when_the_servers_begin_to_cache(reports):
     scene = replace(DOCUMENTS, documents=40, load=0.7, reports=reports, caches_from_s=25)
@@ -104,25 +104,21 @@ def test_documents_without_reports_keep_up_with_the_policy_that_suits_them(edges
     assert ours <= 1.1 * sum(play(scene, peer, seed).mean_s for seed in seeds)
 
 
-@pytest.mark.slow
 def test_one_edge_spreads_coding_agents_as_well_as_three_do():
     scene = replace(CODING, seconds=80)
     assert play(scene, Gateway, 2).mean_s <= 1.1 * play(replace(scene, edges=3), Gateway, 2).mean_s
 
 
-@pytest.mark.slow
 def test_three_edges_find_each_others_prompts_among_64_servers():
     scene = replace(DOCUMENTS, servers=64, edges=3, documents=60, load=2, seconds=45)
     assert play(scene, Gateway, 1).cached > 0.85
 
 
-@pytest.mark.slow
 def test_one_popular_document_is_spread_over_the_servers():
     scene = replace(DOCUMENTS, documents=1, load=6, seconds=40)
     assert play(scene, Gateway, 1).mean_s < play(scene, LongestMatch, 1).mean_s / 2
 
 
-@pytest.mark.slow
 def test_tenants_find_each_others_prompts_only_within_a_scope():
     class OneScope(Gateway):
         prefix_scopes: ClassVar = {f"t{number}": "staff" for number in range(8)}

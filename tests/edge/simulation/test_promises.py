@@ -7,13 +7,14 @@ import pytest
 from tests.edge.simulation.full_world import FullWorld
 from tests.edge.simulation.world import World, play
 
+pytestmark = pytest.mark.slow
+
 SITUATIONS = {
     *("busy", "failing", "down", "probe", "paid", "second attempt"),
     *("sent after a reload", "refused after a revocation", "refused at shutdown"),
 }
 
 
-@pytest.mark.slow
 def test_the_promises_hold_in_every_situation(tmp_path_factory):
     seen = Counter()
     for seed in range(14):
@@ -23,7 +24,6 @@ def test_the_promises_hold_in_every_situation(tmp_path_factory):
     assert set(seen) >= SITUATIONS
 
 
-@pytest.mark.slow
 def test_the_promises_hold_in_the_full_form(tmp_path_factory):
     seen = Counter()
     for seed in range(12):
@@ -40,7 +40,6 @@ def test_the_promises_hold_for_many_seeds(seed, kind, tmp_path):
     assert play(seed, tmp_path, kind).broken == {}
 
 
-@pytest.mark.slow
 def test_a_server_that_was_down_and_answers_a_probe_costs_no_money(tmp_path):
     """In this seed its first request after the outage times out, so only the probe shows that it is back."""
     assert play(280, tmp_path).broken == {}

@@ -20,7 +20,7 @@ from tests.kit.names import NAME, silent_first
 from tests.kit.ports import dead_port, free_port
 
 __all__ = ["either_store"]
-pytestmark = pytest.mark.usefixtures("either_store")
+pytestmark = [pytest.mark.usefixtures("either_store"), pytest.mark.slow]
 
 PASSWORD = "hunter2-of-the-store"
 LIMIT = {"requests": 5}
@@ -113,7 +113,6 @@ async def test_a_server_that_refuses_writes_is_down(tmp_path) -> None:
             await gateway.sees_store(up=True)
 
 
-@pytest.mark.slow
 async def test_a_demoted_primary_is_left_for_a_new_connection(tmp_path) -> None:
     """The address is a link to a Unix socket, which moves as a Service's endpoint does."""
     with (
@@ -159,7 +158,6 @@ async def test_cluster_mode_is_refused_by_name(tmp_path, either_store, database,
             assert gateway.edge.process.store.status().last_failure == "cluster_mode"
 
 
-@pytest.mark.slow
 async def test_rotated_certificates_are_used_without_a_reload(tmp_path) -> None:
     def issue() -> list[str]:
         authority = Authority(tmp_path)

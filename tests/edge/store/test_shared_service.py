@@ -22,6 +22,8 @@ from tests.edge.kit.redis_servers import PATIENT, USES_100, front, quota_config,
 from tests.kit.backends import backend
 from tests.kit.eventually import soon
 
+pytestmark = pytest.mark.slow
+
 PRICE = {"input_price": 10_000, "output_price": 10_000}  # an answer costs 1 USD
 ACME = {"tenant": "acme", "sha256": hashlib.sha256(b"acme").hexdigest()}
 SHARED_KEYS = {"keys_secret_file": "secret"}
@@ -155,7 +157,6 @@ async def test_files_of_an_earlier_release_both_count_until_one_is_declared_a_co
     assert mark("a", time.time()) == (1 if warns else 0)
 
 
-@pytest.mark.slow
 async def test_two_files_that_are_each_declared_the_copy_still_count_once(service, tmp_path):
     for name, usd in (("a", 2), ("b", 2), ("a", 0)):
         await join_with_earlier_spend(service, name, usd)
@@ -172,7 +173,6 @@ def test_only_this_month_and_the_last_one_in_use_keep_their_shares(tmp_path):
         assert set(database.execute("SELECT month FROM shares")) == {("2027-01",), ("2030-01",)}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("command", ["zrangebyscore", "hvals"])
 async def test_a_store_that_refuses_only_spend_or_keys_is_reported_as_down(service, command):
     service.store.call("ACL", "SETUSER", "default", f"-{command}")
@@ -289,7 +289,6 @@ async def test_nothing_old_brings_a_revoked_key_back(service, tmp_path):
         assert await gateway.statuses(1) == [401]
 
 
-@pytest.mark.slow
 async def test_a_revocation_without_the_store_fails_and_arrives_later(service, capsys):
     _, other = await service.start("ab", store=SHARED_KEYS)
     service.store.kill()
@@ -301,7 +300,6 @@ async def test_a_revocation_without_the_store_fails_and_arrives_later(service, c
     await soon(lambda: not service.tenants("b"), "the revocation arrives")
 
 
-@pytest.mark.slow
 async def test_a_line_that_is_deleted_by_hand_comes_back_with_a_warning(service, tmp_path, caplog):
     await service.start("a", store=SHARED_KEYS)
     (tmp_path / "a/keys.json").write_text('{"keys": []}')

@@ -21,6 +21,8 @@ from tests.kit.backends import Backend, Received, Wire, backend, free_port
 from tests.kit.eventually import soon
 from tests.plugins.skips import not_installed
 
+pytestmark = pytest.mark.slow
+
 PEERS = {
     "nginx": """
 daemon off; master_process off; pid {folder}/nginx.pid; error_log {folder}/nginx.log;
@@ -135,7 +137,6 @@ async def upstream() -> AsyncIterator[Backend]:
         yield made
 
 
-@pytest.mark.slow
 async def test_we_are_never_more_lenient_than_both_and_know_where_we_are_stricter(
     upstream: Backend, tmp_path: Path
 ) -> None:

@@ -11,6 +11,8 @@ from tests.edge.wire.bare_gateway import Gateway, cluster, gateway
 from tests.edge.wire.smuggling import CORPUS, Row
 from tests.kit.backends import Backend, backend, echo
 
+pytestmark = pytest.mark.slow
+
 ROWS = [pytest.param(row, id=row.name) for row in CORPUS]
 
 

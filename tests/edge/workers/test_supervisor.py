@@ -26,6 +26,8 @@ from tests.edge.kit.in_process_gateway import write
 from tests.kit.overlays import candidate, current, put
 from tests.kit.ports import dead_port, free_port
 
+pytestmark = pytest.mark.slow
+
 BODY = b'{"model":"shared-model"}'
 TENANTS = ("one", "two", "three")
 
@@ -134,7 +136,6 @@ def lab(tmp_path: Path) -> Iterator[Lab]:
         yield made
 
 
-@pytest.mark.slow
 def test_counters_add_up_and_survive_a_workers_death(lab: Lab) -> None:
     gateway = lab.gateway
 
@@ -159,7 +160,6 @@ def test_counters_add_up_and_survive_a_workers_death(lab: Lab) -> None:
     )
 
 
-@pytest.mark.slow
 def test_reloads_reach_every_worker_and_a_replacement_inherits_the_last_good_state(lab: Lab) -> None:
     gateway, second = lab.gateway, free_port()
     lab.offer(current([candidate("b")], revision=2))
@@ -198,7 +198,6 @@ def test_reloads_reach_every_worker_and_a_replacement_inherits_the_last_good_sta
     until(is_closed, "no process keeps the removed listener")
 
 
-@pytest.mark.slow
 def test_rate_and_wrong_key_limits_hold_across_workers(tmp_path: Path) -> None:
     with running(tmp_path, {"filter": "rate_limit", "mode": "per_tenant", "rate": 0.001, "burst": 3}) as lab:
         twice = lab.gateway.in_each_worker
@@ -208,7 +207,6 @@ def test_rate_and_wrong_key_limits_hold_across_workers(tmp_path: Path) -> None:
         assert twice(lambda: [lab.ask()[0], lab.ask("two")[0]]) == [[429, 200]] * 2
 
 
-@pytest.mark.slow
 def test_concurrency_and_connection_limits_hold_across_workers_and_end_with_a_worker(tmp_path: Path) -> None:
     limit = {"filter": "concurrency_limit", "max_requests": 2, "max_per_tenant": 1}
     with running(tmp_path, limit, max_connections=3) as lab, ExitStack() as holding:
@@ -238,7 +236,6 @@ def test_concurrency_and_connection_limits_hold_across_workers_and_end_with_a_wo
         assert refusal("one", open_before=0) == 200
 
 
-@pytest.mark.slow
 def test_least_request_counts_across_workers_and_forgets_a_dead_one(lab: Lab) -> None:
     gateway = lab.gateway
     first, second = gateway.workers()
@@ -263,7 +260,6 @@ def test_least_request_counts_across_workers_and_forgets_a_dead_one(lab: Lab) ->
         occupy(second)
 
 
-@pytest.mark.slow
 def test_one_drain_and_a_graceful_stop_for_all_workers(lab: Lab) -> None:
     gateway = lab.gateway
     assert gateway.admin.post("/drain").status_code == 202
@@ -287,7 +283,6 @@ def test_one_drain_and_a_graceful_stop_for_all_workers(lab: Lab) -> None:
     assert [line["count"] for line in gateway.lines("drained")] == [0, 0]
 
 
-@pytest.mark.slow
 def test_log_lines_are_whole_and_no_worker_outlives_a_killed_supervisor(lab: Lab) -> None:
     gateway = lab.gateway
     connections = gateway.in_each_worker(lambda: served_once(lab.connect()))
@@ -314,7 +309,6 @@ def served_once(connection: HTTPConnection) -> HTTPConnection:
     return connection
 
 
-@pytest.mark.slow
 def test_a_busy_address_ends_the_start_with_an_error(tmp_path: Path) -> None:
     text = f"""
     listeners: [{{name: main, address: "127.0.0.1:{dead_port()}", filter_chains: [main]}}]

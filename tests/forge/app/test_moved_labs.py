@@ -11,6 +11,8 @@ from forge.errors import NotOurs, UsageError
 from forge.plan.reports.environments import EnvironmentStatus
 from tests.forge.kit.fake_lab import FakeLab, file
 
+pytestmark = pytest.mark.slow
+
 TEXT = file("name: web, args: [serve], volumes: ['rows:/data']") + (
     "  volumes: [{name: rows, keep: true}]\n  secrets: [{name: password}]\n"
 )
@@ -34,7 +36,6 @@ def move(lab, target):
     return replace(lab, folder=lab.folder.rename(target))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("target", ["work/renamed", "far/away/shop"])
 def test_gc_leaves_a_moved_lab_until_its_folder_is_deleted(lab, tmp_path, target):
     moved = move(lab, tmp_path / target)
@@ -54,7 +55,6 @@ def test_gc_finds_a_lab_that_was_moved_by_copying(lab, tmp_path, monkeypatch, ta
     assert environments.environments(print)[0].state_dir == str(tmp_path / target / ".forge")
 
 
-@pytest.mark.slow
 def test_a_moved_lab_is_refused_until_it_is_back(lab, tmp_path):
     moved = move(lab, tmp_path / "renamed")
     with pytest.raises(UsageError, match=r"FG0877.*work/shop.*renamed"):
@@ -62,7 +62,6 @@ def test_a_moved_lab_is_refused_until_it_is_back(lab, tmp_path):
     assert move(moved, lab.folder).plan() == ""
 
 
-@pytest.mark.slow
 def test_down_works_in_a_moved_lab_and_keeps_the_password_of_kept_data(lab, tmp_path):
     password = (lab.folder / ".forge/secrets/password/value").read_bytes()
     moved = move(lab, tmp_path / "renamed")
@@ -73,7 +72,6 @@ def test_down_works_in_a_moved_lab_and_keeps_the_password_of_kept_data(lab, tmp_
     assert (moved.folder / ".forge/secrets/password/value").read_bytes() == password
 
 
-@pytest.mark.slow
 def test_a_copy_cannot_touch_the_original(lab, tmp_path):
     copy = replace(lab, folder=shutil.copytree(lab.folder, tmp_path / "copy"))
     for command in (copy.down, copy.up, copy.plan):

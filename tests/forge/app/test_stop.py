@@ -13,6 +13,8 @@ from tests.forge.kit.fake_adapters import FakeClusterLab
 from tests.forge.kit.fake_host import Machine
 from tests.forge.kit.fake_lab import HEAD
 
+pytestmark = pytest.mark.slow
+
 CONFIG = (
     HEAD
     + """\
@@ -58,7 +60,6 @@ def shown(lab):
     return found.is_stopped, [f"{row.key}: {text}" for row in found.rows for text in row.drift]
 
 
-@pytest.mark.slow
 def test_start_brings_back_what_stop_halted(lab):
     before = running(lab), lab.inventory()
     assert stop(lab) == ["cluster/east", "service/tool", "service/web"]
@@ -71,7 +72,6 @@ def test_start_brings_back_what_stop_halted(lab):
     assert shown(lab) == (False, [])
 
 
-@pytest.mark.slow
 def test_ls_knows_a_stopped_lab(lab, monkeypatch):
     monkeypatch.setenv("DOCKER_HOST", f"unix://{lab.folder}/no.sock")
     stop(lab)
@@ -87,7 +87,6 @@ def test_start_runs_a_command_again_only_if_it_was_edited(lab):
     assert (lab.folder / "seeded").read_text().split() == ["one", "two"]
 
 
-@pytest.mark.slow
 def test_start_refuses_an_edit_that_deletes_data_and_up_accepts_it(lab):
     stop(lab)
     lab.write(CONFIG.replace("{name: east,", "{name: east, nodes: {workers: 1},"))
@@ -98,7 +97,6 @@ def test_start_refuses_an_edit_that_deletes_data_and_up_accepts_it(lab):
     assert running(lab) == {"shared", "east", "web", "tool"}
 
 
-@pytest.mark.slow
 def test_a_failed_stop_is_finished_by_the_next(lab):
     lab.fleet.fail["stop_cluster east"] = [OperationFailed("FG0302", "the engine is busy")]
     with pytest.raises(OperationFailed):
@@ -109,7 +107,6 @@ def test_a_failed_stop_is_finished_by_the_next(lab):
     assert running(lab) == {"shared", "east", "web", "tool"}
 
 
-@pytest.mark.slow
 def test_start_undoes_an_interrupted_stop(lab):
     done = set()
 
@@ -129,7 +126,6 @@ def test_start_undoes_an_interrupted_stop(lab):
     assert not any(record.resume for record in lab.lab.state().resources.values())
 
 
-@pytest.mark.slow
 def test_stop_and_down_need_no_file(lab):
     (lab.folder / "forge.yaml").unlink()
     stop(lab)

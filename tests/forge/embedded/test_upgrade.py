@@ -14,6 +14,8 @@ from tests.forge.kit.embedded_cluster import definition, running, until
 from tests.kit import release
 from tests.kit.cel import needs_cel
 
+pytestmark = pytest.mark.slow
+
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 WIDGETS = "/apis/lab.test/v1/namespaces/default/widgets"
 

@@ -37,6 +37,7 @@ def test_warnings(lab, steps, warning):
     assert [warning in line for line in lint_steps(lab.spec(*steps), lab.files)] == [True] * bool(warning)
 
 
+@pytest.mark.slow
 def test_validate_and_plan_report_it(lab, tmp_path):
     head = HEAD.replace("crossCluster: true", "subnet: 10.9.0.0/22").replace(
         "stacks: [base]", "stacks: [base]\n      ports: ['1:2']"

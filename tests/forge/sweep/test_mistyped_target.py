@@ -6,8 +6,9 @@ import pytest
 
 from tests.forge.kit.runtime_labs import running_lab, write_lab
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 def test_a_mistyped_target_leaves_the_lab_running(request, tmp_path):
     write_lab(tmp_path, services=[{"name": "cache", "command": "sleep 600"}])
     with running_lab(request, "embedded", tmp_path, None) as lab:

@@ -6,6 +6,8 @@ from forge.api import open_lab
 from forge.errors import UsageError
 from tests.forge.kit.sweeps import embedded_lab, replicated, sweep_rows
 
+pytestmark = pytest.mark.slow
+
 WEB = "dev/default/deployment/web"
 SERVE = ["sh", "-c", 'exec python3 -m http.server 8000 --bind "$POD_IP"']
 
@@ -30,7 +32,6 @@ def pods(lab):
     return {pod["metadata"]["name"] for pod in lab.objects("dev", "pods", namespace="default")}
 
 
-@pytest.mark.slow
 def test_the_command_and_the_fixture_hit_only_the_pod(forge):
     with open_lab(forge.folder, runtime="embedded") as lab:
         before = pods(lab)

@@ -10,13 +10,14 @@ from grid.telemetry.metrics import Metrics
 from tests.grid.mesh.loopback_nodes import NETWORK, all_know, opened, sites
 from tests.kit.eventually import soon
 
+pytestmark = pytest.mark.slow
+
 
 def scraped(metrics: Metrics) -> dict[str, float]:
     lines = [line for line in metrics.scrape().decode().splitlines() if not line.startswith("#")]
     return {name: float(value) for name, _, value in (line.rpartition(" ") for line in lines)}
 
 
-@pytest.mark.slow
 async def test_a_mesh_is_scraped() -> None:
     metrics = Metrics()
     async with sites("west", "east") as two:

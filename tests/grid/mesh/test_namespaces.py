@@ -13,6 +13,8 @@ from tests.grid.mesh.mesh_processes import PORT, MeshCommand, all_started, is_on
 from tests.kit.eventually import soon
 from tests.plugins.skips import require
 
+pytestmark = pytest.mark.slow
+
 COUNT = 5
 NETEM = ("tc", "qdisc", "add", "dev", "eth0", "root", "netem", "loss", "5%", "delay", "5ms", "4ms")
 RANDOMLY = ("-m", "statistic", "--mode", "random", "--probability", "0.05")
@@ -101,7 +103,6 @@ def hosts() -> Iterator[Hosts]:
         made.remove()
 
 
-@pytest.mark.slow
 async def test_five_hosts_recover_from_a_partition(hosts: Hosts) -> None:
     async with all_started(hosts.starts()) as five:
         await soon(lambda: is_one(five), "everybody knows everybody", within_s=60)

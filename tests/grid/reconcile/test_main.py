@@ -16,6 +16,8 @@ from grid.reconcile.main import main, parser
 from grid.sync.main import main as sync
 from grid.telemetry import admin
 
+pytestmark = pytest.mark.slow
+
 
 def test_every_variable_that_is_read_is_in_the_help() -> None:
     read = set(re.findall(r'"(GRID_[A-Z_]+)"', Path(settings.__file__).read_text(encoding="utf-8")))

@@ -11,6 +11,8 @@ from grid.swim.messages import Lane, NameConflict
 from grid.swim.tuning import tuned
 from tests.grid.kit.sim_network import NetworkConditions, SimHost, SimNetwork
 
+pytestmark = pytest.mark.slow
+
 SEED_ADDRESS = "site-0000:7946"
 
 
@@ -76,7 +78,6 @@ class History:
         self.network.do(host, lambda node, now: node.publish(lane, payload, now))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed", [*range(3), *(pytest.param(n, marks=pytest.mark.long) for n in range(3, 100))]
 )

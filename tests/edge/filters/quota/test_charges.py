@@ -17,6 +17,8 @@ from tests.edge.kit.redis_servers import PATIENT, json_reply, quota_config, redi
 from tests.kit.backends import backend
 from tests.kit.ports import free_port
 
+pytestmark = pytest.mark.slow
+
 LIMIT = 10**8
 SSE = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n"
 FATES = ("whole", "stream", "no usage", "hang up", "refused", "counted", "retrieved")
@@ -149,7 +151,6 @@ def pids(workers) -> set[int]:
     return {worker.pid for worker in workers}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "shared_by"), [(1, "memory"), (2, "redis")])
 async def test_the_charge_is_what_backends_reported(tmp_path, seed, shared_by) -> None:
     scenario = Scenario(seed)

@@ -13,6 +13,8 @@ import pytest
 
 from tests.forge.kit.embedded_cluster import EmbeddedCluster, config_map
 
+pytestmark = pytest.mark.slow
+
 
 def _module(name: str) -> Any:
     """Import a client module as Any, because the package is only partly typed."""
@@ -47,7 +49,6 @@ def test_typed_object_lifecycle(api: Any) -> None:
     assert refused.value.status == 404
 
 
-@pytest.mark.slow
 def test_a_watch_delivers_events(api: Any) -> None:
     core = client.CoreV1Api(api)
     start = core.list_namespaced_config_map("default").metadata.resource_version
@@ -127,7 +128,6 @@ async def test_the_asynchronous_dynamic_client_finds_kinds_and_applies(cluster: 
     gc.collect()
 
 
-@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 async def test_leader_election_picks_one_leader_and_fails_over(cluster: EmbeddedCluster) -> None:
     leads: asyncio.Queue[str] = asyncio.Queue()

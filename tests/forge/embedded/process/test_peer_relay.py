@@ -9,6 +9,9 @@ from contextlib import suppress
 
 from forge.embedded.process.peer_connection import Side
 from forge.embedded.process.peer_relay import PeerRelay
+import pytest
+
+pytestmark = pytest.mark.slow
 
 FIRST_RETRANSMISSION_S = 1.0
 

@@ -34,6 +34,8 @@ from forge.plan.values import Observed, Owner, Phase
 from tests.forge.kit.clusters_contract import EAST, ClustersContract, Make, silent
 from tests.kit.eventually import eventually
 
+pytestmark = pytest.mark.slow
+
 MAPS = "/api/v1/namespaces/default/configmaps"
 
 
@@ -41,7 +43,6 @@ def nobody(_: ClusterAccess) -> str:
     raise AssertionError("an embedded cluster is not reached through the client for stacks")
 
 
-@pytest.mark.slow
 class TestEmbeddedClusters(ClustersContract):
     @pytest.fixture
     def state_dir(self, tmp_path: Path) -> Path:

@@ -105,6 +105,7 @@ def test_an_unparsed_line_keeps_its_keys_and_length() -> None:
     assert excerpt.text == "  - {host: ****, container: *: *}"
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(st.text(max_size=80), st.integers(1, 90))
 def test_any_line_has_an_excerpt_with_its_caret_inside(line: str, column: int) -> None:

@@ -29,6 +29,8 @@ from tests.kit.certs import Authority, server_context
 from tests.kit.eventually import soon
 from tests.kit.names import silent_first
 
+pytestmark = pytest.mark.slow
+
 ONCE = HealthThresholds(failures=1, successes=1)
 Answer = Callable[[asyncio.StreamWriter], Awaitable[None]]
 

@@ -13,8 +13,9 @@ from forge.plan.values import Key, Owner, Phase
 from tests.edge.kit.two_hops import response
 from tests.kit.backends import backend
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 async def test_a_busy_api_server_is_not_taken_for_a_stopped_one(tmp_path):
     async def slowly(_, wire):
         await asyncio.sleep(2.5)
