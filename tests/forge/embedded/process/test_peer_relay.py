@@ -7,9 +7,10 @@ import socket
 import struct
 from contextlib import suppress
 
+import pytest
+
 from forge.embedded.process.peer_connection import Side
 from forge.embedded.process.peer_relay import PeerRelay
-import pytest
 
 pytestmark = pytest.mark.slow
 
