@@ -136,7 +136,7 @@ def test_a_stage_imports_only_modules_with_its_marker(tmp_path):
 def test_the_quick_stage_imports_no_module_that_is_marked_as_a_whole(tmp_path):
     (tmp_path / "test_broken.py").write_text("raise ImportError\npytestmark = [pytest.mark.kind]")
     code, said = run(tmp_path, "@pytest.mark.kind\ndef test_it(): pass", *MARKED, "--quick-modules")
-    assert (code, "1 passed" in said) == (0, True)
+    assert (code, "2 passed" in said) == (0, True)
 
 
 @pytest.mark.slow
