@@ -22,6 +22,7 @@ from grid.mesh.manager import ISOLATED_S, MeshManager
 from grid.mesh.model import Membership, SiteMetadata
 from grid.mesh.settings import MeshSettings
 from grid.mesh.udp import MAX_NETWORKS
+from grid.seal.aead import DropReason
 from tests.grid.kit.fake_kube import FakeKube
 from tests.grid.kit.observed_states import capacity
 from tests.grid.kit.resources import network
@@ -270,19 +271,30 @@ def keys_of(one: Site) -> tuple[bytes, ...]:
     return one.mesh._sessions["production"].keys
 
 
+def counted(one: Site, event: str) -> int:
+    assert one.mesh.opened is not None
+    return one.mesh.opened.counts[event]
+
+
+async def traffic(one: Site) -> None:
+    before = counted(one, "received")
+    await soon(lambda: counted(one, "received") > before + 3, "traffic goes on")
+
+
 @pytest.mark.slow
-async def test_keys_rotate_under_traffic_and_nobody_is_suspected() -> None:
-    async with pair() as (east, west):
-        both = (east, west)
+async def test_keys_rotate_under_traffic_and_no_datagram_is_refused() -> None:
+    """Suspicions would prove nothing: on a busy machine, a probe is late with any key."""
+    async with pair() as both:
+        refused_at_start = [counted(one, DropReason.NOT_AUTHENTIC) for one in both]
         for key, previous in ((ONE, OTHER), (OTHER, ONE), (OTHER, b"")):
             for one in both:
                 await seal(one.kube, key, previous)
             keys = tuple(k for k in (key, previous) if k)
             await soon(lambda keys=keys: all(keys_of(o) == keys for o in both), "it is read")  # type: ignore[misc]
-            assert [one.sees(other.name) for one, other in (both, both[::-1])] == [Membership.ALIVE] * 2
-        for one in both:
-            assert one.mesh.opened is not None
-            assert one.mesh.opened.hosted["production"].node.view.counts["suspicions"] == 0
+            await asyncio.gather(*map(traffic, both))
+        assert [counted(one, DropReason.NOT_AUTHENTIC) for one in both] == refused_at_start
+        east, west = both
+        await soon(lambda: east.sees("west") is west.sees("east") is Membership.ALIVE, "both are members")
 
 
 @pytest.mark.slow

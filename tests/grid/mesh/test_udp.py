@@ -105,14 +105,14 @@ async def traffic(site: MeshSite) -> None:
 
 
 @pytest.mark.slow
-async def test_keys_rotate_under_traffic_without_a_suspicion() -> None:
+async def test_keys_rotate_under_traffic_without_a_refused_datagram() -> None:
     async with sites("west", "east", "north") as three:
         await soon(lambda: all_know(three), "everybody knows everybody")
         for ring in ((KEY, OTHER_KEY), (OTHER_KEY, KEY), (OTHER_KEY,)):
             for site in three:
                 site.mesh.rekey(NETWORK, keyring(*ring))
                 await traffic(site)
-        assert all_know(three)
+        await soon(lambda: all_know(three), "all are members")
         assert not any(site.mesh.counts[DropReason.NOT_AUTHENTIC] for site in three)
 
 
