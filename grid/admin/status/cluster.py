@@ -3,29 +3,23 @@
 from __future__ import annotations
 
 import os
-from dataclasses import replace
 from datetime import datetime, timedelta
 from http import HTTPStatus
 from pathlib import Path
 
 from grid.admin.folder import AdminError
-from grid.admin.status.cluster_edge import add_public_side
+from grid.admin.status.cluster_edge import inspect_gateway
 from grid.admin.status.snapshot import GatewayView, Snapshot
 from grid.contract.names import OPERATOR_LEASE
-from grid.crd.gateway_report import GatewayReport
 from grid.kube.api import (
     CONFIG_MAP,
-    DEPLOYMENT,
     GRID_NETWORK,
     GRID_SITE,
     INFERENCE_PROVIDER,
     LEASE,
     SERVICE,
-    STATEFUL_SET,
-    Document,
     KubeApi,
     KubeError,
-    ResourceKind,
 )
 from grid.kube.client import connect
 from grid.mesh.local_site import service_address
@@ -77,42 +71,22 @@ async def _fill(snapshot: Snapshot, kube: KubeApi, namespace: str, now: datetime
             snapshot.add_gateway(status, await kube.get(CONFIG_MAP, status.config_map_name, status.namespace))
         except KubeError as error:
             snapshot.problems.append(f"cannot read the overlay of {status.gateway_name}: {error}")
-    snapshot.gateways = [await _with_pods(gateway, kube) for gateway in snapshot.gateways]
+    snapshot.gateways = [await inspect_gateway(snapshot, gateway, kube, now) for gateway in snapshot.gateways]
     for gateway in snapshot.gateways:
         snapshot.edge_url = snapshot.edge_url or await _public_url(gateway, kube)
-        await add_public_side(snapshot, gateway, kube, now)
-
-
-async def _with_pods(gateway: GatewayView, kube: KubeApi) -> GatewayView:
-    """Of a gateway without a status page, the workload can at least show that nothing runs."""
-    if gateway.report is not None:
-        return gateway
-    why = ""
-    for kind in (DEPLOYMENT, STATEFUL_SET):  # both exist during a switch to persistence
-        workload = await _find(kube, kind, gateway)
-        if workload is None:
-            continue
-        if workload.get("status", {}).get("readyReplicas"):
-            return gateway
-        why = f"the {kind.name} {gateway.namespace}/{gateway.name} has no ready pod"
-    return replace(gateway, report=GatewayReport(answers=False), if_silent=why) if why else gateway
 
 
 async def _public_url(gateway: GatewayView, kube: KubeApi) -> str:
-    service = await _find(kube, SERVICE, gateway) or {}
+    """Return the address of the Service that has the gateway's name, as in the charts."""
+    try:
+        service = await kube.get(SERVICE, gateway.name, gateway.namespace)
+    except KubeError as error:
+        if error.is_missing or error.is_forbidden:
+            return ""
+        raise
     ports = service.get("spec", {}).get("ports")
     address = service_address(service, ports[0]["port"]) if ports else ""
     return f"https://{address}" if address else ""
-
-
-async def _find(kube: KubeApi, kind: ResourceKind, gateway: GatewayView) -> Document | None:
-    """Return the object that has the gateway's name, as in the charts."""
-    try:
-        return await kube.get(kind, gateway.name, gateway.namespace)
-    except KubeError as error:
-        if error.is_missing or error.is_forbidden:
-            return None
-        raise
 
 
 async def _has_leader(kube: KubeApi, namespace: str, now: datetime) -> bool:

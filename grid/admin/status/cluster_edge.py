@@ -1,4 +1,4 @@
-"""Read the public side of a cluster's edge.
+"""Read the pods and the public side of a cluster's gateway.
 
 As in the chart, a ConfigMap and a workload have the gateway's name. The first names the certificate's
 file, and the second the Secret that is mounted there.
@@ -7,6 +7,7 @@ file, and the second the Secret that is mounted there.
 from __future__ import annotations
 
 import base64
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from pathlib import PurePosixPath
 
@@ -14,10 +15,66 @@ import yaml
 
 from grid.admin.status.public_side import add_certificate, add_key_sharing, certificate_paths
 from grid.admin.status.snapshot import GatewayView, Snapshot
+from grid.crd.gateway_report import GatewayReport
 from grid.kube.api import CONFIG_MAP, DEPLOYMENT, SECRET, STATEFUL_SET, Document, KubeApi, KubeError
 
 
-async def add_public_side(snapshot: Snapshot, gateway: GatewayView, kube: KubeApi, now: datetime) -> None:
+@dataclass(slots=True)
+class _Workloads:
+    """A gateway's Deployment and StatefulSet. Both exist during a switch to persistence.
+
+    Attributes:
+        by_kind: Those that could be read.
+        refusal: The error for one that the user may not read.
+    """
+
+    by_kind: dict[str, Document] = field(default_factory=dict)
+    refusal: KubeError | None = None
+
+    def first(self) -> Document:
+        """Return one of them. Raises KubeError or LookupError."""
+        if not self.by_kind:
+            raise self.refusal or LookupError
+        return next(iter(self.by_kind.values()))
+
+
+async def inspect_gateway(
+    snapshot: Snapshot, gateway: GatewayView, kube: KubeApi, now: datetime
+) -> GatewayView:
+    """Add the gateway's public side to *snapshot*, and return it with its pods' state. Raises KubeError."""
+    workloads = await _read_workloads(gateway, kube)
+    await _add_public_side(snapshot, gateway, workloads, kube, now)
+    return _with_pods(gateway, workloads)
+
+
+async def _read_workloads(gateway: GatewayView, kube: KubeApi) -> _Workloads:
+    workloads = _Workloads()
+    for kind in (DEPLOYMENT, STATEFUL_SET):
+        try:
+            workloads.by_kind[kind.name] = await kube.get(kind, gateway.name, gateway.namespace)
+        except KubeError as error:
+            if error.is_forbidden:
+                workloads.refusal = error
+            elif not error.is_missing:
+                raise
+    return workloads
+
+
+def _with_pods(gateway: GatewayView, workloads: _Workloads) -> GatewayView:
+    """Of a gateway without a status page, the workload can at least show that nothing runs."""
+    if gateway.report is not None:
+        return gateway
+    why = ""
+    for kind, workload in workloads.by_kind.items():
+        if workload.get("status", {}).get("readyReplicas"):
+            return gateway
+        why = f"the {kind} {gateway.namespace}/{gateway.name} has no ready pod"
+    return replace(gateway, report=GatewayReport(answers=False), if_silent=why) if why else gateway
+
+
+async def _add_public_side(
+    snapshot: Snapshot, gateway: GatewayView, workloads: _Workloads, kube: KubeApi, now: datetime
+) -> None:
     """Add the findings about the gateway's certificates and keys, or a remark on why there are none."""
     unknown = f"Public certificate of {gateway.name}: not checked"
     try:
@@ -25,8 +82,7 @@ async def add_public_side(snapshot: Snapshot, gateway: GatewayView, kube: KubeAp
         config = yaml.safe_load(configmap["data"]["praxis.yaml"])
         add_key_sharing(snapshot, config)
         for path in map(PurePosixPath, certificate_paths(config)):
-            workload = await _workload(gateway, kube)
-            name = _mounted_secrets(workload)[path.parent]
+            name = _mounted_secrets(workloads.first())[path.parent]
             secret = await kube.get(SECRET, name, gateway.namespace)
             pem = base64.b64decode(secret["data"][path.name])
             add_certificate(snapshot, f"in the Secret {gateway.namespace}/{name}", pem, now)
@@ -34,16 +90,6 @@ async def add_public_side(snapshot: Snapshot, gateway: GatewayView, kube: KubeAp
         snapshot.remarks.append(f"{unknown} ({error})")
     except (LookupError, AttributeError, TypeError, ValueError, RecursionError, yaml.YAMLError):
         snapshot.remarks.append(f"{unknown}, because the gateway is not laid out as in the chart")
-
-
-async def _workload(gateway: GatewayView, kube: KubeApi) -> Document:
-    """Return the gateway's Deployment, or the StatefulSet of one with persistence. Raises KubeError."""
-    try:
-        return await kube.get(DEPLOYMENT, gateway.name, gateway.namespace)
-    except KubeError as error:
-        if not error.is_missing:
-            raise
-    return await kube.get(STATEFUL_SET, gateway.name, gateway.namespace)
 
 
 def _mounted_secrets(workload: Document) -> dict[PurePosixPath, str]:

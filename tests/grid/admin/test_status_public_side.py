@@ -8,7 +8,7 @@ import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 
-from grid.admin.status.cluster_edge import add_public_side
+from grid.admin.status.cluster_edge import inspect_gateway
 from grid.admin.status.snapshot import GatewayView, Snapshot
 from grid.kube.api import CONFIG_MAP, DEPLOYMENT, SECRET, STATEFUL_SET, KubeError
 from tests.grid.kit.chart_sites import admin, render
@@ -43,7 +43,7 @@ async def report(chart, *, days_left=20, other_role="provider", faults=()):
     snapshot.add("gridsites", site("east", role="combined"))
     snapshot.add("gridsites", site("west", role=other_role))
     now = chart.certificate.not_valid_after_utc - timedelta(days=days_left)
-    await add_public_side(snapshot, gateway, kube, now)
+    await inspect_gateway(snapshot, gateway, kube, now)
     return "\n".join(snapshot.problems), "\n".join(snapshot.remarks)
 
 
@@ -60,6 +60,7 @@ async def test_another_edge_brings_remarks_and_no_fault(chart):
     assert "other edges keep their own" in remarks
 
 
-async def test_a_reader_without_access_learns_that_nothing_was_checked(chart):
-    found = await report(chart, faults=[KubeError(403, "Forbidden")])
+@pytest.mark.parametrize("refusals", [2, 3], ids=["to workloads", "to anything"])
+async def test_a_reader_without_access_learns_that_nothing_was_checked(chart, refusals):
+    found = await report(chart, faults=[KubeError(403, "Forbidden")] * refusals)
     assert found == ("", "Public certificate of edge: not checked (403 Forbidden)")
