@@ -14,6 +14,7 @@ from edge.filters.grid_route.filter import GridRoute
 from edge.filters.quota.filter import Quota
 from edge.filters.usage.filter import Usage
 from edge.filters.usage.options import read_budgets
+from edge.money.free_routes import is_free_by_quotas
 from edge.money.tariffs import ANY_EXTERNAL, Tariff
 from edge.routing.snapshot import Snapshot
 from edge.server.runtime_config import RuntimeConfig
@@ -48,7 +49,7 @@ def limit_report(config: RuntimeConfig) -> LimitReport:
             has_quota_price = any(quota.prices.of(candidate.name) for quota in quotas)
             if has_tenants and not (has_tariff or has_quota_price):
                 unpriced.append(candidate.name)
-            if not has_tariff and _passes_budgets(chain, quotas, candidate.name):
+            if not has_tariff and _passes_budgets(chain, quotas, candidate):
                 unstopped.append(_UNSTOPPED.format(model=candidate.name, cluster=candidate.cluster))
         for snapshot in _snapshots(chain):
             for model, cluster, is_external in snapshot.overlay.unavailable_routes:
@@ -88,16 +89,12 @@ def _tariffs_of(chain: Chain, model: str, cluster: str, is_external: bool) -> It
                 yield tariff
 
 
-def _passes_budgets(chain: Chain, quotas: list[Quota], model: str) -> bool:
-    """Return whether a model without a tariff adds to a tenant's budget, which only a tariff enforces."""
+def _passes_budgets(chain: Chain, quotas: list[Quota], candidate: Candidate) -> bool:
+    """Return whether a route without a tariff adds to a tenant's budget, which only a tariff enforces."""
     usages = [step.filter for step in chain.steps if isinstance(step.filter, Usage)]
     if not any(read_budgets(usage.options).are_set for usage in usages):
         return False
-    for quota in reversed(quotas):
-        prices = quota.prices.of(model)
-        if prices is not None:
-            return not prices.is_free(0.0)  # typed prices are the same at any time
-    return False
+    return is_free_by_quotas([quota.prices for quota in quotas], candidate) is False
 
 
 def _caps_to_check(chain: Chain) -> Iterator[tuple[str, str]]:

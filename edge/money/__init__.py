@@ -7,6 +7,7 @@ across processes and restarts.
     tariffs        each upstream's prices and caps, whose settings are in `edge.config.spending`
     units          reads what an answer used
     price_list     prices those units
+    free_routes    decides whether a route costs nothing
     caps           decides whether a request fits under its caps and its tenant's budget
     periods        when a cap starts again
     usage_file     the totals by day, key and model

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from edge.config.spending import Price
 from edge.money.price_list import PriceList
@@ -22,3 +22,12 @@ class ModelPrices:
     def of(self, model: str) -> PriceList | None:
         """Return the prices of *model*; None if it has none."""
         return self._lists.get(model) or self._lists.get("*")
+
+
+def last_prices(quotas: Sequence[ModelPrices], model: str) -> PriceList | None:
+    """Return the prices of *model* in the last of a chain's *quotas* that has any."""
+    for table in reversed(quotas):
+        prices = table.of(model)
+        if prices is not None:
+            return prices
+    return None

@@ -1,8 +1,6 @@
 """Keep a tenant whose budget Grid reports as used up to the candidates that cost nothing.
 
-The prices are those that would be booked: an upstream's own in the `usage` filter, or else a quota's for the
-model. A candidate without a price is not free, and neither is one whose API has reported a cost.
-An API outside the grid needs prices of its own: it may have reported its costs only to another process.
+`edge.money.free_routes` decides which those are.
 """
 
 from __future__ import annotations
@@ -11,6 +9,7 @@ from dataclasses import replace
 
 from edge.chain import Chain, Exchange, Response, refuse
 from edge.filters.metering.meter import TokenMeter
+from edge.money.free_routes import is_free_by_quotas
 from edge.money.periods import format_time
 from edge.routing.snapshot import Snapshot, build_route
 from edge.telemetry.model_calls import runs_model
@@ -18,7 +17,7 @@ from grid.contract.names import INFERENCE_MODEL
 from grid.contract.overlay import Candidate
 
 
-def within_budget(exchange: Exchange, snapshot: Snapshot, model: str, wall: float) -> Snapshot | None:
+def within_budget(exchange: Exchange, snapshot: Snapshot, model: str) -> Snapshot | None:
     """Return the snapshot by which the tenant can afford *model*; None if it cannot."""
     if exchange.model is None or exchange.tenant not in snapshot.overlay.exhausted_tenants:
         return snapshot
@@ -28,7 +27,7 @@ def within_budget(exchange: Exchange, snapshot: Snapshot, model: str, wall: floa
     if route is None:
         # A model that is down may be free, and clients do not retry after `budget_exhausted`.
         return snapshot if model in snapshot.overlay.unavailable_models else None
-    free = tuple(each for each in route.candidates if _is_free(exchange, each, wall))
+    free = tuple(each for each in route.candidates if _is_free(exchange, each))
     if len(free) == len(route.candidates):  # also a logical model whose candidates are all down
         return snapshot
     if not free:
@@ -45,7 +44,7 @@ def over_budget(exchange: Exchange, snapshot: Snapshot) -> Response:
     return refuse(exchange, 429, "budget_exhausted", why, fields=((b"x-should-retry", b"false"),))
 
 
-def _is_free(exchange: Exchange, candidate: Candidate, wall: float) -> bool:
+def _is_free(exchange: Exchange, candidate: Candidate) -> bool:
     chain = exchange.configuration
     for step in chain.steps if isinstance(chain, Chain) else ():
         is_free_at = getattr(step.filter, "is_free_at", None)  # filters do not import each other
@@ -54,9 +53,4 @@ def _is_free(exchange: Exchange, candidate: Candidate, wall: float) -> bool:
             if by_tariff is not None:
                 return by_tariff
     meter = exchange.usage
-    if candidate.external is True or not isinstance(meter, TokenMeter):
-        return False
-    if any(candidate.stable_id in table.cost_reporters for table in meter.quota_prices):
-        return False
-    prices = meter.model_prices(candidate.name)
-    return prices is not None and prices.is_free(wall)
+    return isinstance(meter, TokenMeter) and is_free_by_quotas(meter.quota_prices, candidate) is True

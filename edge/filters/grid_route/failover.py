@@ -193,7 +193,7 @@ class RequestFailover:
         snapshot = outcome.snapshot_for(exchange.tenant, self._model)
         if snapshot is None:
             return refuse(exchange, 503, "no_overlay", "No routes are loaded yet.", retry_after_s=1)
-        affordable = within_budget(exchange, snapshot, self._model, outcome.wall())
+        affordable = within_budget(exchange, snapshot, self._model)
         if affordable is None:
             return over_budget(exchange, snapshot)
         self._snapshot = affordable

@@ -176,7 +176,7 @@ class GridRoute(_FilterMetadata):
                 if invalid is not None:
                     return invalid
         if snapshot.overlay.exhausted_tenants:
-            affordable = within_budget(exchange, snapshot, exchange.model or "", self.routing.wall())
+            affordable = within_budget(exchange, snapshot, exchange.model or "")
             if affordable is None:
                 return over_budget(exchange, snapshot)
             snapshot = affordable

@@ -13,7 +13,6 @@ from edge.filters.metering.fields import Decoded, count_of, decode_request, read
 from edge.filters.metering.request_cost import RequestCost, read_form_cost, read_json_cost
 from edge.filters.multipart import is_multipart
 from edge.money.model_prices import ModelPrices
-from edge.money.price_list import PriceList
 from edge.money.tariffs import Tariff
 from edge.telemetry.model_calls import MODEL_APIS, NO_TEXT_OUTPUT, api_path, output_limit_names
 from edge.telemetry.token_usage import Tokens, UsageReader
@@ -150,14 +149,6 @@ class TokenMeter(UsageReader):
 
     def _output_for(self, limit: int) -> int:
         return min(_MAX_OUTPUT, limit * self._answers)
-
-    def model_prices(self, model: str) -> PriceList | None:
-        """Return the prices of *model* in the last quota that has any."""
-        for table in self.quota_prices[::-1]:
-            prices = table.of(model)
-            if prices is not None:
-                return prices
-        return None
 
     def settle(self, exchange: Exchange) -> Tokens:
         """Return the tokens to charge for an ended request, and set `estimated`."""

@@ -23,7 +23,7 @@ from edge.filters.quota.options import Limits, Options
 from edge.filters.quota.state import UNLIMITED, Allowance, Usage, WindowCounts
 from edge.filters.quota.sync import QuotaSync, probe
 from edge.filters.quota.worker_counts import WorkerCounts
-from edge.money.model_prices import ModelPrices
+from edge.money.model_prices import ModelPrices, last_prices
 from edge.money.tenant_spend import SpendCounter
 from edge.telemetry.metrics import EdgeMetrics
 from edge.telemetry.model_calls import is_free, runs_model
@@ -242,7 +242,7 @@ class Quota(_FilterMetadata):
         if meter.reported_usd and exchange.candidate is not None:
             self.prices.cost_reporters.add(exchange.candidate)
         if meter.usd is None and used:
-            prices = meter.model_prices(exchange.model or "")
+            prices = last_prices(meter.quota_prices, exchange.model or "")
             if prices is not None:
                 meter.usd = total_usd(final_charges(meter, prices, self.wall()))
         if not add_to_spend(meter, exchange.tenant or "", spend):

@@ -31,6 +31,8 @@ from edge.filters.usage.recent_prompts import prompt_blocks
 from edge.filters.usage.transcript import PlainTranscript, ask_for_json
 from edge.money.caps import Admission, Claim
 from edge.money.charges import Basis, Charge
+from edge.money.free_routes import is_free_by_tariff
+from edge.money.model_prices import last_prices
 from edge.money.periods import day_of, first_of_month
 from edge.money.price_list import PriceList
 from edge.money.tariffs import ANY_EXTERNAL, Tariff
@@ -160,11 +162,7 @@ class Usage(_FilterMetadata):
     def is_free_at(self, cluster: str, model: str, is_external: bool) -> bool | None:
         """Tell `grid_route` whether an upstream costs nothing; None if it has no prices of its own."""
         tariff = self.tariff_at(cluster, model, is_external)
-        if tariff is None:
-            return None
-        if tariff.payee in self.journal.cost_reporters:
-            return False
-        return tariff.prices.is_free(self._wall()) if tariff.prices.is_known else None
+        return is_free_by_tariff(tariff, self.journal.cost_reporters, self._wall())
 
     def _ask_for_usage(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff | None) -> None:
         """Ask the upstream for an answer whose usage can be read."""
@@ -200,11 +198,11 @@ class Usage(_FilterMetadata):
         return WAIT
 
     def _claim(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff, *, reports_cost: bool) -> Claim:
-        """Return the attempt's reservation. An API that has reported a cost is not free at any price."""
+        """Return the attempt's reservation."""
         wall = self._wall()
         members = meter.begin_paid(exchange.request, tariff)
         meter.prompt_blocks = prompt_blocks(members, len(exchange.request.body))
-        is_free = tariff.prices.is_free(wall) and not reports_cost
+        is_free = is_free_by_tariff(tariff, self.journal.cost_reporters, wall) is True
         meter.is_free_upstream = is_free
         reserved_usd = most_usd(meter, tariff.prices, wall)
         if reports_cost and not reserved_usd:  # no price bounds the cost, so the request runs alone
@@ -268,7 +266,7 @@ class Usage(_FilterMetadata):
             return
         amounts = Amounts(1, tokens[0], tokens[1], meter.cache_read, meter.cache_write, sum(meter.estimated))
         usage_key = self._usage_key(exchange, is_paid=meter.is_paid(exchange.is_external))
-        prices = meter.model_prices(exchange.model or "")
+        prices = last_prices(meter.quota_prices, exchange.model or "")
         cached_share = 0.0
         if tariff is not None:
             cached_share = self._note_prompt(exchange, meter, tariff)

@@ -1,0 +1,35 @@
+"""Decide whether a route costs nothing, so that a tenant whose budget is used up may still take it. No I/O.
+
+The prices are those that would be booked: the upstream's tariff, or else a quota's for the model. A cost that
+the API has reported beats both. The answer is None if the evidence settles nothing: a budget treats such a
+route as paid, but no report may say that it is.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Sequence
+
+from edge.money.model_prices import ModelPrices, last_prices
+from edge.money.tariffs import Payee, Tariff
+from grid.contract.overlay import Candidate
+
+
+def is_free_by_tariff(tariff: Tariff | None, cost_reporters: Container[Payee], wall: float) -> bool | None:
+    """Return whether an upstream is free by its own prices at the Unix time *wall*."""
+    if tariff is None:
+        return None
+    if tariff.payee in cost_reporters:
+        return False
+    return tariff.prices.is_free(wall) if tariff.prices.is_known else None
+
+
+def is_free_by_quotas(quotas: Sequence[ModelPrices], candidate: Candidate) -> bool | None:
+    """Return whether a candidate without prices of its own is free by those of a chain's *quotas*."""
+    prices = last_prices(quotas, candidate.name)
+    if prices is None:
+        return None
+    if not prices.is_free(0.0):  # typed prices are the same at any time
+        return False
+    # No file records these reports, so an API outside the grid may have sent one to another process.
+    may_bill = candidate.external or any(candidate.stable_id in each.cost_reporters for each in quotas)
+    return None if may_bill else True
