@@ -33,7 +33,6 @@ def start_run(database: sqlite3.Connection, month: str, books: Mapping[Item, flo
     alone = Sharing(NO_STORE, writer, version, [], {}, checks_all=True, sends_all=False, refuses=False)
     table = ShareTable(database, alone, month)
     table.prune()
-    _, credited = table.sums(None)
-    table.credit(books, credited)
+    table.credit(table.uncredited(books))
     database.execute("DELETE FROM run")
     database.execute("INSERT INTO run VALUES (?)", (secrets.token_hex(8),))

@@ -1,12 +1,13 @@
 """The usage file's copy of what every gateway of a store has spent.
 
-Each process is a *writer* with a random name. A transaction credits its writer with whatever the file's books
-have gained since they were last shared. Only that writer changes this *share*, and each change raises its
-version. So anyone may send any share to the store, any number of times, and the highest version wins.
+Each process is a *writer* with a random name. A transaction credits its writer with what it books. Only that
+writer changes this *share*, and each change raises its version. So anyone may send any share to the store,
+any number of times, and the highest version wins.
 
 The file also records how much of its own books is in shares, as a negative share without a writer. The sum of
 all rows is therefore what was spent elsewhere. That record travels with the file, so a copy or a restored
-backup counts nothing twice, and a lost file's spend stays in the shares.
+backup counts nothing twice, and a lost file's spend stays in the shares. Comparing the record with the whole
+books finds what no writer has booked, such as a correction by `reprice`.
 
 The table stands beside the others, and earlier releases ignore it. Functions that take a database block.
 """
@@ -14,15 +15,16 @@ The table stands beside the others, and earlier releases ignore it. Functions th
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
 from pydantic import Field, FiniteFloat
 
 from edge.money.caps import Reservation
+from edge.money.charges import Entries
 from edge.money.tariffs import Payee, Payer, Scope
-from edge.money.usage_file import ROUNDING_USD
+from edge.money.usage_file import ESTIMATED_BASES, ROUNDING_USD
 
 if TYPE_CHECKING:
     import sqlite3
@@ -34,19 +36,19 @@ _CREATE: Final = """
         PRIMARY KEY (prefix, month, kind, name, detail, day, writer)
     ) WITHOUT ROWID
 """
+# A writer's share replaces an older version. The record without a writer is added to.
 _UPSERT: Final = """
     INSERT INTO shares VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)
     ON CONFLICT (prefix, month, kind, name, detail, day, writer) DO UPDATE SET
+        version = excluded.version, amount = excluded.amount + CASE writer WHEN '' THEN amount ELSE 0 END
+    WHERE excluded.version > version OR writer = ''
 """
-_MERGE: Final = " version = excluded.version, amount = excluded.amount WHERE excluded.version > version"
-_ADD: Final = " version = excluded.version, amount = amount + excluded.amount"
 _MONTH: Final = """
     SELECT kind, name, detail, day, writer, version, amount FROM shares WHERE prefix = ? AND month = ?
 """
-_ONE: Final = " AND kind = ? AND name = ? AND detail = ? AND day = ? AND writer = ?"
 _SUMS: Final = """
-    SELECT kind, name, detail, day, total(amount), -total(CASE writer WHEN '' THEN amount END)
-    FROM shares WHERE prefix = ? AND month = ? AND {} GROUP BY kind, name, detail, day
+    SELECT kind, name, detail, day, total(amount) FROM shares
+    WHERE prefix = ? AND month = ? AND {} GROUP BY kind, name, detail, day
 """
 _COPY: Final = """
     INSERT INTO shares SELECT ?, month, kind, name, detail, day, writer, version, amount
@@ -90,6 +92,24 @@ def item_of(scope: Scope, day: str) -> Item:
     return Item(scope.kind, scope.name, "", day)
 
 
+def gains_from(month: str, *booked: Entries) -> dict[Item, float]:
+    """Return what the *booked* entries have added to the items of *month*."""
+    gains: dict[Item, float] = defaultdict(float)
+    for entries in booked:
+        for (row, billed_as, account, basis), charge in entries.charges.items():
+            if not row.day.startswith(month):
+                continue
+            gains[Item("upstream", row.model, billed_as, row.day)] += charge.usd
+            gains[Item("tenant", row.tenant, "", row.day)] += charge.usd
+            if account:
+                gains[Item("account", account, "", row.day)] += charge.usd
+            if basis in ESTIMATED_BASES:
+                gains[Item("tenant", row.tenant, ESTIMATED, row.day)] += charge.usd
+            if charge.unpriced_requests:
+                gains[Item("tenant", row.tenant, UNPRICED_REQUESTS, row.day)] += charge.unpriced_requests
+    return gains
+
+
 class Share(NamedTuple):
     """One writer's part of an item. It is negative if the writer found a correction in the books."""
 
@@ -109,9 +129,10 @@ class Sharing:
         version: Higher than in any earlier transaction of this writer.
         received: The shares that have arrived since the last transaction.
         reservations: Those of other processes, by the ID of their liveness lock.
-        checks_all: Look for changes of every tenant, such as those of `reprice`.
+        checks_all: Compare the whole books with the shares.
         sends_all: The store needs every share of the month.
         refuses: The store is down, and no request may leave without it.
+        credited: The amounts of this writer's shares so far, which outlast the loss of the file.
     """
 
     prefix: str
@@ -122,6 +143,7 @@ class Sharing:
     checks_all: bool
     sends_all: bool
     refuses: bool
+    credited: Mapping[Item, float] = field(default_factory=dict)
 
 
 class ShareTable:
@@ -144,43 +166,41 @@ class ShareTable:
 
     def merge(self) -> None:
         """Keep the received shares that are newer than the file's."""
-        self._write(_MERGE, self._sharing.received)
+        rows = [(*self._key, *item, *rest) for item, *rest in self._sharing.received]
+        if rows:
+            self._database.executemany(_UPSERT, rows)
 
-    def sums(self, tenants: Collection[str] | None) -> tuple[dict[Item, float], dict[Item, float]]:
-        """Return what was spent elsewhere, and how much of this file's books is in shares.
-
-        Both cover all upstreams and accounts, and *tenants*, where None stands for all.
-        """
-        kinds = "1" if tenants is None else "kind IN ('upstream', 'account')"
-        rows = self._database.execute(_SUMS.format(kinds), self._key).fetchall()
-        for tenant in tenants or ():
-            rows += self._database.execute(_SUMS.format("kind = 'tenant' AND name = ?"), (*self._key, tenant))
-        elsewhere = {}
-        shared = {}
-        for *names, theirs, ours in rows:
-            item = Item(*names)
-            shared[item] = ours
-            if theirs > ROUNDING_USD:  # nothing in the store can cancel this file's own spend
-                elsewhere[item] = theirs
-        return elsewhere, shared
-
-    def credit(self, books: Mapping[Item, float], shared: Mapping[Item, float]) -> list[Share]:
-        """Credit this writer with what *books* have beyond *shared*, and return the shares to send."""
-        writer = self._sharing.writer
-        gains = defaultdict(float, books)
-        for item, amount in shared.items():
-            gains[item] -= amount
+    def spent_elsewhere(self, tenants: Iterable[str]) -> dict[Item, float]:
+        """Return what other files have booked for all upstreams and accounts, and for *tenants*."""
         rows: list[sqlite3.Row] = []
+        for kind in ("upstream", "account"):  # `IN` would build a temporary table
+            rows += self._database.execute(_SUMS.format("kind = ?"), (*self._key, kind))
+        for tenant in tenants:
+            rows += self._database.execute(_SUMS.format("kind = 'tenant' AND name = ?"), (*self._key, tenant))
+        # Nothing in the store can cancel this file's own spend.
+        return {Item(*names): amount for *names, amount in rows if amount > ROUNDING_USD}
+
+    def uncredited(self, books: Mapping[Item, float]) -> dict[Item, float]:
+        """Return the part of the month's whole *books* that is in no share yet."""
+        gains = defaultdict(float, books)
+        for *names, negative in self._database.execute(_SUMS.format("writer = ''"), self._key):
+            gains[Item(*names)] += negative
+        return gains
+
+    def credit(self, gains: Mapping[Item, float]) -> list[Share]:
+        """Add *gains* to this writer's shares, and return the shares to send."""
+        writer = self._sharing.writer
+        version = self._sharing.version
+        changed = []
+        rows = []
         for item, gain in gains.items():
             if abs(gain) > ROUNDING_USD:
-                self._write(
-                    _ADD, [Share(item, writer, self._sharing.version, gain), Share(item, "", 0, -gain)]
-                )
-                rows += self._database.execute(_MONTH + _ONE, (*self._key, *item, writer))
-        if self._sharing.sends_all:
-            rows = self._database.execute(_MONTH + " AND writer != ''", self._key).fetchall()
-        return [Share(Item(*row[:4]), *row[4:]) for row in rows]
-
-    def _write(self, on_conflict: str, shares: Iterable[Share]) -> None:
-        rows = [(*self._key, *each.item, each.writer, each.version, each.amount) for each in shares]
-        self._database.executemany(_UPSERT + on_conflict, rows)
+                amount = self._sharing.credited.get(item, 0.0) + gain
+                changed.append(Share(item, writer, version, amount))
+                rows.append((*self._key, *item, writer, version, amount))
+                rows.append((*self._key, *item, "", 0, -gain))
+        self._database.executemany(_UPSERT, rows)
+        if not self._sharing.sends_all:
+            return changed
+        stored = self._database.execute(_MONTH + " AND writer != ''", self._key)
+        return [Share(Item(*row[:4]), *row[4:]) for row in stored]

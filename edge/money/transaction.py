@@ -29,7 +29,16 @@ from edge.money.charges import Entries, book, create_tables
 from edge.money.copies import EarlierSpend, check_earlier_spend
 from edge.money.liveness_lock import LivenessLock
 from edge.money.runs import start_run
-from edge.money.shares import ESTIMATED, UNPRICED_REQUESTS, Item, Share, ShareTable, Sharing, item_of
+from edge.money.shares import (
+    ESTIMATED,
+    UNPRICED_REQUESTS,
+    Item,
+    Share,
+    ShareTable,
+    Sharing,
+    gains_from,
+    item_of,
+)
 from edge.money.tariffs import ANY_EXTERNAL, Payee, Payer, Scope
 from edge.money.usage_file import ESTIMATED_BASES, ROUNDING_USD, UsageFileError, spent_by_model, writing
 
@@ -75,6 +84,11 @@ class Batch:
     payees: dict[Payee, str]
     tenants: frozenset[str] = frozenset()
 
+    @property
+    def tenants_to_read(self) -> frozenset[str]:
+        """Those who have asked for their spend, or have a claim."""
+        return self.tenants.union(claim.usage_key.tenant for claim in self.claims)
+
 
 @dataclass(frozen=True, slots=True)
 class CommitResult:
@@ -91,7 +105,7 @@ class CommitResult:
         cost_reporters: The upstreams that have reported a cost above 0 this month.
         running: The reservations of this process's running requests, including those just admitted.
         shares: What the store has to be told.
-        earlier: The shares from files of earlier releases; None unless all tenants were checked.
+        earlier: The shares from files of earlier releases; None unless the whole books were checked.
     """
 
     today: str = ""
@@ -125,7 +139,7 @@ def commit(
             create_tables(database)
             if is_first or is_new_file:
                 month = batch.today[:7]
-                start_run(database, month, _read_books(database, batch, None))
+                start_run(database, month, _read_books(database, batch))
                 if sharing is not None:
                     ShareTable(database, sharing, month).adopt_runs()
             book(database, batch.entries)
@@ -151,18 +165,14 @@ def _check_and_reserve(
 
     statement = _read_statement(database, batch, live)
     table: ShareTable | None = None
-    tenants: set[str] | None = None
-    shared: dict[Item, float] = {}
     if sharing is not None:
         table = ShareTable(database, sharing, today[:7])
         table.merge()
-        tenants = None if sharing.checks_all else _tenants_of(batch)
-        elsewhere, shared = table.sums(tenants)
         remote: list[Reservation] = []
         for process, theirs in sharing.reservations.items():
             if process not in by_process:
                 remote += theirs
-        _add_other_gateways(statement, batch, elsewhere, remote)
+        _add_other_gateways(statement, batch, table.spent_elsewhere(batch.tenants_to_read), remote)
         live += remote
     verdicts, added = decide(batch.claims, statement.spend, live, batch.payees, today)
     if sharing is not None and sharing.refuses:
@@ -179,27 +189,24 @@ def _check_and_reserve(
         liveness_lock.announce()
     if Counter(own) != Counter(own_before):  # so that waiting writes nothing to the disk
         reservations.store(database, liveness_lock.id, own)
-    shares = [] if table is None else table.credit(_read_books(database, batch, tenants), shared)
+    shares: list[Share] = []
+    if sharing is not None and table is not None:
+        if sharing.checks_all:
+            gains = table.uncredited(_read_books(database, batch))
+        else:
+            gains = gains_from(today[:7], batch.entries, ahead)
+        shares = table.credit(gains)
     running = [each for each in own if not each.since]
     return replace(statement, verdicts=verdicts, running=running, shares=shares)
-
-
-def _tenants_of(batch: Batch) -> set[str]:
-    """Return the tenants whose spend the batch reads or changes."""
-    rows = [*batch.entries.rows, *(claim.usage_key for claim in batch.claims)]
-    return {row.tenant for row in rows} | batch.tenants
 
 
 def _add_other_gateways(
     statement: CommitResult, batch: Batch, elsewhere: dict[Item, float], running: list[Reservation]
 ) -> None:
     """Add to *statement* what the ended requests of other gateways have cost."""
-    tenants = batch.tenants.union(claim.usage_key.tenant for claim in batch.claims)
     booked: Costs = {}
     estimated: Costs = {}
     for item, amount in elsewhere.items():
-        if item.kind == "tenant" and item.name not in tenants:
-            continue
         if item.kind == "upstream" or (item.kind in ("tenant", "account") and not item.detail):
             booked[item.day, item.scope] = amount
         elif item.detail == ESTIMATED:
@@ -214,8 +221,8 @@ def _add_other_gateways(
             totals[scope] = Spend(ours.day + theirs.day, ours.month + theirs.month)
 
 
-def _read_books(database: sqlite3.Connection, batch: Batch, tenants: set[str] | None) -> dict[Item, float]:
-    """Read this month's items of all upstreams and accounts, and of *tenants*, where None stands for all."""
+def _read_books(database: sqlite3.Connection, batch: Batch) -> dict[Item, float]:
+    """Read this month's items of all upstreams, accounts and tenants."""
     days = _days_of(batch.today[:7])
     accounts = _read_accounts(database, days[0])
     books: dict[Item, float] = {}
@@ -225,10 +232,8 @@ def _read_books(database: sqlite3.Connection, batch: Batch, tenants: set[str] | 
             for account in paying_accounts(payee, batch.payees, accounts):
                 item = item_of(account, day)
                 books[item] = books.get(item, 0.0) + usd
-    if tenants is None:
-        tenants = {tenant for (tenant,) in database.execute(_TENANTS, (days[0],))}
     queries = {"": _TENANT_SPENT, ESTIMATED: _TENANT_ESTIMATED, UNPRICED_REQUESTS: _TENANT_UNPRICED}
-    for tenant in tenants:
+    for (tenant,) in database.execute(_TENANTS, (days[0],)):
         for detail, query in queries.items():
             for day, amount in database.execute(query, (*days, tenant)):
                 books[Item("tenant", tenant, detail, day)] = amount
@@ -263,7 +268,7 @@ def _read_statement(database: sqlite3.Connection, batch: Batch, live: list[Reser
         if any(batch.payees.values()):
             accounts = _read_accounts(database, since)
     days = _days_of(month)
-    for tenant in batch.tenants.union(claim.usage_key.tenant for claim in batch.claims):
+    for tenant in batch.tenants_to_read:
         for query, costs in ((_TENANT_SPENT, booked), (_TENANT_ESTIMATED, estimated)):
             for day, usd in database.execute(query, (*days, tenant)):
                 costs[day, Payer("tenant", tenant)] = max(0.0, usd)

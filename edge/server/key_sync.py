@@ -20,7 +20,9 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("edge.store")
 
-_POLL_S: Final = 0.5
+_POLL_S: Final = (
+    1.5  # an edited key file takes two polls and a reload to reach the others, within five seconds
+)
 _FULL_SYNC_S: Final = 60  # repairs records that were removed without a new stamp
 
 

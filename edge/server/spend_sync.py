@@ -2,7 +2,8 @@
 
 Before it decides on waiting requests, a process announces them as *claims*, and reads the others' spend,
 reservations and claims in the same step. Of two processes that want the same money, the later one therefore
-sees the earlier one. Afterwards it replaces its claims by the reservations that it granted.
+sees the earlier one. Afterwards it replaces its claims by the reservations that it granted. If further
+requests have arrived by then, one exchange does that and announces them.
 
 A month has three keys, which start with `PREFIX:spend:MONTH:`.
 
@@ -29,6 +30,7 @@ from pydantic import NonNegativeFloat, TypeAdapter, ValidationError
 from edge.money.caps import Reservation
 from edge.money.copies import EarlierSpend
 from edge.money.shares import Item, Share, Sharing, item_of
+from edge.money.tariffs import Payee
 from edge.money.transaction import Batch, CommitResult
 from edge.store.client import Store
 from edge.store.connection import StoreConnection, StoreFailure
@@ -42,7 +44,8 @@ _CHECK_ALL_S: Final = 10.0
 _LEASE_S: Final = 15
 _KEEP_S: Final = 35 * 86_400
 
-# ARGV: session, last answered exchange, cursor, process, its reservations, then (name, version, share)...
+# ARGV: session, last answered exchange, cursor, process, its reservations, and a share on each line.
+# A share is [item, writer, version, amount], and its name is [item, writer].
 _SCRIPT: Final = f"""
 local shares, changes, reserved = KEYS[1], KEYS[2], KEYS[3]
 if redis.call('EXISTS', shares, changes) < 2 then
@@ -58,12 +61,14 @@ for i = 1, #found, 2 do
   news[#news + 1] = redis.call('HGET', shares, found[i]) or ''
   cursor = found[i + 1]
 end
-for i = 6, #ARGV, 3 do
-  local version = string.match(redis.call('HGET', shares, ARGV[i]) or '', '(%d+),[^,]*$')
-  if (tonumber(version) or -1) < tonumber(ARGV[i + 1]) then
+for share in string.gmatch(ARGV[6], '[^\\n]+') do
+  local name, version = string.match(share, '^(.*), (%d+),[^,]*$')
+  name = name .. ']'
+  local stored = string.match(redis.call('HGET', shares, name) or '', '(%d+),[^,]*$')
+  if (tonumber(stored) or -1) < tonumber(version) then
     local change = redis.call('HINCRBY', shares, 'changes', 1)
-    redis.call('ZADD', changes, change, ARGV[i])
-    redis.call('HSET', shares, ARGV[i], ARGV[i + 2])
+    redis.call('ZADD', changes, change, name)
+    redis.call('HSET', shares, name, share)
     if #news < {_PAGE} then cursor = change end
   end
 end
@@ -107,6 +112,7 @@ class SpendSync:
         self._keys = [plan.key(f"spend:{month}:{name}") for name in ("shares", "changes", "reserved")]
         self._writer = secrets.token_hex(8)
         self._version = 0
+        self._credited: dict[Item, float] = {}
         self._session = secrets.token_hex(8)
         self._exchanges = 0
         self._cursor = 0
@@ -114,6 +120,8 @@ class SpendSync:
         self._needs_all = True
         self._refresh_at = 0.0
         self._check_all_at = 0.0
+        self._checked_payees: dict[Payee, str] = {}
+        self._has_news = False
         self._unsent: dict[tuple[Item, str], Share] = {}
         self._received: list[Share] = []
         self._running: list[Reservation] = []
@@ -124,20 +132,21 @@ class SpendSync:
     @property
     def is_behind(self) -> bool:
         """Whether the store needs another exchange, even if no request comes."""
-        return self._needs_all or not self._is_up
+        return self._has_news or self._needs_all or not self._is_up
 
     async def before(self, batch: Batch, *, needs_store: bool) -> Sharing:
         """Announce the batch's claims, and return what its transaction must know."""
         now = time.monotonic()
         self.has_rival = False
-        if batch.claims or batch.tenants or now >= self._refresh_at:
+        # A batch with charges is refreshed by the exchange that publishes them.
+        needs_refresh = now >= self._refresh_at and not batch.entries.charges
+        if batch.claims or batch.tenants or self.is_behind or needs_refresh:
             claimed: list[Reservation] = []
             for claim in batch.claims:
                 claimed += claim.running(batch.today, 0.0)
             await self._exchange(claimed)
-        checks_all = now >= self._check_all_at
-        if checks_all:
-            self._check_all_at = now + _CHECK_ALL_S
+        # A reload can put earlier spend under an account.
+        checks_all = now >= self._check_all_at or batch.payees != self._checked_payees
         self._version += 1
         return Sharing(
             self.plan.settings.options.key_prefix,
@@ -148,19 +157,32 @@ class SpendSync:
             checks_all=checks_all,
             sends_all=self._needs_all,
             refuses=needs_store and not self._is_up,
+            credited=self._credited,
         )
 
-    async def after(self, batch: Batch, statement: CommitResult | None) -> None:
-        """Withdraw the claims, and publish the transaction's result, which is None if it failed."""
+    def after(self, batch: Batch, statement: CommitResult | None) -> None:
+        """Note the transaction's result, which is None if it failed. `publish` or `before` must follow."""
         running_before = self._running
         if statement is not None:
             self._received = []
             self._needs_all = False
             self._running = statement.running
-            self._unsent.update({(each.item, each.writer): each for each in statement.shares})
+            for share in statement.shares:
+                self._unsent[share.item, share.writer] = share
+                if (share.writer, share.version) == (self._writer, self._version):
+                    self._credited[share.item] = share.amount
+            if statement.is_new_file:  # it lacks the shares that were received earlier
+                self._cursor = 0
             if statement.earlier is not None:
+                self._check_all_at = time.monotonic() + _CHECK_ALL_S
+                self._checked_payees = batch.payees
                 self._follow_copy(statement.earlier)
-        if batch.claims or self._unsent or self._running != running_before:
+        self._has_news = bool(batch.claims or self._unsent) or self._running != running_before
+
+    async def publish(self) -> None:
+        """Withdraw the last transaction's claims, and send its result."""
+        if self._has_news or time.monotonic() >= self._refresh_at:
+            self._has_news = False
             await self._exchange([])
 
     async def close(self) -> None:
@@ -200,6 +222,7 @@ class SpendSync:
             await self._connection.close()
         else:
             self._store.note_failure(self, None)
+            self._store.note_write()
             self._is_up = True
         self._refresh_at = time.monotonic() + _REFRESH_S
 
@@ -208,8 +231,7 @@ class SpendSync:
         command: list[bytes | str | int] = ["EVAL", _SCRIPT, len(self._keys), *self._keys]
         command += self._session, self._exchanges, self._cursor, self._process, held
         page = list(islice(self._unsent.items(), _PAGE))
-        for name, share in page:
-            command += json.dumps(name), share.version, json.dumps(share)
+        command.append("\n".join([json.dumps(share) for _, share in page]))
         (reply,) = await self._connection.execute([command])
         if reply is None:
             raise StoreFailure("write_refused")

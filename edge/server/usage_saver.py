@@ -16,7 +16,7 @@ from edge.filters.usage.filter import Usage
 from edge.filters.usage.journal import Journal
 from edge.money.caps import Admission
 from edge.money.liveness_lock import LivenessLock
-from edge.money.transaction import commit
+from edge.money.transaction import CommitResult, commit
 from edge.money.usage_file import UsageFileError, read_totals
 from edge.server.runtime_config import RuntimeConfig
 from edge.server.spend_report import SpendReporter
@@ -132,11 +132,20 @@ class UsageSaver:
             self._reporter.warn_of_lost_spend(journal, statement)
             journal.on_saved(statement)
         if sync is not None:
-            await sync.after(batch, statement)
-            verdicts = statement.verdicts.values() if statement else ()
-            if sync.has_rival and (Admission.WAIT in verdicts or Admission.WAIT_FOR_BUDGET in verdicts):
-                # Processes that retry in step would keep seeing each other's claims.
-                await asyncio.sleep(random.SystemRandom().uniform(0, _WAITING_INTERVAL_S))
+            sync.after(batch, statement)
+            await self._publish(journal, sync, statement)
+
+    async def _publish(self, journal: Journal, sync: SpendSync, statement: CommitResult | None) -> None:
+        """Send a transaction's result, unless it can travel with the claims that have arrived meanwhile."""
+        verdicts = statement.verdicts.values() if statement else ()
+        must_retry = Admission.WAIT in verdicts or Admission.WAIT_FOR_BUDGET in verdicts
+        if journal.has_waiting and not must_retry and not self._is_stopped:
+            self._is_due.set()
+            return
+        await sync.publish()
+        if must_retry and sync.has_rival:
+            # Processes that retry in step would keep seeing each other's claims.
+            await asyncio.sleep(random.SystemRandom().uniform(0, _WAITING_INTERVAL_S))
 
     async def _sync_for(self, journal: Journal, month: str) -> SpendSync | None:
         """Return the journal's link to the store in force; None without a store."""

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("edge.store")
 
 _PROBE_S: Final = 0.5
+_OWN_PROBE_S: Final = 2.0
 _RETRY_S: Final = 0.25
 _FEED_BLOCK_MS: Final = 2_000
 _FEED_BATCH: Final = 512
@@ -74,6 +75,9 @@ class Store:
         self._refusals: set[object] = set()
         self._is_stopping = False
         self._woken = asyncio.Event()
+        self._batch_timer: asyncio.TimerHandle | None = None
+        self._probe_timer: asyncio.TimerHandle | None = None  # None while a probe is due
+        self._probed_at = 0.0
         self._exchanging: asyncio.Task[None] | None = None
         self._following: asyncio.Task[None] | None = None
 
@@ -88,6 +92,7 @@ class Store:
                 self._exchanging = group.create_task(self._exchange(plan))
         if plan is not None and plan.followers and self._following is None:
             self._following = group.create_task(self._follow(plan))
+        self.wake()  # for the plan's new users
 
     async def stop(self) -> None:
         """Send what is pending, if the store is up, and disconnect."""
@@ -100,6 +105,12 @@ class Store:
     def wake(self) -> None:
         """Send the next batch now."""
         self._woken.set()
+
+    def wake_soon(self) -> None:
+        """Send the next batch within `sync_interval_ms`. Otherwise it leaves with the next probe."""
+        if self._batch_timer is None and self._plan is not None:
+            interval_s = self._plan.settings.options.sync_interval_ms / 1000
+            self._batch_timer = asyncio.get_running_loop().call_later(interval_s, self.wake)
 
     def wait(self, then: Callable[[bool], None]) -> Waiter:
         """Start a request's deadline. The caller finishes the Waiter when its command is done."""
@@ -121,6 +132,14 @@ class Store:
         else:
             self._refusals.discard(user)
 
+    def note_write(self) -> None:
+        """Put off the probe, since a scripted write on another connection has just shown the same.
+
+        This client's connection can break alone, so its own probe is not put off for long.
+        """
+        if time.monotonic() - self._probed_at < _OWN_PROBE_S:
+            self._schedule_probe()
+
     def status(self) -> StoreStatus:
         is_up = self._is_up and not self._refusals
         return StoreStatus(up=is_up, failures=self._failures, last_failure=self._last_failure)
@@ -140,16 +159,16 @@ class Store:
     async def _exchange(self, plan: StorePlan) -> None:
         from edge.store.connection import StoreConnection, StoreFailure
 
-        connection, probed_at = StoreConnection(plan.settings), 0.0
-        interval_s = min(_PROBE_S, plan.settings.options.sync_interval_ms / 1000)
+        connection = StoreConnection(plan.settings)
         try:
             while True:
                 is_last = self._is_stopping
                 self._woken.clear()
                 try:
-                    if not self._is_up or time.monotonic() - probed_at >= _PROBE_S:
+                    if not self._is_up or self._probe_timer is None:
                         await self._probe(connection, self._plan or plan)
-                        probed_at = time.monotonic()
+                        self._probed_at = time.monotonic()
+                        self._schedule_probe()
                     await self._send_batch(connection)
                     self._mark_up()
                 except Exception as error:  # neither a reply nor a bug may stop the gateway
@@ -165,17 +184,27 @@ class Store:
                     continue
                 if is_last:
                     return
-                timer = asyncio.get_running_loop().call_later(interval_s, self.wake)
                 await self._woken.wait()
-                timer.cancel()
         finally:
             await connection.close()
+
+    def _schedule_probe(self) -> None:
+        if self._probe_timer is not None:
+            self._probe_timer.cancel()
+        self._probe_timer = asyncio.get_running_loop().call_later(_PROBE_S, self._ask_for_probe)
+
+    def _ask_for_probe(self) -> None:
+        self._probe_timer = None
+        self.wake()
 
     async def _probe(self, connection: StoreConnection, plan: StorePlan) -> None:
         own = "EVAL", _PROBE, 2, plan.key("probe"), plan.key("probe:{slot}")
         _check(await connection.execute([own, *plan.probes]))
 
     async def _send_batch(self, connection: StoreConnection) -> None:
+        if self._batch_timer is not None:
+            self._batch_timer.cancel()
+            self._batch_timer = None
         users = self._plan.users if self._plan else ()
         commands: list[Command] = [command for user in users for command in user.commands()]
         if not commands:

@@ -104,7 +104,9 @@ class SharedBindings:
         else:
             return
         row.shared_at = now
-        if outcome is not BindingOutcome.REUSED:
+        if outcome is BindingOutcome.REUSED:
+            self.store.wake_soon()
+        else:
             self.store.wake()
 
     def follow(self, key: bytes, stable_id: bytes) -> None:
@@ -114,6 +116,7 @@ class SharedBindings:
             return
         if key in self.backlog.moved:  # either move may be the later one, so ask afterwards
             self.backlog.renewed[key] = None
+            self.store.wake_soon()
         else:
             row.stable_id = stable_id.decode(errors="replace")
 

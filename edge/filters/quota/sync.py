@@ -119,6 +119,8 @@ class QuotaSync:
             by_window.setdefault(usage.window, []).append(sent)
         if self._waiting or self._changed:
             self.store.wake()
+        else:
+            self.store.wake_soon()  # counts change without notice, here and at other gateways
         return [self._command(window, batch) for window, batch in by_window.items()]
 
     def _due(self) -> list[Usage]:

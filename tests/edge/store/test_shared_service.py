@@ -265,6 +265,50 @@ async def test_a_store_that_is_emptied_and_later_restored_is_refilled_again(serv
     assert await spent(*await service.start("b")) == 1
 
 
+def stored_usd(store):
+    """Return the tenants' spend in the store, without making any gateway exchange."""
+    total = 0
+    for key in store.call("KEYS", "*:shares"):
+        for text in store.call("HVALS", key):
+            match json.loads(text):
+                case [["tenant", _, "", _], _, _, usd]:
+                    total += usd
+    return round(total, 6)
+
+
+@pytest.mark.parametrize("priced_by", ["quota", pytest.param("tariff", marks=pytest.mark.long)])
+async def test_an_idle_gateway_sends_the_spend_of_an_outage(service, tmp_path, priced_by):
+    """Without a tariff, only the unsent spend makes an idle gateway open its usage file."""
+    starting = service.gateway("a")
+    if priced_by == "quota":
+        store = {"url": service.store.url, **PATIENT}
+        prices = {"*": {"input": 10_000, "output": 10_000}}
+        config = json.loads(quota_config(service.api.port, store, default={}, prices=prices))
+        usage = {"filter": "usage", "file": "usage.db", "spend_path": "/v1/spend"}
+        config["filter_chains"][0]["filters"].insert(-1, usage)
+        starting = front(tmp_path, json.dumps(config))
+    async with starting as gateway:
+        await gateway.ask()
+        assert await spent(gateway) == 1
+        service.store.kill()
+        await gateway.ask()
+        assert await spent(gateway) == 2
+        service.store.start()
+        await soon(lambda: stored_usd(service.store) == 2, "the store has both requests")
+
+
+async def test_a_usage_file_that_is_deleted_under_its_gateway_takes_no_spend_along(service, tmp_path):
+    async with service.gateway("b") as other:
+        await other.ask()
+    (gateway,) = await service.start("a")
+    await gateway.ask()
+    await spent(gateway)
+    (tmp_path / "a/praxis.usage.db").unlink()
+    await gateway.ask()
+    assert await spent(gateway) == 3
+    assert stored_usd(service.store) == 3
+
+
 @pytest.mark.parametrize(("policy", "statuses"), [("local", [200, 429]), ("reject", [503, 503])])
 async def test_a_restart_during_an_outage_follows_on_store_failure(service, policy, statuses):
     for name in "ab":
