@@ -6,6 +6,7 @@ those that stream (logs, exec, build, pull, save) under forge.host.command.
 
 from __future__ import annotations
 
+import atexit
 import json
 import os
 import re
@@ -16,8 +17,9 @@ import threading
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from functools import cached_property
+from functools import cached_property, partial
 from ipaddress import ip_address
+from itertools import chain
 from pathlib import Path
 from typing import IO, Any, Literal
 from urllib.parse import urlsplit
@@ -32,17 +34,17 @@ from forge.host.engine.errors import EngineError
 from forge.host.engine.models import ContainerInfo, NetworkInfo, normalize_image_id
 from forge.plan.interfaces.progress import Cancel
 from forge.spec.images import DEFAULT_PLATFORM_VARIABLE
-from forge.threads import BatchedCalls, parallel_map
+from forge.threads import BatchedCalls, in_background
 
 _RESTART_S = 10.0
 """How long to wait for an engine that has responded before; a restart takes a few seconds."""
 
 _POLL_S = 0.2
-_WORKERS = 8
 _TIMEOUT_S = 120.0
 _PING_S = 10.0
 _OWN_ID = re.compile(r"containers/([0-9a-f]{64})/(?:userdata/)?hostname /etc/hostname ")
 _INTERRUPTED = (-signal.SIGINT, -signal.SIGTERM, 128 + signal.SIGINT, 128 + signal.SIGTERM)
+_running_clients: set[subprocess.Popen[bytes]] = set()
 
 
 class Engine:
@@ -164,11 +166,14 @@ class Engine:
         pipe = subprocess.PIPE
         environ = {**self.client_environ(), **(env or {})}
         with subprocess.Popen(self.argv(*args), stdin=pipe, stdout=pipe, stderr=pipe, env=environ) as client:
+            _running_clients.add(client)
             try:
                 out, err = client.communicate(stdin, timeout_s)
             except BaseException:
                 _kill_with_children(client.pid)
                 raise
+            finally:
+                _running_clients.discard(client)
         text = out.decode(errors="replace").removesuffix("\n")
         return CommandOutput(client.returncode, text, err.decode(errors="replace"))
 
@@ -242,10 +247,12 @@ class Engine:
     def volumes(self, label: str, names: Collection[str] = ()) -> dict[str, Mapping[str, str]]:
         """Return the labels of the volumes that have *label* or one of the *names*, by name."""
         listed = self.query("list volumes", "volume", "ls", "--quiet", f"--filter=label={label}").split()
-        # One by one: Podman prints nothing if any of several is missing.
         wanted = sorted({*listed, *names})
-        found = zip(wanted, parallel_map(self.volume, wanted, _WORKERS), strict=True)
-        return {name: labels for name, labels in found if labels is not None}
+        # Podman prints nothing if any of several is missing.
+        batches = [[name] for name in wanted] if self.is_podman else [wanted]
+        inspections = [in_background(partial(self._inspect, "volume", batch)) for batch in batches]
+        found = chain.from_iterable(inspection.result() for inspection in inspections)
+        return {raw["Name"]: raw.get("Labels") or {} for raw in found if raw["Name"] in wanted}
 
     def volume(self, name: str) -> Mapping[str, str] | None:
         """Return a volume's labels, or None if it is missing. Podman also matches name prefixes."""
@@ -345,6 +352,13 @@ class Engine:
         if output.code and isinstance(error := self.classify(EngineError(output.err)), ForgeError):
             raise error
         return output
+
+
+@atexit.register
+def _kill_abandoned_clients() -> None:
+    """End the calls of background threads. With a hung engine, they would otherwise stay for ever."""
+    for client in _running_clients.copy():
+        client.kill()
 
 
 def _kill_with_children(pid: int) -> None:

@@ -6,7 +6,6 @@ import os
 import subprocess
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache, cached_property
@@ -28,6 +27,7 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, ServiceResource
 from forge.plan.values import Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
+from forge.threads import in_background
 
 _FRESH_S = 1.0
 """How long an inspection tells health checks where a container listens."""
@@ -69,11 +69,13 @@ class ContainerHost:
         names = [name for key, name in wanted.items() if key.kind == "service"]
         named = [name for key, name in wanted.items() if key.kind == "volume"]
         images = {key: name for key, name in wanted.items() if key.kind == "image"}
-        with ThreadPoolExecutor() as pool:
-            stored = pool.submit(engine.volumes, f"{labels.ENVIRONMENT_ID}={owner.environment_id}", named)
-            listing = pool.submit(engine.containers, ("label", labels.ENVIRONMENT_ID), names=names)
-            inspecting = pool.submit(engine.image_ids, list(images.values()))
-            all_networks = engine.networks()
+        # No pool, because Python waits for one at exit, even if nobody wants this observation any more.
+        stored = in_background(
+            lambda: engine.volumes(f"{labels.ENVIRONMENT_ID}={owner.environment_id}", named)
+        )
+        listing = in_background(lambda: engine.containers(("label", labels.ENVIRONMENT_ID), names=names))
+        inspecting = in_background(lambda: engine.image_ids(list(images.values())))
+        all_networks = engine.networks()
         matched = match_keys("network", all_networks, owner, wanted)
         found = {key: observe_network(key, network) for key, network in matched.items()}
         image_ids = inspecting.result()
