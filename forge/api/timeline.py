@@ -15,7 +15,7 @@ from forge.api.bounds import MeasuredTime
 from forge.api.observations import CRASH, NOTE, FaultSpan, Request, TimelineEvent
 from forge.api.runner import Runner
 from forge.api.spans import spans_from_log
-from forge.api.traffic import Traffic
+from forge.api.traffic import Traffic, sender_of
 from forge.app.faults import checks
 from forge.app.faults.entrances import (
     Endpoint,
@@ -84,7 +84,7 @@ class Timeline:
     def settle(self, since: float) -> None:
         """Let each running traffic put the faults since then to the test, however short their block is."""
         running = [traffic for traffic in self.traffic if traffic.is_running]
-        waits = [in_background(partial(traffic._settle, since)) for traffic in running]
+        waits = [in_background(partial(sender_of(traffic).settle, since)) for traffic in running]
         for wait in waits:
             wait.result()
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import re
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -100,28 +100,23 @@ class Rounds:
 
         `up` waits only for declared jobs, and a fault before the end of another would meet a half-made lab.
         """
-        deadline = time.monotonic() + timeout_s
-        spec = self.lab.spec()
-        running = renewal.possible_jobs(self._located, spec, self.jobs)
-        if running:
-            note(
-                f"waiting up to {timeout_s:g} s for what may be a set-up job: {', '.join(running)}. "
-                "To skip this, give a service that keeps running `job: false` in forge.yaml"
-            )
-        while running and time.monotonic() < deadline:
-            time.sleep(_POLL_S)
-            running = renewal.possible_jobs(self._located, spec, self.jobs)
-        return running
+        possible_jobs = partial(renewal.possible_jobs, self._located, self.lab.spec(), self.jobs)
+        running = possible_jobs()
+        if not running:
+            return []
+        note(
+            f"waiting up to {timeout_s:g} s for what may be a set-up job: {', '.join(running)}. "
+            "To skip this, give a service that keeps running `job: false` in forge.yaml"
+        )
+        return list(_await_none(possible_jobs, timeout_s))
 
     def await_jobs(self, timeout_s: float) -> set[str]:
         """Wait for the `jobs`, which `up` leaves running if nothing needs them. Return the unfinished."""
-        deadline = time.monotonic() + timeout_s
-        while self.jobs:
-            running = self.jobs & self.services_in(Phase.RUNNING, Phase.STARTING)
-            if not running or time.monotonic() > deadline:
-                return running
-            time.sleep(_POLL_S)
-        return set()
+        if not self.jobs:
+            return set()
+        return set(
+            _await_none(lambda: self.jobs & self.services_in(Phase.RUNNING, Phase.STARTING), timeout_s)
+        )
 
     def renew(self) -> None:
         """End all services and pods and start them again. Call it only if the survey allows a renewal."""
@@ -170,3 +165,13 @@ class Rounds:
         """Like `Lab.save_report`. The page begins with the HTML of *opening*."""
         self._timeline.opening = opening
         return self.lab.save_report(folder, title=title)
+
+
+def _await_none(find_services: Callable[[], Collection[str]], timeout_s: float) -> Collection[str]:
+    """Poll until no service is found or the time is up, and return those that are left."""
+    deadline = time.monotonic() + timeout_s
+    while True:
+        left = find_services()
+        if not left or time.monotonic() >= deadline:
+            return left
+        time.sleep(_POLL_S)

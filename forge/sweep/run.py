@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 
 from forge.api import Traffic, verdicts
 from forge.api.observations import NOTE, Request
-from forge.api.traffic import pause, recording_since, requests_since, resume
+from forge.api.traffic import recording_since, sender_of
 from forge.app.faults.kinds import KINDS
 from forge.app.readiness.waits import configured_uptime_s
 from forge.errors import (
@@ -88,6 +88,7 @@ class Sweep:
         self._lab = rounds.lab
         self._rounds = rounds
         self._traffic = traffic
+        self._sender = sender_of(traffic)
         self._timing = timing
         self._progress = progress
         self._mask = self._lab.masker()
@@ -108,9 +109,9 @@ class Sweep:
         self._progress("checking the baseline")
         problem = self._await_working()
         if not problem:
-            began = resume(self._traffic)
+            began = self._sender.resume()
             _hold(self._timing.baseline_s)
-            pause(self._traffic)
+            self._sender.pause()
             baseline = recording_since(self._traffic, began)
             problem = verdicts.failures(baseline, None, lambda: self._mask) if baseline.requests else ""
         if problem:
@@ -193,7 +194,7 @@ class Sweep:
         except (Interrupted, LockHeld):
             raise
         except ForgeError as error:
-            pause(self._traffic)
+            self._sender.pause()
             problem = self._mask("; ".join(filter(None, (str(error), error.hint))))
         self._has_met_a_fault = bool(problem)
         return problem
@@ -209,7 +210,7 @@ class Sweep:
         return self._await_working()
 
     def _begin_period(self, name: str) -> Period:
-        self._periods.append(Period(name, resume(self._traffic)))
+        self._periods.append(Period(name, self._sender.resume()))
         return self._periods[-1]
 
     def _round(self, experiment: Experiment) -> Row:
@@ -219,7 +220,7 @@ class Sweep:
         try:
             injection = self._lab.fault.inject(experiment.fault, experiment.target, duration=None, **settings)
         except (UsageError, ToolMissing) as refusal:
-            pause(self._traffic)
+            self._sender.pause()
             return self._refused(experiment, refusal)
         self._has_met_a_fault = True
         lapse = ""
@@ -234,7 +235,7 @@ class Sweep:
         if not damage:
             has_restarted = KINDS[FaultMode(experiment.fault)].ends_processes
             damage = self._await_working(self._min_uptime_s if has_restarted else 0.0)
-        pause(self._traffic)
+        self._sender.pause()
         recording = recording_since(self._traffic, period.began)
         self._tries.append(period)
         row = judge(experiment, recording, self._timing.hold_s, damage, self._mask)
@@ -269,18 +270,18 @@ class Sweep:
         health: Future[str] | None = in_background(self._unhealthy)
         _hold(began + timing.rest_s + _LAST_REQUEST_S - time.time())
         while True:
-            latest = requests_since(self._traffic, began)[-needed:]
+            latest = self._sender.requests_since(began)[-needed:]
             if len(latest) == needed and not _failures(latest):
                 unhealthy = health.result() if health else self._unhealthy()
                 if not unhealthy or time.time() > deadline:
-                    pause(self._traffic)
-                    latest = requests_since(self._traffic, began)[-needed:]
+                    self._sender.pause()
+                    latest = self._sender.requests_since(began)[-needed:]
                     if not _failures(latest):
                         return unhealthy
-                    resume(self._traffic)
+                    self._sender.resume()
             failed = _failures(latest)
             if failed and failed[-1].at > deadline:
-                pause(self._traffic)
+                self._sender.pause()
                 count = f"{len(failed)} of the last {len(latest)} requests"
                 return f"{count} fail after {timing.recovery_s:g} s: {verdicts.cause(failed[-1], self._mask)}"
             if failed or len(latest) == needed:
