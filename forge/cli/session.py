@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
 import typer
@@ -45,6 +45,14 @@ def session(flags: GlobalFlags, *, search: Collection[str] | None = None) -> Ite
     except ForgeError as error:
         console.error(error)
         raise typer.Exit(exit_code(error)) from error
+
+
+def read_ahead(flags: GlobalFlags) -> None:
+    """Begin the slow part of loading forge.yaml. A command calls this before it imports its use case."""
+    from forge.app.read_ahead import read_compose_ahead
+
+    with suppress(ForgeError):  # `session` reports it
+        read_compose_ahead(find_lab(flags))
 
 
 def exit_code(error: ForgeError) -> int:

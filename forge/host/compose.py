@@ -15,7 +15,7 @@ import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +26,7 @@ from forge.spec.compose import sources
 from forge.spec.compose.project import ComposeFailed, ComposeRequest, Project
 from forge.spec.files import MAX_TEMPLATE_BYTES
 from forge.spec.redaction.origins import KnownValues
+from forge.threads import SharedCalls, in_background
 
 _TIMEOUT_S = 60.0
 _VARIABLES = "x-forge-variables"
@@ -42,6 +43,39 @@ def read_project(
     request: ComposeRequest, folder: Path, environ: Mapping[str, str], on_read: Callable[[Path], None]
 ) -> Project:
     """Run Compose for the lab in *folder*. on_read: called with each file first. Raises ComposeFailed."""
+    run, inputs, project_folder = _prepare(request, folder, environ, on_read)
+    try:
+        output, log = run()
+        model = _unescaped(json.loads(output))
+    except subprocess.CalledProcessError as error:
+        message = f"Compose cannot read {', '.join(request.files)}: {_reason(error.stderr, inputs, environ)}"
+        raise ComposeFailed(message, "correct it until `docker compose config` passes") from None
+    except subprocess.TimeoutExpired:
+        message = f"Compose did not answer within {_TIMEOUT_S:g} s"
+        raise ComposeFailed(message, "try `docker compose config`") from None
+    except (OSError, ValueError) as error:
+        raise ComposeFailed(
+            f"Compose gave no usable answer: {error}", "try `docker compose config`"
+        ) from None
+
+    project = Project(model, str(project_folder), str(folder), model.get(_VARIABLES) or {})
+    for name in sorted(set(_UNSET.findall(log))):
+        message = f"the variable {name} is not set, so Compose reads it as empty"
+        project.warn((), message, "export it, set it in .env, or pass it with --set")
+    return project
+
+
+def read_ahead(request: ComposeRequest, folder: Path, environ: Mapping[str, str]) -> None:
+    """Start Compose for a later `read_project` with the same inputs. Raises ComposeFailed."""
+    run, inputs, _ = _prepare(request, folder, environ, lambda _: None)
+    if inputs.is_complete:
+        in_background(run)
+
+
+def _prepare(
+    request: ComposeRequest, folder: Path, environ: Mapping[str, str], on_read: Callable[[Path], None]
+) -> tuple[Callable[[], tuple[str, str]], _Inputs, Path]:
+    """Return the call that runs Compose, what it will read, and the project's folder."""
     files = [Path(os.path.normpath(folder / name)) for name in request.files]
     env_files = [folder / name for name in request.env_files]
     inputs = _Inputs(on_read)
@@ -60,26 +94,8 @@ def read_project(
     extension = json.dumps({_VARIABLES: {name: f"${{{name}-}}" for name in sorted(inputs.variables)}})
     # $PWD must not depend on the directory from which Forge was started.
     variables = tuple({**environ, "PWD": str(files[0].parent)}.items())
-    run = _config if inputs.is_complete else _config.__wrapped__
-    try:
-        output, log = run(flags, extension, variables, tuple(inputs.texts.items()))
-        model = _unescaped(json.loads(output))
-    except subprocess.CalledProcessError as error:
-        message = f"Compose cannot read {', '.join(request.files)}: {_reason(error.stderr, inputs, environ)}"
-        raise ComposeFailed(message, "correct it until `docker compose config` passes") from None
-    except subprocess.TimeoutExpired:
-        message = f"Compose did not answer within {_TIMEOUT_S:g} s"
-        raise ComposeFailed(message, "try `docker compose config`") from None
-    except (OSError, ValueError) as error:
-        raise ComposeFailed(
-            f"Compose gave no usable answer: {error}", "try `docker compose config`"
-        ) from None
-
-    project = Project(model, str(files[0].parent), str(folder), model.get(_VARIABLES) or {})
-    for name in sorted(set(_UNSET.findall(log))):
-        message = f"the variable {name} is not set, so Compose reads it as empty"
-        project.warn((), message, "export it, set it in .env, or pass it with --set")
-    return project
+    run = _shared_config if inputs.is_complete else _config.__wrapped__
+    return partial(run, flags, extension, variables, tuple(inputs.texts.items())), inputs, files[0].parent
 
 
 @dataclass(slots=True, repr=False)
@@ -158,6 +174,9 @@ def _config(
         if version.returncode == 0 and not version.stdout.startswith("1."):
             done.check_returncode()
     raise _not_installed()
+
+
+_shared_config = SharedCalls(_config)
 
 
 def _any_client() -> str:

@@ -11,7 +11,7 @@ from typer import Option
 
 from forge.cli.commands.stack import ClusterFilter, StackFilter, apply_stacks
 from forge.cli.options import LAB, PARALLEL, TIMEOUT_S, Force, GlobalFlags, Parallel, Timeout, global_flags
-from forge.cli.session import session
+from forge.cli.session import read_ahead, session
 
 app = typer.Typer()
 
@@ -39,6 +39,7 @@ def plan(
     rebuild: Rebuild = False,
 ) -> None:
     """Show what `up` would change, and why."""
+    read_ahead(flags)
     if _show_plan(flags, replacements or (), diff=diff, rebuild=rebuild) and detailed_exitcode:
         raise typer.Exit(3)
 
@@ -126,6 +127,7 @@ def _up(
     rebuild: bool = False,
     wait: bool = False,
 ) -> None:
+    read_ahead(flags)
     from forge.app import up as use_case
     from forge.app.run_options import RunOptions
     from forge.cli.lab_output import LabOutput
@@ -268,6 +270,7 @@ def status(
     Exits with 6 if a resource is unhealthy or has drifted or a fault is overdue or has lost its effect, and
     with 2 if forge.yaml is invalid.
     """
+    read_ahead(flags)
     from forge.app.status import status as use_case
     from forge.cli.status import print_status
 

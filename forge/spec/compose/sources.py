@@ -8,6 +8,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterator
+from functools import lru_cache
 
 from forge.spec.parser.compose import compose as parse_yaml
 from forge.spec.parser.nodes import ListNode, MapNode, Node, ScalarNode, at, child
@@ -33,6 +34,7 @@ def outline(text: str, file: str = "") -> Node | None:
     return parse_yaml(without_tags.removeprefix("\ufeff"), file).root
 
 
+@lru_cache(maxsize=16)
 def is_compose_file(name: str, text: str) -> bool:
     if _FORGE_KEY.search(text):
         return False

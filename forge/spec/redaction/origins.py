@@ -8,11 +8,14 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
-from forge.spec.load import Loaded
 from forge.spec.redaction.logs import LogRedactor, credentials_in
 from forge.spec.redaction.values import MASK, is_secret_name, without_secrets
+
+if TYPE_CHECKING:
+    from forge.spec.load import Loaded
 
 _SHORT = 6
 """A shorter unclassified value is not masked inside a longer word."""

@@ -19,7 +19,6 @@ from forge.spec.parser.pasted import paste_problem
 from forge.spec.reuse.errors import Budget, ReuseError
 from forge.spec.reuse.kind_files import kind_config_paths
 from forge.spec.reuse.merge import finish
-from forge.spec.reuse.paths import rebase
 from forge.spec.source import Document
 from forge.spec.suggestions import did_you_mean
 from forge.threads import IMPORT_LOCK
@@ -59,8 +58,23 @@ class IncludeReader:
         self._visit(self.main, ("",))
         return self.found
 
+    def first_project(self) -> ComposeRequest | None:
+        """Return the first Compose project that the main file itself includes, without running Compose."""
+        entries = _entries(self.main.root.entries.get("include"))
+        for entry in entries[:MAX_FILES]:
+            if isinstance(entry, MapNode):
+                return self._long_request(entry)
+            name = self._name(entry)
+            if name and is_compose_file(name, self._read(name, entry)):
+                siblings = self._compose_files(entries, posixpath.dirname(name))
+                return ComposeRequest(self._with_override(siblings))
+        return None
+
     def inline_kind_configs(self, expanded: Node) -> dict[str, Document]:
         """Replace each path under `kindConfig` by the content of its file. Returns those files."""
+        with IMPORT_LOCK:  # it imports the models, which `first_project` must not wait for
+            from forge.spec.reuse.paths import rebase
+
         documents = {}
         for cluster, path in kind_config_paths(expanded):
             if re.search(r"^/|\n|\$\{env:", path.text):

@@ -1,0 +1,44 @@
+"""Let Compose read a lab's project while a command still imports its code.
+
+`docker compose config` takes about as long as the import of the models and the planner, and needs neither.
+So a command starts it first, and this module must not import them. `Lab.load` then does all of its work as
+usual, and shares that run of Compose only if the files and variables are still the same.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+
+from forge.app.lab import Lab
+from forge.errors import ForgeError
+from forge.spec.compose.project import ComposeFailed, ComposeRequest
+from forge.spec.compose.sources import outline
+from forge.spec.files import FolderFiles
+from forge.spec.parser.nodes import MapNode
+from forge.spec.reuse.errors import ReuseError
+from forge.spec.reuse.include import IncludeReader
+from forge.spec.source import Document
+from forge.threads import IMPORT_LOCK
+
+
+def read_compose_ahead(lab: Lab) -> None:
+    """Start Compose in the background, if the lab includes a project. Errors are left to `Lab.load`."""
+    with suppress(ForgeError, ReuseError, ComposeFailed):
+        request = _first_project(lab)
+        if request is None:
+            return
+        with IMPORT_LOCK:
+            from forge.host.compose import read_ahead
+
+        read_ahead(request, lab.root, {**os.environ, **lab.overrides().inputs})
+
+
+def _first_project(lab: Lab) -> ComposeRequest | None:
+    files = FolderFiles(lab.root)
+    text = files.read(lab.config.name, ".") or ""
+    root = outline(text) if "include" in text else None
+    if not isinstance(root, MapNode):
+        return None
+    main = Document(text, root)
+    return IncludeReader(main, str(lab.config), files, parse=lambda *_: main).first_project()
