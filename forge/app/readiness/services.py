@@ -65,7 +65,8 @@ class ServiceTarget:
             raise TypeError(f"{desired.key} is not a service")
         self.owner = desired.key
         self.reloaded_at = 0.0
-        self.was_ready = False
+        self.awaits_first_check = False
+        """The first `observe` waits a moment for its health check, which saves polls if that passes."""
         self.failures = 0
         """The consecutive failures of its health check."""
         self._host = host
@@ -86,11 +87,22 @@ class ServiceTarget:
     def __str__(self) -> str:
         return str(self.owner)
 
+    @property
+    def has_check(self) -> bool:
+        return self._check is not None
+
+    def begin_with(self, live: Observed) -> None:
+        """Let the first health check use an observation from a moment ago, in place of an inspection."""
+        if self._check is not None and self._check.type is not ProbeType.IMAGE:
+            self._live = live
+            self._inspected_at = time.monotonic()
+
     def observe(self) -> Program:
-        """Return the service's state. The first call waits a moment for a check that is likely to pass."""
-        is_first = self._live is None and self.was_ready
+        """Return the service's state."""
+        awaits_check = self.awaits_first_check
+        self.awaits_first_check = False
         program = self._observe_now()
-        if is_first and self._probing is not None and wait([self._probing], _REINSPECT_S).done:
+        if awaits_check and self._probing is not None and wait([self._probing], _REINSPECT_S).done:
             return self._observe_now()
         return program
 
@@ -233,6 +245,10 @@ def await_service(target: ServiceTarget, waits: Waits, timeout_s: float, progres
     """Wait until the service's dependents may start. Raises Unhealthy FG0402, or Interrupted."""
     one = Awaited(target, Expectation(is_required=True))
     reported = ""
+    if target.has_check:
+        target.awaits_first_check = True
+        reported = "starting"
+        progress(reported)
 
     def report() -> None:
         nonlocal reported

@@ -146,6 +146,7 @@ class Waits:
             must_search_again = is_incomplete and time.time() < began + timeout_s
             return "waiting" if _is_open(awaited) or must_search_again else ""
 
+        self._busy.add(token)  # until the first poll tells, its targets may be starting
         try:
             if poll_until(pending, self._cancel, slowest_s=0.25):
                 raise Interrupted("FG0406", "the wait was stopped", signal_number=2)

@@ -69,7 +69,9 @@ class ServiceWaits:
             must_end = desired.lifetime is Lifetime.JOB and not self._prepared.partial
             condition = Condition.COMPLETED if must_end else Condition.HEALTHY
             target = self.target(key, condition, self._builds(desired))
-            target.was_ready = records[key].ready
+            target.awaits_first_check = records[key].ready
+            if not self._planned and key in self._prepared.observed:
+                target.begin_with(self._prepared.observed[key])
             target.reloaded_at = self._prepared.restarts.services.reloaded_at.get(key, 0.0)
             expected = Expectation(patience_s, is_required=desired.gated or require_all)
             if (
