@@ -7,11 +7,14 @@ named after the port, and gives the port back when a datagram arrives there.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
 import socket
 from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from asyncio import AbstractEventLoop
 
 _GIVE_BACK_S = 5.0
 _own_claims: dict[str, Callable[[], None]] = {}
@@ -21,7 +24,10 @@ _own_claims: dict[str, Callable[[], None]] = {}
 class Claim:
     """Marks a port as borrowed. *give_back* must free it and call `close`. Raises OSError."""
 
-    def __init__(self, port: int, protocol: str, *, give_back: Callable[[], None]) -> None:
+    def __init__(
+        self, loop: AbstractEventLoop, port: int, protocol: str, *, give_back: Callable[[], None]
+    ) -> None:
+        self._loop = loop
         self._name = _name(port, protocol)
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         try:
@@ -30,11 +36,11 @@ class Claim:
             self._socket.close()
             raise
         _own_claims[self._name] = give_back
-        asyncio.get_running_loop().add_reader(self._socket, give_back)
+        loop.add_reader(self._socket, give_back)
 
     def close(self) -> None:
         del _own_claims[self._name]
-        asyncio.get_running_loop().remove_reader(self._socket)
+        self._loop.remove_reader(self._socket)
         with self._socket, contextlib.suppress(OSError):  # nobody else is waiting
             while True:
                 _, asker = self._socket.recvfrom(1, socket.MSG_DONTWAIT)

@@ -16,8 +16,6 @@ from pathlib import Path
 
 from forge.app import state_cleanup
 from forge.app.clusters import unmerge
-from forge.app.faults.inject import restore_foreign_workloads
-from forge.app.faults.targets import FaultContext
 from forge.app.journal import Journal
 from forge.app.lab import DIRECTORY, NAMED_LABS, Lab, now
 from forge.app.observed import ObservedState, observe_lab
@@ -284,7 +282,12 @@ def _remove(  # noqa: PLR0913, PLR0917 - the parts of one run
 ) -> RunOutcome:
     host = factories.host(plan.runtime)
     adapters = factories.adapters(plan.runtime)
-    restore_foreign_workloads(FaultContext(journal, host, adapters, listener.note, cancel), observed)
+    if journal.state.faults:
+        with IMPORT_LOCK:
+            from forge.app.faults.inject import restore_foreign_workloads
+            from forge.app.faults.targets import FaultContext
+
+        restore_foreign_workloads(FaultContext(journal, host, adapters, listener.note, cancel), observed)
     tools = ExecutorContext(
         host, adapters, deletions.admit(plan), secrets=partial(captured_secrets, journal.state)
     )

@@ -1,7 +1,7 @@
 """The top-level commands of `praxis-forge`, each built when it is first looked up.
 
 typer inspects every flag of every command that it is given. A command line runs only one of them, so only
-the module of that one is imported and handed to typer.
+that one is imported and handed to typer.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class CommandTable(Mapping[str, Any]):
         self._build = cache(_build)
 
     def __getitem__(self, name: str) -> Any:
-        return self._build(_MODULES[name], name if name in _GROUPS else None)[name]
+        return self._build(name)
 
     def __iter__(self) -> Iterator[str]:
         return iter(_MODULES)
@@ -62,13 +62,18 @@ class CommandTable(Mapping[str, Any]):
         return len(_MODULES)
 
 
-def _build(module: str, group: str | None) -> Mapping[str, Any]:
-    """Build the commands of a module, below *group* if there is one."""
+def _build(name: str) -> Any:
+    """Build one command, with its subcommands."""
+    app = import_module(_MODULES[name]).app
     parent = typer.Typer(rich_markup_mode=None)
-    parent.add_typer(import_module(module).app, name=group, no_args_is_help=True)
-    built = typer.main.get_group(parent)
-    _hide_argument_types(built)
-    return built.commands
+    if name in _GROUPS:
+        parent.add_typer(app, name=name, no_args_is_help=True)
+    else:
+        by_name = {info.name or info.callback.__name__: info for info in app.registered_commands}
+        parent.registered_commands.append(by_name[name])
+    command = typer.main.get_group(parent).commands[name]
+    _hide_argument_types(command)
+    return command
 
 
 def _hide_argument_types(command: Any) -> None:

@@ -5,16 +5,21 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
+from functools import cached_property
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from forge.host.keystore import disk
 from forge.host.keystore.layout import KeyStoreLayout
-from forge.host.pki.authorities import AuthorityStore
-from forge.host.pki.leaves import CertificateStore, unreadable_error
 from forge.host.secrets import SecretStore
 from forge.plan.interfaces.key_material import KeyMaterial
 from forge.plan.resources import AuthorityResource, LeafResource, SecretResource
 from forge.plan.values import Key, Observed, Owner
+from forge.threads import IMPORT_LOCK
+
+if TYPE_CHECKING:
+    from forge.host.pki.authorities import AuthorityStore
+    from forge.host.pki.leaves import CertificateStore
 
 
 def open_material(state_dir: Path) -> KeyMaterial:
@@ -42,9 +47,21 @@ class DiskMaterial:
 
     def __init__(self, state_dir: Path, now: Callable[[], float] = time.time) -> None:
         self._layout = KeyStoreLayout(state_dir, now)
-        self._authorities = AuthorityStore(self._layout)
-        self._leaves = CertificateStore(self._layout, self._authorities)
         self._secrets = SecretStore(self._layout)
+
+    @cached_property
+    def _authorities(self) -> AuthorityStore:
+        with IMPORT_LOCK:  # only a lab with certificates loads `cryptography`
+            from forge.host.pki.authorities import AuthorityStore
+
+        return AuthorityStore(self._layout)
+
+    @cached_property
+    def _leaves(self) -> CertificateStore:
+        with IMPORT_LOCK:
+            from forge.host.pki.leaves import CertificateStore
+
+        return CertificateStore(self._layout, self._authorities)
 
     def observe(self, owner: Owner, keys: Collection[Key]) -> Mapping[Key, Observed]:
         found = {key: self._observe(owner, key) for key in keys}
@@ -99,19 +116,19 @@ class DiskMaterial:
     def read_leaf(self, name: str) -> tuple[bytes, bytes, bytes]:
         found = self._leaves.read(name)
         if found is None:
-            raise unreadable_error(f"certificate {name}")
+            raise disk.unreadable_error(f"certificate {name}")
         return found
 
     def read_authority(self, name: str) -> tuple[bytes, bytes, bytes]:
         return self._authorities.read(name)
 
     def bundles(self) -> Mapping[str, str]:
-        return self._authorities.bundles()
+        return self._authorities.bundles() if self._layout.authorities.all() else {}
 
     def read_secret(self, name: str) -> bytes:
         value = self._secrets.read(name)
         if value is None:
-            raise unreadable_error(f"secret {name}")
+            raise disk.unreadable_error(f"secret {name}")
         return value
 
     def fingerprints(self) -> tuple[Mapping[str, str], Mapping[str, str], Mapping[str, str]]:

@@ -77,6 +77,11 @@ def test_every_import_on_first_use_holds_the_lock():
             {"forge.spec.model", "forge.plan.diff", "forge.catalog"},
         ),
         ("forge.app.logs.follow, forge.host.engine.host", {"forge.spec.services", "asyncio", "filelock"}),
+        ("forge.app.read_ahead, forge.host.compose", {"forge.spec.model", "forge.catalog"}),
+        (
+            "forge.app.down, forge.host.embedded.host, forge.host.clusters.drivers, forge.host.key_material",
+            {"forge.app.up", "python_on_whales", "forge.host.pki"},
+        ),
         (
             "forge.app.status",
             {"jsonpath", "e2b_dockerfile_utils", "pathspec", "kubernetes", "rich", "forge.app.up"},

@@ -10,6 +10,7 @@ import argparse
 import asyncio
 import contextlib
 import fcntl
+import gc
 import io
 import logging
 import os
@@ -31,6 +32,7 @@ _MAX_LOG = 1024 * 1024
 
 
 def main() -> int:
+    gc.freeze()  # no collection scans the modules, not even at the exits that `up` and `down` wait for
     parser = argparse.ArgumentParser(prog="python -m forge.embedded.process", description=__doc__)
     parser.add_argument("--dir", type=Path, required=True, help="directory for the socket, records and logs")
     parser.add_argument("--scope", required=True, help="environment ID with which to label processes")

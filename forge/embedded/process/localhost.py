@@ -175,7 +175,7 @@ class _BorrowedPort:
     def __init__(self, port: Port) -> None:
         self._port = port
         self._relays: dict[str, TcpRelay | PublishedUdpPort] = {}
-        self._claim = borrowed_ports.Claim(*port, give_back=self.close)
+        self._claim = borrowed_ports.Claim(asyncio.get_running_loop(), *port, give_back=self.close)
         self.is_open = True
 
     @property

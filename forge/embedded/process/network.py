@@ -25,12 +25,9 @@ from forge.embedded.process.localhost import Localhost
 from forge.embedded.process.peer_relay import begin_connect, in_family
 from forge.embedded.process.sockaddr import Address
 from forge.embedded.process.socket_calls import SocketCall, why_unsupported
-from forge.embedded.process.spec import ProcessSpec
+from forge.embedded.process.spec import OPT_OUT, ProcessSpec
 from forge.embedded.process.switch import Switch
 from forge.embedded.process.udp_nat import UdpNat
-
-OPT_OUT = "FORGE_DIRECT_NETWORK"
-"""A process with this variable set to 1 is left alone."""
 
 _TCP_CLOSE = 7
 

@@ -12,6 +12,9 @@ from dataclasses import asdict, dataclass, field
 from enum import StrEnum
 from typing import Any
 
+OPT_OUT = "FORGE_DIRECT_NETWORK"
+"""A process with this variable set to 1 uses the machine's network, without the seccomp filter."""
+
 
 class ProcessRestartPolicy(StrEnum):
     """A restart policy. UNLESS_STOPPED equals ALWAYS, since a new supervisor starts nothing by itself."""

@@ -11,8 +11,8 @@ from typing import Any
 from forge import atomic
 from forge.embedded.lb import encounters, impairments, partition
 from forge.embedded.process.client import SupervisorClient
-from forge.embedded.process.network import OPT_OUT
 from forge.embedded.process.socket_calls import FOREIGN_LISTENER, why_unsupported
+from forge.embedded.process.spec import OPT_OUT
 from forge.embedded.process.wire import SupervisorPaths
 from forge.errors import OperationFailed, ToolMissing
 from forge.host.clusters import embedded_faults

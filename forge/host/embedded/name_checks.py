@@ -7,8 +7,8 @@ from pathlib import Path
 
 from forge.embedded.process import machine_resolver
 from forge.embedded.process.client import SupervisorClient
-from forge.embedded.process.network import OPT_OUT
 from forge.embedded.process.socket_calls import why_unsupported
+from forge.embedded.process.spec import OPT_OUT
 from forge.errors import OperationFailed
 from forge.spec.model import Environment
 from forge.spec.name_uses import NameUse, name_uses

@@ -21,10 +21,8 @@ from functools import cached_property, partial
 from ipaddress import ip_address
 from itertools import chain
 from pathlib import Path
-from typing import IO, Any, Literal
+from typing import IO, TYPE_CHECKING, Any, Literal
 from urllib.parse import urlsplit
-
-from python_on_whales import DockerClient
 
 from forge.errors import ForgeError, Interrupted, OperationFailed, ToolMissing
 from forge.host import command
@@ -34,7 +32,10 @@ from forge.host.engine.errors import EngineError
 from forge.host.engine.models import ContainerInfo, NetworkInfo, normalize_image_id
 from forge.plan.interfaces.progress import Cancel
 from forge.spec.images import DEFAULT_PLATFORM_VARIABLE
-from forge.threads import BatchedCalls, in_background
+from forge.threads import IMPORT_LOCK, BatchedCalls, in_background
+
+if TYPE_CHECKING:
+    from python_on_whales import DockerClient
 
 _RESTART_S = 10.0
 """How long to wait for an engine that has responded before; a restart takes a few seconds."""
@@ -61,6 +62,9 @@ class Engine:
     @cached_property
     def client(self) -> DockerClient:
         """Raises ToolMissing FG0309 if the command-line client is not installed."""
+        with IMPORT_LOCK:  # slow, and the adapters of an embedded cluster never call an engine
+            from python_on_whales import DockerClient
+
         program = shutil.which(self.runtime)
         if program is None:
             raise ToolMissing(

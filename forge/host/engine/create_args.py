@@ -12,14 +12,17 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from ipaddress import IPv6Network, ip_network
-
-from python_on_whales.client_config import Command
+from typing import TYPE_CHECKING
 
 from forge.errors import OperationFailed
 from forge.host.engine.labels import RESTART_POLICY, Labels
 from forge.host.engine.models import NetworkInfo
 from forge.host.engine.users import mounts_state
 from forge.plan.resources import Mount, NetworkMode, NetworkResource, ServiceResource
+from forge.threads import IMPORT_LOCK
+
+if TYPE_CHECKING:
+    from python_on_whales.client_config import Command
 
 _MAX_ENV_LINE = 60_000
 """Bytes. The clients reject env-file lines over 64 KiB."""
@@ -62,7 +65,7 @@ class HostUser:
 def network_args(network: NetworkResource, labels: Labels, bridge: NetworkInfo | None = None) -> list[str]:
     """Give the network the options that kind gives its own. bridge: Docker's default one; None on Podman."""
     subnet = ip_network(network.subnet)
-    args = Command(["--driver", "bridge", "--subnet", str(subnet), "--gateway", str(subnet[1])])
+    args = _arguments(["--driver", "bridge", "--subnet", str(subnet), "--gateway", str(subnet[1])])
     args.add_simple_arg("--ip-range", network.dynamic)
     if network.ipv6:
         unique = hashlib.sha256(f"{network.name} {subnet}".encode()).digest()[:7]
@@ -86,7 +89,7 @@ def container_args(
 ) -> list[str]:
     """Return arguments that go with `split_env`'s results. health_port: published on a free loopback port."""
     restart = restart_policy(service)
-    args = Command(["--name", service.container, "--pull", "never", "--restart", restart, *service.flags])
+    args = _arguments(["--name", service.container, "--pull", "never", "--restart", restart, *service.flags])
     default_hostname = None if service.network is NetworkMode.HOST else service.name
     args.add_simple_arg("--hostname", service.hostname or default_hostname)
     args.add_args_mapping("--label", {**labels, RESTART_POLICY: restart})
@@ -172,14 +175,21 @@ def _network(service: ServiceResource, health_port: int | None) -> list[str]:
     if service.network is NetworkMode.HOST:
         return ["--network", "host"]
     if service.network is NetworkMode.ENVIRONMENT and service.network_name is not None:
-        args = Command(["--network", service.network_name, "--network-alias", service.name])
+        args = _arguments(["--network", service.network_name, "--network-alias", service.name])
         args.add_args_iterable("--network-alias", [name for name in service.aliases if name != service.name])
         args.add_simple_arg("--ip", service.address)
     else:
-        args = Command(["--network", "bridge"])
+        args = _arguments(["--network", "bridge"])
     for port in service.ports:
         bind = f"[{port.bind}]" if ":" in port.bind else port.bind
         args.add_simple_arg("--publish", f"{bind}:{port.host or ''}:{port.target}")
     if health_port is not None:
         args.add_simple_arg("--publish", f"127.0.0.1::{health_port}")
     return args
+
+
+def _arguments(first: list[str]) -> Command:
+    with IMPORT_LOCK:
+        from python_on_whales.client_config import Command
+
+    return Command(first)

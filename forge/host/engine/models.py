@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from python_on_whales.components.container.models import ContainerState, NetworkInspectResult
+from forge.threads import IMPORT_LOCK
+
+if TYPE_CHECKING:
+    from python_on_whales.components.container.models import ContainerState, NetworkInspectResult
 
 _PODMAN_STATUS = {
     "stopped": "exited",
@@ -66,6 +69,9 @@ class ContainerInfo:
 
     @classmethod
     def parse(cls, raw: Mapping[str, Any]) -> ContainerInfo:
+        with IMPORT_LOCK:
+            from python_on_whales.components.container.models import ContainerState, NetworkInspectResult
+
         state, settings = raw["State"], raw.get("NetworkSettings") or {}
         status = _PODMAN_STATUS.get(state["Status"], state["Status"])
         published = settings.get("Ports") if status in ("running", "paused") else None

@@ -56,3 +56,13 @@ def remove_empty(folders: Iterable[str | Path]) -> None:
     for folder in sorted(map(str, folders), key=len, reverse=True):
         with suppress(OSError):  # missing or not empty
             Path(folder).rmdir()
+
+
+def unreadable_error(name: str) -> OperationFailed:
+    return OperationFailed(
+        "FG0774",
+        f"{name} cannot be read",
+        why="it is missing, or one of its files was modified",
+        hint="run `praxis-forge up` to recreate it",
+        changed=False,
+    )

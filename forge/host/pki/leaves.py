@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from forge import atomic
-from forge.errors import NotOurs, OperationFailed
+from forge.errors import NotOurs
 from forge.host.keystore import disk
 from forge.host.keystore.layout import KeyStoreLayout, observation
 from forge.host.keystore.records import LeafRecord
@@ -211,16 +211,6 @@ def _last_published(before: LeafRecord | None) -> str | None:
         return None
     written = before.done or _hashes(Path(before.directory)) == before.files
     return before.sha256 if written else before.previous
-
-
-def unreadable_error(name: str) -> OperationFailed:
-    return OperationFailed(
-        "FG0774",
-        f"{name} cannot be read",
-        why="it is missing, or one of its files was modified",
-        hint="run `praxis-forge up` to recreate it",
-        changed=False,
-    )
 
 
 def _hashes(folder: Path) -> dict[str, str | None]:

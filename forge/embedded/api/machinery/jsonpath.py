@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from forge import jsonpath
-
 _FIELD = r"\.((?:\\.|[^.\[\]\\])+)|\['([^']*)'\]"
 
 
 def find(document: Any, path: str) -> tuple[Any, ...]:
     """Return the non-null values at *path*. An invalid path matches nothing, since CRDs may store one."""
+    from forge import jsonpath  # a tenth of the start of a cluster, and many never need it
+
     try:
         return jsonpath.parse(path).values(document)
     except jsonpath.InvalidJsonPath:
