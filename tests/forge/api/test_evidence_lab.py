@@ -10,6 +10,7 @@ import pytest
 import yaml
 
 from forge.api import open_lab, unique_values
+from forge.api.traffic import sender_of
 from tests.forge.kit.praxis_forge import Forge
 from tests.forge.kit.user_pytest import failure, run_pytest
 
@@ -162,6 +163,6 @@ def test_traffics_settle_side_by_side(lab, monkeypatch):
     turns = []
     with lab.traffic(bool) as first, lab.traffic(bool) as second:
         for traffic in (first, second):
-            monkeypatch.setattr(traffic, "_settle", lambda _: turns.append(both_settle.wait()))
+            monkeypatch.setattr(sender_of(traffic), "settle", lambda _: turns.append(both_settle.wait()))
         lab.fault.pause("db").restore()
     assert sorted(turns) == [0, 1]
