@@ -35,14 +35,25 @@ class KeySync:
         self._listed: set[str] = set()
         self._imported: set[str] = set()
         self._warnings: list[str] = []
+        self._lock = asyncio.Lock()
 
     async def run(self, current: Callable[[], RuntimeConfig]) -> None:
         """Follow the configuration in force, until cancelled."""
         while True:
             await asyncio.sleep(_POLL_S)
-            await self.sync(current())
+            async with self._lock:
+                await self._sync(current())
 
-    async def sync(self, config: RuntimeConfig) -> None:
+    async def prepare(self, config: RuntimeConfig, in_force: RuntimeConfig | None) -> None:
+        """Merge a newly shared key file before *config* takes effect.
+
+        Its keys may have been revoked elsewhere. Or it may not exist yet, which fails readiness.
+        """
+        if in_force is None or _shared_file(config) != _shared_file(in_force):
+            async with self._lock:
+                await self._sync(config)
+
+    async def _sync(self, config: RuntimeConfig) -> None:
         """Merge once, if *config* shares keys. A failure is logged, and leaves the last list in force."""
         plan = config.store[1] if config.store else None
         if self._shared is not None and self._shared.plan is not plan:
@@ -99,6 +110,10 @@ class KeySync:
         self._synced = None
         if shared is not None:
             await shared.close()
+
+
+def _shared_file(config: RuntimeConfig) -> str | None:
+    return config.store[1].keys_file if config.store else None
 
 
 def _key_ids(keys_file: Path) -> set[str]:

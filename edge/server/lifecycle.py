@@ -103,7 +103,6 @@ class Server:
             restore_usage(config, self.process.metrics.usage)
         self._usage_saver.follow(config)
         self._group.create_task(self._usage_saver.run())
-        await self._key_sync.sync(config)  # keys may have been revoked while this gateway was away
         self._syncing_keys = self._group.create_task(self._key_sync.run(lambda: self.config or config))
         try:
             await self.apply(config)
@@ -113,6 +112,7 @@ class Server:
 
     async def apply(self, config: RuntimeConfig) -> None:
         """Activate *config*. If a new address cannot be bound, raise OSError and change nothing."""
+        await self._key_sync.prepare(config, self.config)
         metrics = self.process.metrics
         metrics.listener.admit(config.chains)
         metrics.cluster.admit(config.clusters)

@@ -205,6 +205,19 @@ async def test_an_imported_key_is_shared_and_does_not_outlive_its_revocation(ser
     assert unready_for == (tmp_path / "c/keys.json",)
 
 
+async def test_a_reload_that_shares_a_new_key_file_leaves_the_gateway_ready(service, tmp_path):
+    (gateway,) = await service.start("a")
+    file = tmp_path / "a/praxis.yaml"
+    config = json.loads(file.read_text())
+    config["store"] |= SHARED_KEYS
+    config["keys_file"] = "shared.json"
+    file.write_text(json.dumps(config))
+    await gateway.edge.reloader.reload()
+    secrets = gateway.edge.server.config.secrets
+    assert tmp_path / "a/shared.json" in secrets
+    assert find_missing_secrets(secrets) == ()
+
+
 async def test_a_revoked_key_does_not_return_through_the_configuration(service, tmp_path):
     (tmp_path / "keys.json").write_text(json.dumps({"keys": [ACME]}))
     revoke_keys(tmp_path / "keys.json", "acme")
