@@ -182,8 +182,16 @@ class ShareTable:
 
     def uncredited(self, books: Mapping[Item, float]) -> dict[Item, float]:
         """Return the part of the month's whole *books* that is in no share yet."""
+        return self._less_credited(books, "writer = ''")
+
+    def uncredited_accounts(self, books: Mapping[Item, float]) -> dict[Item, float]:
+        """Like `uncredited`, but only for the accounts, so that the number of tenants does not matter."""
+        accounts = {item: usd for item, usd in books.items() if item.kind == "account"}
+        return self._less_credited(accounts, "kind = 'account' AND writer = ''")
+
+    def _less_credited(self, books: Mapping[Item, float], condition: str) -> dict[Item, float]:
         gains = defaultdict(float, books)
-        for *names, negative in self._database.execute(_SUMS.format("writer = ''"), self._key):
+        for *names, negative in self._database.execute(_SUMS.format(condition), self._key):
             gains[Item(*names)] += negative
         return gains
 

@@ -163,7 +163,8 @@ def _check_and_reserve(
     for theirs in by_process.values():
         live += theirs
 
-    statement = _read_statement(database, batch, live)
+    accounts = _read_accounts(database, f"{today[:7]}-01") if any(batch.payees.values()) else {}
+    statement = _read_statement(database, batch, live, accounts)
     table: ShareTable | None = None
     if sharing is not None:
         table = ShareTable(database, sharing, today[:7])
@@ -195,9 +196,19 @@ def _check_and_reserve(
             gains = table.uncredited(_read_books(database, batch))
         else:
             gains = gains_from(today[:7], batch.entries, ahead)
+            if _has_changed_account(batch.payees, accounts):
+                gains |= table.uncredited_accounts(_read_upstream_books(database, batch))
         shares = table.credit(gains)
     running = [each for each in own if not each.since]
     return replace(statement, verdicts=verdicts, running=running, shares=shares)
+
+
+def _has_changed_account(configured: dict[Payee, str], past_accounts: dict[Payee, set[str]]) -> bool:
+    """Return whether an upstream was paid through another account than its present one.
+
+    Each of its accounts then counts all of its spend, so a charge does not tell what they have gained.
+    """
+    return any(past_accounts.get(payee, {account}) != {account} for payee, account in configured.items())
 
 
 def _add_other_gateways(
@@ -221,8 +232,8 @@ def _add_other_gateways(
             totals[scope] = Spend(ours.day + theirs.day, ours.month + theirs.month)
 
 
-def _read_books(database: sqlite3.Connection, batch: Batch) -> dict[Item, float]:
-    """Read this month's items of all upstreams, accounts and tenants."""
+def _read_upstream_books(database: sqlite3.Connection, batch: Batch) -> dict[Item, float]:
+    """Read this month's items of all upstreams and their accounts."""
     days = _days_of(batch.today[:7])
     accounts = _read_accounts(database, days[0])
     books: dict[Item, float] = {}
@@ -232,6 +243,13 @@ def _read_books(database: sqlite3.Connection, batch: Batch) -> dict[Item, float]
             for account in paying_accounts(payee, batch.payees, accounts):
                 item = item_of(account, day)
                 books[item] = books.get(item, 0.0) + usd
+    return books
+
+
+def _read_books(database: sqlite3.Connection, batch: Batch) -> dict[Item, float]:
+    """Read this month's items of all upstreams, accounts and tenants."""
+    days = _days_of(batch.today[:7])
+    books = _read_upstream_books(database, batch)
     queries = {"": _TENANT_SPENT, ESTIMATED: _TENANT_ESTIMATED, UNPRICED_REQUESTS: _TENANT_UNPRICED}
     for (tenant,) in database.execute(_TENANTS, (days[0],)):
         for detail, query in queries.items():
@@ -252,12 +270,13 @@ def _read_accounts(database: sqlite3.Connection, since: str) -> dict[Payee, set[
     return accounts
 
 
-def _read_statement(database: sqlite3.Connection, batch: Batch, live: list[Reservation]) -> CommitResult:
+def _read_statement(
+    database: sqlite3.Connection, batch: Batch, live: list[Reservation], accounts: dict[Payee, set[str]]
+) -> CommitResult:
     """Read this month's spend, without the estimates for the *live* reservations' requests."""
     month = batch.today[:7]
     booked: Costs = {}
     estimated: Costs = {}
-    accounts: dict[Payee, set[str]] = {}
     cost_reporters: set[Payee] = set()
     if batch.payees:
         since = f"{month}-01"
@@ -265,8 +284,6 @@ def _read_statement(database: sqlite3.Connection, batch: Batch, live: list[Reser
         for day, model, billed_as, usd in database.execute(_ESTIMATED, (since,)):
             estimated[day, Payee(model, billed_as)] = max(0.0, usd)
         cost_reporters = {Payee(*row) for row in database.execute(_COST_REPORTERS, (since,))}
-        if any(batch.payees.values()):
-            accounts = _read_accounts(database, since)
     days = _days_of(month)
     for tenant in batch.tenants_to_read:
         for query, costs in ((_TENANT_SPENT, booked), (_TENANT_ESTIMATED, estimated)):

@@ -8,6 +8,7 @@ import pytest
 from edge.money.charges import Basis, Charge, ChargeKey, Entries
 from edge.money.liveness_lock import LivenessLock
 from edge.money.shares import Sharing
+from edge.money.tariffs import Payee
 from edge.money.transaction import Batch, commit
 from edge.money.usage_file import UsageKey
 
@@ -48,3 +49,21 @@ def test_crediting_each_booking_gives_the_same_shares_as_checking_the_books(tmp_
     checked = shares(tmp_path / "checked.db", checks_all=True)
     assert {item.kind for item in checked} == {"upstream", "account", "tenant"}
     assert shares(tmp_path / "booked.db", checks_all=False) == pytest.approx(checked)
+
+
+def test_an_upstream_that_changes_its_account_is_shared_as_its_own_gateway_counts_it(tmp_path):
+    file = tmp_path / "usage.db"
+    row = UsageKey(TODAY, "acme", "k", "m", is_paid=True)
+    sent = {}
+    with closing(LivenessLock(file)) as lock:
+        for version, account in enumerate(["old", "old", "new", "new"]):
+            entries = Entries()
+            entries.charge(ChargeKey(row, "x", account, Basis.TOKENS), Charge(usd=1.0))
+            sharing = Sharing(
+                "p", "me", version, [], {}, checks_all=False, sends_all=False, refuses=False, credited=sent
+            )
+            batch = Batch(TODAY, entries, [], [], {Payee("m", "x"): account}, frozenset(["acme"]))
+            result = commit(file, lock, batch, sharing)
+            sent |= {each.item: each.amount for each in result.shares}
+            counted = {scope: spend.month for scope, spend in result.spend.items()}
+            assert {item.scope: usd for item, usd in sent.items()} == counted
