@@ -9,6 +9,8 @@ signatures as usual. Single binaries are moved into place by rename, so concurre
 
 from __future__ import annotations
 
+import atexit
+import functools
 import os
 import platform
 import re
@@ -285,12 +287,20 @@ def _debian_tree(packages: Sequence[str], suite: str, parent: Path) -> Iterator[
     parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="praxis-apt-", dir=parent) as place:
         folder = Path(place)
-        options = _private(folder, suite, debian_mirror())
-        run(["apt-get", *options, "-q", "update"], folder)
-        run(["apt-get", *options, "-q", "download", *packages], folder)
+        run(["apt-get", *_updated_apt(suite), "-q", "download", *packages], folder)
         for archive in folder.glob("*.deb"):
             run(["dpkg", "-x", str(archive), "tree"], folder)
         yield folder / "tree"
+
+
+@functools.cache
+def _updated_apt(suite: str) -> list[str]:
+    """Download a suite's package lists, which last as long as this process, and return apt's options for them."""
+    folder = Path(tempfile.mkdtemp(prefix="praxis-apt-"))
+    atexit.register(shutil.rmtree, folder)
+    options = _private(folder, suite, debian_mirror())
+    run(["apt-get", *options, "-q", "update"])
+    return options
 
 
 def _from_wheel(requirement: str, path: str, binary: Path) -> None:
@@ -312,6 +322,7 @@ def _private(folder: Path, suite: str, mirror: str) -> list[str]:
         "Dir::State::status": folder / "status",
         "Dir::State::lists": folder / "lists",
         "Dir::Cache": folder / "cache",
+        "Dir::Cache::pkgcache": "pkgcache.bin",  # container images turn it off, so each call would parse the lists
         "Dir::Etc::SourceList": folder / "sources.list",
         "Dir::Etc::SourceParts": "-",
         "Dir::Etc::Preferences": "-",
@@ -362,7 +373,6 @@ def main() -> int:
         _say("docker", binary := docker() / "dockerd", run([str(binary), "--version"]))
         sys.stdout.write(f"helm 3: {unsupported() or helm_3()}\n")
         sys.stdout.write(f"registry: {registry()}\n")
-        sys.stdout.write(f"nats: {nats_server()}\n")
         sys.stdout.write(f"podman: {unsupported() or podman()}\n")
         sys.stdout.write(f"compose: {unsupported() or compose()}\n")
         sys.stdout.write(f"actionlint: {unsupported() or actionlint()}\n")
@@ -370,6 +380,7 @@ def main() -> int:
         sys.stdout.write(f"MCP SDK: {unsupported() or mcp_sdk()}\n")
         sys.stdout.write(f"model: {unsupported() or model()}\n")
         if sys.argv[1:] == ["long"]:
+            sys.stdout.write(f"nats: {nats_server()}\n")
             sys.stdout.write(f"patroni: {unsupported() or patroni()}\n")
             sys.stdout.write(f"caddy: {unsupported() or caddy()}\n")
             sys.stdout.write(f"ollama: {unsupported() or ollama()}\n")
