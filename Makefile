@@ -94,7 +94,7 @@ PARALLEL := -n $(JOBS) --dist loadscope
 REAL     := docker or kind or apiserver or llama
 # In a network namespace with no way out; a missing tool is a failure, not a skip.
 ISOLATED := PRAXIS_TEST_SKIPS=fail tests/real/isolated $(PYTEST)
-# Other KIND tests mostly wait for small clusters, so two run at a time. This lab needs the whole machine.
+# This lab needs the whole machine.
 GRID_LAB := tests/e2e/test_grid_edge_kind.py
 # The seeds of these share nothing, so they run in parallel.
 MODELS   := tests/real/convergence tests/forge/data_safety
@@ -112,8 +112,7 @@ real-tools: $(TOOLS) ## install Docker, kind, Kubernetes, helm and llama.cpp for
 	tests/real/install $(BIN)/python
 
 test-real: real-tools ## run the tests on real Docker, kube-apiserver, helm, llama.cpp and KIND (as root)
-	$(ISOLATED) $(PARALLEL) --modules-marked=docker,apiserver,llama -m '(docker or apiserver or llama) and not (kind or long)'
-	$(ISOLATED) -n 2 --dist loadfile --modules-marked=kind -m 'kind and not long' --ignore=$(GRID_LAB)
+	$(ISOLATED) $(PARALLEL) --modules-marked=docker,kind,apiserver,llama -m '($(REAL)) and not long' --ignore=$(GRID_LAB)
 	$(ISOLATED) -m 'not long' $(GRID_LAB)
 
 test-readme: real-tools ## follow the README as another user, on the newest versions that we declare (as root)

@@ -48,6 +48,16 @@ def pytest_collection():
         gc.enable()
 
 
+def pytest_itemcollected(item):
+    """A class cannot mark the tests that it inherits. If it names some in `IN_CI`, the others are `long`."""
+    in_ci = getattr(item.cls, "IN_CI", None)
+    if in_ci is None:
+        return
+    assert set(in_ci) <= set(dir(item.cls)), f"{item.cls.__name__}.IN_CI names a test that does not exist"
+    if item.originalname not in in_ci:
+        item.add_marker(pytest.mark.long)
+
+
 @pytest.fixture(scope="session", autouse=True)
 def _private_kubectl_cache(tmp_path_factory):
     """kubectl would otherwise leave a folder for each test's API server in ~/.kube."""

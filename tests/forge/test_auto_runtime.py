@@ -9,6 +9,7 @@ import pytest
 from forge.host.clusters.kind.preflight import default_node_image
 from tests.forge.kit.praxis_forge import Forge
 from tests.forge.kit.small_registry import registry
+from tests.kind import fetch
 
 CONFIG = """\
 apiVersion: forge.praxis.dev/v1alpha1
@@ -71,8 +72,9 @@ def test_a_slow_pull_shows_progress_and_an_interrupt_does_not_fall_back(forge, s
 
 
 @pytest.mark.kind
-def test_the_default_image_is_read_from_the_kind_binary(kind):
-    assert default_node_image(kind.env["FORGE_KIND"]).startswith("kindest/node:v1.")
+@pytest.mark.parametrize("suite", fetch.SUITES)
+def test_the_default_image_is_read_from_the_kind_binary(suite):
+    assert default_node_image(str(fetch.kind(suite))).startswith("kindest/node:v1.")
 
 
 @pytest.mark.parametrize("text", ["", "#!/bin/sh"])

@@ -13,6 +13,8 @@ from xdist.scheduler import LoadScopeScheduling
 from xdist.workermanage import WorkerController
 
 SLOWEST_FIRST: Final = (
+    "tests/real/one_node/",
+    "tests/real/test_forge_",
     "tests/e2e/test_grid_fleet.py",
     "tests/e2e/test_grid_edge.py",
     "tests/edge/proof/test_grid.py",
@@ -33,7 +35,7 @@ SLOWEST_FIRST: Final = (
     "tests/compat/test_takeover.py",
     "tests/compat/test_mesh_upgrade.py",
     "tests/compat/test_grants_upgrade.py",
-    "tests/real/test_forge_kubeconfigs.py",
+    "tests/real/test_site_chart.py",
     "tests/forge/contract/test_findings.py",
     "tests/forge/sweep/test_compose_shop.py",
     "tests/forge/test_edit_loop.py",
@@ -56,16 +58,25 @@ SLOWEST_FIRST: Final = (
     "tests/grid/test_budgets.py",
     "tests/grid/test_deployed_mesh.py",
     "tests/grid/test_whole_path.py",
-    "tests/real/test_forge_handover.py",
     "tests/real/test_gateway_llama_cpp.py",
     "tests/real/test_standalone_guide.py",
 )
-RUNS_AFTER: Final = {
-    "tests/e2e/test_sabotage.py": "tests/e2e/test_grid_edge.py",
-    "tests/e2e/bench/test_command.py": "tests/e2e/test_grid_fleet.py",
-    "tests/test_install.py": "tests/e2e/test_grid_fleet.py",
-}
-"""A lab under traffic takes half a core for as long as it runs, so at most two run at a time."""
+ON_ONE_WORKER: Final = (
+    # A lab under traffic takes half a core for as long as it runs, so at most two run at a time.
+    ("tests/e2e/test_grid_edge.py", "tests/e2e/test_sabotage.py"),
+    ("tests/e2e/test_grid_fleet.py", "tests/e2e/bench/test_command.py", "tests/test_install.py"),
+    # Each worker would import the KIND node's image into its own engine.
+    ("tests/real/one_node/", "tests/forge/host/clusters/kind/test_driver.py"),
+    # Each worker would start its own API server.
+    (
+        "tests/real/test_forge_",
+        "tests/real/test_charts.py",
+        "tests/real/test_gateway_service_accounts.py",
+        "tests/real/test_grid_manifests.py",
+    ),
+    ("tests/grid/reconcile/test_operator.py", "tests/grid/reconcile/test_ownership.py"),
+)
+"""Groups of modules, by the start of their paths. SLOWEST_FIRST names a group by its first entry."""
 
 
 class Spread(LoadScopeScheduling):
@@ -73,8 +84,10 @@ class Spread(LoadScopeScheduling):
 
     def _split_scope(self, nodeid: str) -> str:
         without_parameters = nodeid.partition("[")[0]  # xdist would split at the `::` of an IPv6 address
-        scope = super()._split_scope(without_parameters)
-        return RUNS_AFTER.get(scope, scope)
+        for prefixes in ON_ONE_WORKER:
+            if nodeid.startswith(prefixes):
+                return prefixes[0]
+        return super()._split_scope(without_parameters)
 
     def _assign_work_unit(self, node: WorkerController) -> None:
         self.workqueue.move_to_end(min(self.workqueue, key=_priority), last=False)

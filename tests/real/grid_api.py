@@ -12,7 +12,7 @@ from tests.kind import fetch
 from tests.real.control_plane import started
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session")
 def grid_control_plane(tmp_path_factory):
     if reason := fetch.unsupported():
         pytest.skip(reason)

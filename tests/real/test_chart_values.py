@@ -12,8 +12,8 @@ from edge.config.values import split_address
 from grid.contract import inference
 from grid.reconcile.settings import read_settings
 from tests.grid.kit.chart_sites import admin
+from tests.kit import release
 from tests.kit.guides import ROOT
-from tests.kit.release import unpack
 from tests.real.charts import of_kind, pod_environment, rendered
 from tests.real.control_plane import started
 
@@ -71,9 +71,9 @@ def admitted(cluster, deployment):
     ("chart", "name", "service"), [("grid", "grid-operator", "grid-swim"), ("edge", "edge", "edge")]
 )
 def test_a_release_upgrades_with_its_old_values_and_then_takes_the_usual_ones(
-    cluster, tmp_path, helm, chart, name, service
+    cluster, helm, chart, name, service
 ):
-    cluster, old = replace(cluster, helm=helm), unpack(tmp_path, "0.2.0") / chart / "deploy"
+    cluster, old = replace(cluster, helm=helm), release.source("0.2.0") / chart / "deploy"
 
     def upgrade(values):
         argv = ("helm", "upgrade", chart, str(ROOT / chart / "deploy"), "--reuse-values", "-f-")
@@ -144,7 +144,7 @@ def test_a_gate_that_the_clusters_older_crds_would_drop_stops_the_install(cluste
         )
         cluster.run("kubectl", "wait", "crd", "--all", "--for=condition=Established")
 
-    apply_crds(unpack(tmp_path / "old", "0.2.0"))
+    apply_crds(release.source("0.2.0"))
     with pytest.raises(AssertionError, match="is missing from the cluster's older CRD of GridNetwork"):
         cluster.run(*install)
     apply_crds(ROOT)
@@ -269,10 +269,10 @@ def test_an_edge_takes_usage_options_after_routing_and_can_expose_its_readiness(
     assert "readiness" not in objects["Service", "one"]["spec"]
 
 
-def test_an_old_edge_upgrades_to_shared_keys_on_lasting_volumes(cluster, tmp_path):
+def test_an_old_edge_upgrades_to_shared_keys_on_lasting_volumes(cluster):
     store = {"url": "redis://redis", "keys_secret_file": "/etc/praxis/credentials/store/keys.secret"}
     values = {"persistence": {"enabled": True}, "credentialSecrets": ["store"], "config": {"store": store}}
-    cluster.run("helm", "install", "kept", str(unpack(tmp_path, "0.2.0") / "edge/deploy"), "--set=site=a")
+    cluster.run("helm", "install", "kept", str(release.source("0.2.0") / "edge/deploy"), "--set=site=a")
     cluster.run("kubectl", "annotate", "deployment", "kept", "helm.sh/resource-policy=keep")
     argv = ("helm", "upgrade", "kept", str(ROOT / "edge/deploy"), "--reuse-values", "-f-")
     cluster.run(*argv, stdin=json.dumps(values))

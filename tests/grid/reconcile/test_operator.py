@@ -24,7 +24,7 @@ from tests.grid.kit.resources import gateway
 from tests.kit import simulators
 from tests.kit.certs import Authority
 from tests.kit.eventually import becomes
-from tests.real.grid_api import grid_control_plane, real_api  # noqa: F401 - a fixture
+from tests.real.grid_api import real_api
 
 pytestmark = pytest.mark.slow
 

@@ -20,7 +20,7 @@ from grid.swim.node import NodeCheckpoint
 from tests.grid.kit.embedded_api import SYSTEM, embedded_api, prepare
 from tests.grid.reconcile.apply.test_applier import Nobody
 from tests.grid.reconcile.decide.test_discovery import ALIVE, LEFT, OPEN, world
-from tests.real.grid_api import grid_control_plane, real_api  # noqa: F401 - a fixture
+from tests.real.grid_api import real_api
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("kubectl")]
 MOVED = replace(ALIVE, address="10.0.0.10:8443")

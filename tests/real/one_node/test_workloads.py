@@ -1,13 +1,11 @@
 """Kills, rollouts and restarts on one real KIND node, judged by what the processes themselves record."""
 
-import secrets
 from dataclasses import dataclass
 
 import pytest
 import yaml
 
 from forge.host.engine import Engine
-from tests.forge.kit.forked_forge import ForkedForge
 from tests.forge.kit.praxis_forge import Forge, read_until, watching
 from tests.kit.images import python_image
 
@@ -25,7 +23,7 @@ spec:
   runtime: {provider: docker, clusterPrefix: %(name)s}
   network: {loadBalancer: {type: none}}
   images: [{name: "%(image)s", build: {context: image}, load: all}]
-  clusters: [{name: east, nodeImage: "%(node)s", stacks: [app]}]
+  clusters: [{name: dev, nodeImage: "%(node)s", stacks: [app]}]
   services: [{name: side, image: "%(image)s", args: [python3, /app.py, /tmp/side]}]
   stacks:
     app:
@@ -95,29 +93,26 @@ class Lab:
 
 
 @pytest.fixture(scope="module")
-def lab(docker, kind, tmp_path_factory):
+def lab(docker, kind, forge):
     python_image(docker, BASE)
-    folder, name = tmp_path_factory.mktemp("workloads"), f"w{secrets.token_hex(3)}"
-    forge = ForkedForge(folder, {**kind.env, "XDG_STATE_HOME": str(folder / "xdg")}, timeout_s=500)
-    lab = Lab(forge, docker, f"{name}-east-control-plane")
+    folder = forge.folder
+    name = folder.name
+    lab = Lab(forge, docker, f"{name}-dev-control-plane")
     (folder / "image").mkdir()
     lab.write("image/Containerfile", f"FROM {BASE}\nCOPY app.py /app.py\n")
     lab.write("image/app.py", PROGRAM % "v1")
     lab.write("token", "first")
     lab.write("forge.yaml", CONFIG % {"name": name, "image": IMAGE, "node": kind.node_image})
     lab.write_workloads()
-    try:
-        forge("up")
-        yield lab
-    finally:
-        forge("down")
+    forge("up")
+    return lab
 
 
 @pytest.mark.parametrize("name", ["deployment", pytest.param("statefulset", marks=pytest.mark.long)])
 def test_kill_gives_no_warning_and_no_restart(lab, name):
     before = lab.trace(name)
     assert len(lab.pids(name)) == 2
-    lab.forge("fault", "kill", f"east/{name}/{name}")
+    lab.forge("fault", "kill", f"dev/{name}/{name}")
     assert lab.pids(name) == []
     assert lab.trace(name) == before
     lab.forge("fault", "restore", "--all")
@@ -128,7 +123,7 @@ def test_kill_gives_no_warning_and_no_restart(lab, name):
 @pytest.mark.long
 def test_stop_runs_the_hook_and_sends_sigterm(lab):
     before = len(lab.trace("deployment"))
-    lab.forge("fault", "stop", "east/deployment/deployment")
+    lab.forge("fault", "stop", "dev/deployment/deployment")
     assert set(lab.trace("deployment")[before:]) == {"preStop", "SIGTERM"}
     lab.forge("fault", "restore", "--all")
 
@@ -144,7 +139,7 @@ def test_kill_outwaits_a_kubelet_that_hears_of_the_deletion_late(lab):
     rule = "INPUT -p tcp --dport $p -j DROP"
     stall = f"iptables -I {rule}; (sleep 6; iptables -D {rule}) >/dev/null 2>&1 &"
     lab.on_node("sh", "-ec", f"for p in {ports}; do {stall} done")
-    lab.forge("fault", "kill", "east/deployment/deployment")
+    lab.forge("fault", "kill", "dev/deployment/deployment")
     lab.forge("fault", "restore", "--all")
     assert [line.split()[0] for line in lab.trace("deployment")[len(before) :]] == ["start", "start"]
 
@@ -193,11 +188,11 @@ def test_watch_rebuilds_loads_and_rolls_a_saved_file(lab):
 
 def test_exported_pod_logs_mask_the_secret(lab, tmp_path):
     lab.forge("export", "logs", str(tmp_path))
-    logs = "".join(log.read_text() for log in tmp_path.glob("clusters/east/default/*/app.log"))
+    logs = "".join(log.read_text() for log in tmp_path.glob("clusters/dev/default/*/app.log"))
     assert "***" in logs
     assert "first" not in logs
-    assert "Scheduled" in (tmp_path / "clusters/east/default/events.txt").read_text()
-    assert "readyReplicas" in (tmp_path / "clusters/east/objects.json").read_text()
+    assert "Scheduled" in (tmp_path / "clusters/dev/default/events.txt").read_text()
+    assert "readyReplicas" in (tmp_path / "clusters/dev/objects.json").read_text()
     (node,) = tmp_path.glob("nodes/*-control-plane")
     assert "kubelet.go" in (node / "kubelet.log").read_text()
     assert "level=" in (node / "containerd.log").read_text()

@@ -33,7 +33,20 @@ def engine(docker):
 
 
 class TestContract(EngineContract):
-    pass
+    IN_CI = (
+        "test_a_foreign_network_is_observed_and_refused",
+        "test_a_foreign_service_is_observed_and_refused",
+        "test_a_program_that_does_not_exist_leaves_nothing",
+        "test_an_exited_service_reports_its_exit_code",
+        "test_a_stopped_service_starts_again_as_it_was_made",
+        "test_a_service_that_ignores_sigterm_is_killed_after_the_grace_period",
+        "test_log_lines_come_in_order_with_their_stream",
+        "test_following_goes_on_over_a_restart_until_it_is_cancelled",
+        "test_a_taken_port_is_refused_by_name_and_leaves_nothing",
+        "test_a_taken_subnet_names_its_holder",
+        "test_probes_answer",
+        "test_awkward_values_and_paths_arrive_unchanged",
+    )
 
 
 @pytest.mark.long
