@@ -29,9 +29,10 @@ __all__ = ["control_plane", "docker", "kind", "llama_cpp", "podman", "pytest_xdi
 
 
 @pytest.hookimpl(optionalhook=True)
-def pytest_xdist_auto_num_workers() -> int:
-    """One more worker than cores, because many tests wait for leases, probes and processes."""
-    return min(os.cpu_count() or 1, 15) + 1
+def pytest_xdist_auto_num_workers(config) -> int:
+    """More workers than cores, because tests wait for leases, probes and processes. Quick ones wait least."""
+    spare = 1 if config.getoption("quick_modules") else 2
+    return min(os.cpu_count() or 1, 15) + spare
 
 
 @pytest.hookimpl(wrapper=True)

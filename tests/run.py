@@ -13,6 +13,7 @@ from __future__ import annotations
 import compileall
 import json
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -20,6 +21,7 @@ from pathlib import Path
 
 FEW = 5
 SOURCES = ("forge", "grid", "edge", "e2e", "tests")
+_COMPILED_BY_PYTEST = re.compile(r"/test_\w+\.py$")
 
 
 def main(arguments: list[str]) -> int:
@@ -27,7 +29,7 @@ def main(arguments: list[str]) -> int:
     # Under PYTHONDONTWRITEBYTECODE, each of the thousands of subprocesses would recompile its imports.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     for folder in filter(os.path.isdir, SOURCES):
-        compileall.compile_dir(folder, quiet=1, workers=0)
+        compileall.compile_dir(folder, quiet=1, workers=0, rx=_COMPILED_BY_PYTEST)
     command = [sys.executable, "-m", "pytest", "-p", "tests.plugins.retryable", *arguments]
     with tempfile.TemporaryDirectory() as folder:
         record = Path(folder, "failed.json")
