@@ -110,7 +110,7 @@ def test_a_misspelt_corpus_is_refused(tmp_path):
     assert (code, "correct or unset it" in output) == (pytest.ExitCode.USAGE_ERROR, True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("corpus", "message"),
     [("", "set PRAXIS_TEST_CORPUS"), ("typo", "typo/data/kubernetes-oracle has no recordings")],
@@ -139,7 +139,7 @@ def test_the_quick_stage_imports_no_module_that_is_marked_as_a_whole(tmp_path):
     assert (code, "2 passed" in said) == (0, True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_marked_test_can_be_named(tmp_path):
     assert run(tmp_path, "@pytest.mark.kind\ndef test_it(): pass", *MARKED, "test_toy.py::test_it")[0] == 0
 

@@ -39,7 +39,7 @@ def test_the_projects_own_program_runs(project):
     assert python(project, "-m", "edge.main") == "mine\n"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "program", [["-m", "edge"], ["-m", "e2e.main"], [Path(sys.executable).with_name("praxis-edge")]]
 )

@@ -178,6 +178,7 @@ async def test_the_oldest_and_then_the_newest_crds_on_a_real_api_server(tmp_path
             await whole_life(operator, kube)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "version",
     [pytest.param(v, marks=pytest.mark.slow if v == "0.5.0" else pytest.mark.long) for v in release.COMMITS],

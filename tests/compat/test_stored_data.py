@@ -46,7 +46,7 @@ def model_url():
 
 @pytest.mark.parametrize("version", ["0.4.0", pytest.param("0.5.0", marks=pytest.mark.long)])
 def test_a_usage_file_keeps_its_rows_and_counts_towards_the_cap(version, model_url, tmp_path):
-    released = release.unpack(tmp_path / "release", version)
+    released = release.source(version)
     listen = f"127.0.0.1:{free_port()}"
     dollar_a_token = {"input_price": 0, "output_price": 1_000_000, "usd_per_month": 3}
     fallback = {"url": model_url, "spending": dollar_a_token}

@@ -81,8 +81,15 @@ UNKNOWN_WORDS = {
 }  # fmt: skip
 
 
-@pytest.mark.parametrize("tenants", [1, 2])
-@pytest.mark.parametrize("delay_s", [0.01, 0.5], ids=["one at a time", "overlapping"])
+@pytest.mark.parametrize(
+    ("delay_s", "tenants"),
+    [
+        pytest.param(0.01, 1, id="one at a time from one tenant"),
+        pytest.param(0.01, 2, id="one at a time from two tenants", marks=pytest.mark.long),
+        pytest.param(0.5, 1, id="overlapping from one tenant", marks=pytest.mark.long),
+        pytest.param(0.5, 2, id="overlapping from two tenants"),
+    ],
+)
 @pytest.mark.parametrize("pieces", UNKNOWN_WORDS.values(), ids=UNKNOWN_WORDS)
 @in_virtual_time
 async def test_a_server_that_refuses_everything_is_failing_in_any_words(tmp_path, pieces, delay_s, tenants):

@@ -39,6 +39,7 @@ def clusters(plan):
     return {key: value for key, value in plan.items() if key.startswith("cluster/")}
 
 
+@pytest.mark.long
 def test_a_region_gets_what_the_others_have(tmp_path):
     config, before, added = grow(tmp_path, "regions")
     assert added == {
@@ -49,6 +50,7 @@ def test_a_region_gets_what_the_others_have(tmp_path):
         assert "provider-south" in [site["name"] for site in cluster.properties["sites"]]
 
 
+@pytest.mark.long
 def test_an_edge_gets_what_the_others_have_and_is_admitted(tmp_path):
     config, before, added = grow(tmp_path, "edges")
     assert added == {key.replace("eu-west", "us-south") for key in before if "eu-west" in key}
@@ -69,13 +71,13 @@ def test_an_edge_gets_what_the_others_have_and_is_admitted(tmp_path):
     assert refs[2]["statusEndpoint"] == "https://grid-edge-us-south:9902/status"
 
 
-@pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])
+@pytest.mark.parametrize("version", ["0.1.0", pytest.param("0.2.0", marks=pytest.mark.long)])
 def test_the_clusters_of_a_released_lab_are_not_replaced(version, tmp_path):
-    release.unpack(tmp_path / "old", version)
-    labs = sorted((tmp_path / "old").glob("environments/grid-*/forge.yaml"))
+    released = release.source(version)
+    labs = sorted(released.glob("environments/grid-*/forge.yaml"))
     assert labs
     for old in labs:
-        new = ROOT / old.relative_to(tmp_path / "old")
+        new = ROOT / old.relative_to(released)
         assert clusters(planned(new, tmp_path / "state")) == clusters(planned(old, tmp_path / "state")) != {}
 
 

@@ -187,6 +187,7 @@ def test_stacks_are_listed_planned_applied_and_inspected(lab: Forge) -> None:
     )
 
 
+@pytest.mark.long
 def test_deleted_stack_objects_are_detected_and_reapplied(settled: Forge) -> None:
     config = settled.folder / "home" / "west.yaml"
     settled("cluster", "kubeconfig", "west", "--out-file", str(config))
@@ -273,12 +274,14 @@ def test_an_interrupted_restore_resumes(settled: Forge) -> None:
     assert point > 1
 
 
+@pytest.mark.long
 def test_each_fault_is_timestamped_at_injection(settled: Forge) -> None:
     first, second = settled.data("fault", "stop", "idle", f"west/{SIM}")["faults"]
     settled("fault", "restore", "--all")
     assert (first["name"], first["at"] < second["at"]) == ("service/idle", True)
 
 
+@pytest.mark.long
 def test_a_whole_cluster_is_stopped_and_restored(settled: Forge) -> None:
     before = {c["name"]: c["id"] for c in settled.data("cluster", "list")["clusters"]}
     settled("fault", "stop", "west")
@@ -297,6 +300,7 @@ def test_unknown_names_change_nothing(lab: Forge) -> None:
     assert "idle" in lab("service", "list").stdout
 
 
+@pytest.mark.long
 def test_ctrl_c_while_a_workload_stops_keeps_the_fault(settled: Forge) -> None:
     with settled.running("fault", "stop", f"east/{SIM}") as process:
         eventually(lambda: settled.data("fault", "list")["faults"] or process.poll() is not None)
@@ -328,6 +332,7 @@ def test_no_key_is_in_state_plan_or_log(lab: Forge) -> None:
         assert not any(body in text for text in said)
 
 
+@pytest.mark.long
 def test_one_cluster_is_deleted_and_created_again(lab: Forge) -> None:
     def ids() -> dict[str, str]:
         return {c["name"]: c["id"] for c in lab.data("cluster", "list")["clusters"]}

@@ -137,6 +137,7 @@ def test_the_engine_would_not_prune_the_image_of_a_disk_in_use(forge, request):
     assert forge.data("plan")["changes"] == []
 
 
+@pytest.mark.long
 @everywhere
 def test_a_restore_frees_the_disk_and_starts_a_service_that_died_of_it(forge):
     forge("up")
@@ -283,6 +284,7 @@ def test_it(lab):
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("forge", [ON_EMBEDDED], indirect=True)
 def test_from_python_an_exit_on_a_full_disk_is_no_crash_and_random_draws_both(forge):
     edit(forge, 'restart: "no"', "restart: always")

@@ -149,6 +149,7 @@ def test_killed_after_an_entry_of_the_journal(
             return
 
 
+@pytest.mark.long
 def test_a_foreign_container_is_refused(lab: Forge, docker: DockerApi) -> None:
     name = f"{lab.data('plan')['environment']}-web"
     made = docker.post("/containers/create", {"name": name}, {"Image": IMAGE, "Cmd": ["sleep", "600"]})
@@ -183,6 +184,7 @@ def test_an_image_that_is_missing_says_what_to_do(lab: Forge) -> None:
     assert set(containers(lab)) == {"store"}
 
 
+@pytest.mark.long
 def test_a_service_that_exits_at_once_shows_why(lab: Forge) -> None:
     edit(lab, "args: [python3, /app/store.py]", "args: [sh, -c, 'echo no such table >&2; exit 4']")
     edit(

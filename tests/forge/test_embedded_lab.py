@@ -166,6 +166,7 @@ def test_killed_after_an_entry_of_the_journal(tmp_path: Path, command: str, poin
             return
 
 
+@pytest.mark.long
 def test_a_supervisor_that_was_killed_is_repaired_by_up(lab: Forge) -> None:
     lab("up")
     services = pids(lab)
@@ -200,6 +201,7 @@ def test_down_works_without_the_config_file(lab: Forge) -> None:
     assert processes_with(str(lab.folder)) == {}
 
 
+@pytest.mark.long
 def test_a_broken_file_keeps_status_and_logs_working(lab: Forge) -> None:
     lab("up")
     (lab.folder / "forge.yaml").write_text("spec: [")
@@ -309,6 +311,7 @@ def test_a_changed_service_is_replaced_and_the_other_left_alone(lab: Forge) -> N
     assert pids(lab)["store"] == before["store"]
 
 
+@pytest.mark.long
 def test_stop_start_and_status_agree(lab: Forge) -> None:
     lab("up")
     assert lab("service", "stop", "web").stdout == "stopped web\n"
@@ -318,6 +321,7 @@ def test_stop_start_and_status_agree(lab: Forge) -> None:
     assert lab.data("status")["ok"] is True
 
 
+@pytest.mark.long
 def test_a_killed_service_is_drift_and_up_fixes_it(lab: Forge) -> None:
     lab("up")
     os.kill(pids(lab)["store"], signal.SIGKILL)
@@ -326,6 +330,7 @@ def test_a_killed_service_is_drift_and_up_fixes_it(lab: Forge) -> None:
     assert "~ service/store" in lab("up").stdout
 
 
+@pytest.mark.long
 def test_exec_runs_in_the_service_context_and_returns_its_exit_code(lab: Forge) -> None:
     lab("up")
     lab("service", "exec", "store", "--", "sh", "-c", 'test "$TOKEN" = canary-a81f03 && exit 7', check=7)
@@ -390,6 +395,7 @@ def test_the_canary_secret_never_leaks(lab: Forge) -> None:
     assert not any(b"canary-a81f03" in line for line in argv)
 
 
+@pytest.mark.long
 def test_corrupt_state_gives_recovery_instructions(lab: Forge) -> None:
     lab("up")
     state = lab.folder / ".forge" / "state.json"

@@ -124,6 +124,7 @@ def test_status_fails_while_the_ready_pod_refuses_the_forward(lab):
         aim_at("inner")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("loss", ["process", pytest.param("files", marks=pytest.mark.long)])
 def test_up_repairs_a_forward_at_the_same_address(lab, loss):
     address, pid = address_of(lab), row(lab)["live"]["pid"]
@@ -188,6 +189,7 @@ def test_a_forward_reaches_an_embedded_cluster_of_another_lab(lab, tmp_path):
         guest("down")
 
 
+@pytest.mark.long
 def test_stop_leaves_no_process_and_start_returns_when_pods_serve(lab):
     address = address_of(lab)
     assert lab.data("stop")["stopped"] == ["cluster/east", "forward/web"]

@@ -73,6 +73,7 @@ def test_each_process_gets_the_services_signal_and_no_more_than_its_grace_period
     assert is_gone(int((forge.folder / "pid").read_text()))
 
 
+@pytest.mark.long
 def test_logs_takes_the_name_of_replicas_and_restarts_have_a_limit(forge):
     services = [{"name": name, "command": f"echo I am {name}", "job": True} for name in ("a-1", "a-2", "a-b")]
     failing = {
@@ -132,6 +133,7 @@ def test_a_misspelt_program_is_named_after_it_has_replaced_the_right_one(forge):
     assert "nothing was changed" not in said
 
 
+@pytest.mark.long
 def test_up_lets_a_job_use_all_of_its_restarts(forge):
     command = ["sh", "-c", "echo >>tries; [ $(wc -l <tries) = 7 ]"]
     job = {"name": "release", "command": command, "job": True, "restart": "on-failure", "maxRestarts": 6}

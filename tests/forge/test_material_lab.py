@@ -63,6 +63,7 @@ def left(lab: Forge) -> set[str]:
     }
 
 
+@pytest.mark.long
 def test_a_changed_name_renews_the_leaf_and_its_consumers(lab: Forge) -> None:
     lab("up")
     before = hashes(lab)
@@ -86,6 +87,7 @@ def environment(lab: Forge) -> dict[str, str]:
     return {name: found[name] for name in ("PIN", "WAS")}
 
 
+@pytest.mark.long
 def test_corruption_is_reported_and_repaired_without_a_new_ca(lab: Forge) -> None:
     lab("up")
     before = hashes(lab)

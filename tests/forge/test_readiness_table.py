@@ -60,6 +60,7 @@ def test_an_embedded_workload(embedded_workload, place, has_probe):
     check_row(embedded_workload, place, has_probe)
 
 
+@pytest.mark.long
 @pytest.mark.apiserver
 @rows(["chart value"], in_ci=[("chart value", False)])
 def test_an_embedded_release(embedded_release, place, has_probe):

@@ -100,6 +100,7 @@ def test_only_changed_steps_are_reapplied(lab: tuple[Forge, int]) -> None:
     assert said(port) == WHOLE
 
 
+@pytest.mark.long
 @needs_kubectl
 def test_manual_changes_and_deletions_are_reverted(lab: tuple[Forge, int]) -> None:
     forge, port = lab
@@ -131,6 +132,7 @@ def test_unrelated_external_changes_are_kept(lab: tuple[Forge, int]) -> None:
     assert planned(forge) == []
 
 
+@pytest.mark.long
 @needs_kubectl
 def test_removing_a_step_prunes_its_objects(empty: tuple[Forge, int]) -> None:
     forge, _ = empty
@@ -230,6 +232,7 @@ def test_killed_at_any_write_of_its_journal_down_leaves_nothing(empty: tuple[For
     empty[0].killed_at(point, "up")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("pattern", "point"),
     [

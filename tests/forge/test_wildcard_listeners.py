@@ -72,6 +72,7 @@ def get(port, timeout_s=60):
     return [sys.executable, "-IS", "-c", script]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "script",
     [
@@ -105,6 +106,7 @@ def test_localhost_never_falls_back_to_a_server_of_this_machine(start):
             assert "URLError" in lab.exec("client", *get(port), check=False).stderr
 
 
+@pytest.mark.long
 def test_a_published_port_wins_over_another_services_listener(start):
     port = free_port()
     second = web("second", port, ports=[f"127.0.0.1:{port}:{port}"], dependsOn=["first"])
@@ -114,6 +116,7 @@ def test_a_published_port_wins_over_another_services_listener(start):
             assert fetch("127.0.0.1", port) == "refused"
 
 
+@pytest.mark.long
 def test_a_published_port_wins_over_another_labs_listener(start):
     port = free_port()
     with start(web("first", port)), start(web("second", port, ports=[f"127.0.0.1:{port}:{port}"])):
@@ -130,6 +133,7 @@ def test_ports_that_a_service_has_closed_do_not_pile_up(start):
         assert fetch("127.0.0.1", port) == "web"
 
 
+@pytest.mark.long
 def test_a_server_on_localhost_can_publish_its_own_port(start):
     port = free_port()
     with start(web("web", port, "--bind 127.0.0.1", ports=[f"127.0.0.1:{port}:{port}"])):
@@ -155,6 +159,7 @@ def test_a_server_of_this_machine_does_not_pass_a_services_health_check(up):
         up(service("web", f"sleep 1; exec {SERVER} {port} --bind $POD_IP", port))
 
 
+@pytest.mark.long
 def test_an_interactive_command_has_a_terminal_and_ends_with_its_caller(start):
     with start(idle("box")) as lab:
         script = "read word </dev/tty; echo got-$word-$(uname -n); exit 7"

@@ -102,7 +102,7 @@ print(parse(overlay).digest, len(parse(overlay).candidates), sum(len(c.models) f
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])
 def test_a_release_hears_them_all_and_accepts_the_overlay(announced, version, tmp_path):
     stored = announced[2].stored[0]

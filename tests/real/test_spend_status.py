@@ -57,6 +57,7 @@ def padded(ledger, size):
     return ledger.model_copy(update={"recovery": recovery})
 
 
+@pytest.mark.long
 async def test_the_crds_of_0_3_0_store_the_totals(cluster, ledger, caplog):
     crds = release.source("0.3.0") / "grid/deploy/crds"
     found = await stored(cluster, crds, [ledger, ledger])

@@ -36,6 +36,7 @@ def forge(tmp_path):
     forge("down")
 
 
+@pytest.mark.long
 def test_a_quiet_command_prints_only_when_it_fails(forge, capfd, tmp_path):
     forge.run_attached("up", quiet=True)
     assert capfd.readouterr() == ("", "")

@@ -79,8 +79,10 @@ def test_affinity_is_never_clearly_worse_than_none(scene):
     "scene",
     [
         pytest.param(replace(DOCUMENTS, load=0.7), id="documents"),
-        pytest.param(replace(DOCUMENTS, load=0.7, edges=3), id="documents at three edges"),
-        pytest.param(replace(DOCUMENTS, load=0.5, streams=False), id="not streamed"),
+        pytest.param(
+            replace(DOCUMENTS, load=0.7, edges=3), id="documents at three edges", marks=pytest.mark.long
+        ),
+        pytest.param(replace(DOCUMENTS, load=0.5, streams=False), id="not streamed", marks=pytest.mark.long),
         pytest.param(replace(AGENTS, load=0.25, edges=3, reports=False), id="agents, no reports"),
     ],
 )

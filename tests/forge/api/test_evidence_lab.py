@@ -91,6 +91,7 @@ def test_a_block_and_status_fail_if_the_fault_loses_its_effect(lab):
     assert lab.status().ok
 
 
+@pytest.mark.long
 def test_a_timed_fault_from_the_command_line_has_a_span_that_ends(lab):
     subprocess.run(lab.command("fault", "kill", "web", "--for=100ms"), check=True, capture_output=True)
     lab.wait_until(lambda: not lab.fault.active(), within="1m")
@@ -125,6 +126,7 @@ def test_a_crash_fails_its_own_test_and_not_the_next(lab):
     assert not following, output
 
 
+@pytest.mark.long
 def test_a_random_schedule_is_replayed_from_the_seed_that_it_printed(lab, capsys, monkeypatch):
     settings = {"rounds": 2, "kinds": ("kill", "pause", "partition", "delay"), "hold": 0}
     monkeypatch.delenv("FORGE_SEED", raising=False)

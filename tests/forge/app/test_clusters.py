@@ -61,6 +61,7 @@ def test_up_creates_everything_and_is_idempotent(lab: FakeClusterLab) -> None:
     assert lab.fleet.calls == calls
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("at", ["before", "halfway", "after"])
 @pytest.mark.parametrize("call", CALLS)
 def test_up_resumes_after_any_kill_and_down_leaves_nothing(lab: FakeClusterLab, call: str, at: str) -> None:

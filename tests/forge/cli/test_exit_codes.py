@@ -41,6 +41,7 @@ def test_status_with_an_invalid_config_shows_running_services_and_reports_the_co
     assert not lab.data("status", check=2)["ok"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_signal_during_the_lock_wait_is_reported_as_an_interruption(
     lab: Forge, number: signal.Signals

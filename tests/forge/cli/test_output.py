@@ -88,6 +88,7 @@ def test_global_flags_work_before_and_after_the_command(lab: Forge, before: bool
     assert json.loads(lab(*words).stdout)["data"]["counts"]["create"] == 3
 
 
+@pytest.mark.long
 def test_every_flag_has_a_variable(lab: Forge) -> None:
     elsewhere = Forge(
         Path("/"), {**lab.env, "FORGE_CONFIG": str(lab.folder / "forge.yaml"), "FORGE_OUTPUT": "json"}
@@ -148,6 +149,7 @@ def test_progress_prints_one_timestamped_stderr_line_per_transition(lab: Forge) 
     assert "critical path: network/lab -> service/one -> service/two" in done.stdout
 
 
+@pytest.mark.long
 def test_colour_follows_the_variables(lab: Forge) -> None:
     assert "\033[" not in lab("plan").stdout
     forced = Forge(lab.folder, {**lab.env, "NO_COLOR": "", "FORCE_COLOR": "1"})

@@ -92,7 +92,7 @@ main()
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("moment", "number", "code"),
     [

@@ -98,6 +98,7 @@ def test_stream_errors_keep_the_exit_code_and_print_no_traceback(lab: Forge, lin
     assert ("No space left on device" in done.stderr) == (code == 1)
 
 
+@pytest.mark.long
 def test_logs_that_are_followed_end_when_nobody_reads_them(lab: Forge) -> None:
     lab("up")
     assert shell(lab, "forge service logs --follow one | head -1").returncode == 0

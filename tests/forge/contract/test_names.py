@@ -95,6 +95,7 @@ def test_a_partition_leaves_the_names_and_localhost(lab):
     assert ask(lab, "a", "tcp('b')") == "bee"
 
 
+@pytest.mark.long
 def test_a_killed_service_leaves_its_names_until_it_is_back(lab):
     with lab.fault.kill("b"):
         assert ask(lab, "a", "everyone('pool')") == ["a"]

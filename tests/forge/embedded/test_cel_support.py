@@ -36,7 +36,7 @@ def test_every_write_warns_about_skipped_rules(monkeypatch, tmp_path, rules):
     assert [(r.code, r.warnings) for r in responses] == [(201, warnings), (201, warnings), (200, warnings)]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("libc", "python", "required"), [("glibc", "3.14", True), ("glibc", "3.15", False), ("", "3.12", False)]
 )

@@ -25,6 +25,7 @@ def upgrade(tree):
     shutil.copytree(release.ROOT / "forge", tree / "forge")
 
 
+@pytest.mark.long
 @needs_cel
 def test_cluster_daemon_finds_its_lazy_imports(tmp_path, monkeypatch):
     tree = release.unpack(tmp_path / "source")

@@ -78,6 +78,7 @@ def test_rows_after_a_lab_that_never_recovered_are_not_judged(forge):
     }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("number", [signal.SIGINT, pytest.param(signal.SIGTERM, marks=pytest.mark.long)])
 def test_a_signal_restores_the_lab(forge, number):
     with forge.running(*SWEEP, URL, "kill:primary", "--hold=10m") as sweep:

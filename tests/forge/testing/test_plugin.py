@@ -143,6 +143,7 @@ def test_the_plugin_loads_under_its_released_name(forge):
     assert "SETUP    F lab" in output
 
 
+@pytest.mark.long
 def test_an_installed_wheel_is_not_recompiled_for_pytest(forge):
     """An editable install lists no packages, so this stands in for a wheel's list of files."""
     (info := forge.folder / "praxis_grid-0.dist-info").mkdir()

@@ -71,6 +71,7 @@ def test_a_machine_gets_a_unit_and_a_configuration_for_each_part(flags, gateways
     assert files() == before
 
 
+@pytest.mark.long
 def test_the_gateways_are_valid_before_the_operator_has_run():
     admin("init east --host 127.0.0.1")
     for name in ("edge", "provider"):

@@ -230,7 +230,7 @@ async def test_shutdown_also_closes_new_connections(turns: int) -> None:
         assert caller.recv(1) == b"", "the loop stands still: it was told before"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_twenty_sites_become_one_grid() -> None:
     """Rounds are slow enough for twenty nodes on one event loop on a busy machine."""
     async with sites(*(f"site-{number:02}" for number in range(20)), tuning=tuned(0.5, 10.0)) as twenty:

@@ -39,6 +39,7 @@ def test_a_failed_leader_lookup_prints_a_hint(tmp_path: Path, capsys: pytest.Cap
     assert "kubectl exec" in capsys.readouterr().err
 
 
+@pytest.mark.long
 async def test_an_explanation_that_cannot_be_written_is_no_crash() -> None:
     page = admin.AdminRoute("/explain", lambda _: admin.text("why"), "POST")
     server = await admin.serve([page], "127.0.0.1", 0)

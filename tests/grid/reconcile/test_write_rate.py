@@ -22,6 +22,7 @@ EAST, WEST = "provider-east", "provider-west"
 POD_WRITES = 6
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("most_waiting", [3, 12])
 def test_ten_noisy_providers_cause_at_most_100_writes_a_minute(most_waiting):
     rng, names = random.Random(1), [f"p{number}" for number in range(10)]

@@ -343,6 +343,7 @@ def false_positives(count: int, rounds: int, seed: int) -> tuple[int, int, float
     return len(network.events(MemberDown)), len(network.events(MemberSuspect)), count * rounds
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("count", [3, 32])
 def test_nobody_living_is_declared_dead_at_five_percent_loss(count: int) -> None:
     downs, suspicions, _ = false_positives(count, math.ceil(6_000 / count), seed=2)

@@ -66,7 +66,7 @@ async def test_once_writes_the_document_and_ends(api: EmbeddedApi, tmp_path: Pat
     assert (code, revision(tmp_path / "out.json")) == (0, 42)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("text", "reason"),
     [

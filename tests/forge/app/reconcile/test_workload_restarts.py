@@ -128,6 +128,7 @@ def test_only_the_readers_of_a_value_are_rolled(lab, value, rolled):
     assert lab.rolled_by_up() == rolled
 
 
+@pytest.mark.long
 def test_a_config_map_that_no_step_applies(lab):
     foreign = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "foreign"}, "data": {"A": "1"}}
     refs = lab.kube.apply([foreign], owner=lab.lab.state().owner, progress=QUIET.note, cancel=lab.cancel)

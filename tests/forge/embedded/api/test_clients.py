@@ -128,6 +128,7 @@ async def test_the_asynchronous_dynamic_client_finds_kinds_and_applies(cluster: 
     gc.collect()
 
 
+@pytest.mark.long
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 async def test_leader_election_picks_one_leader_and_fails_over(cluster: EmbeddedCluster) -> None:
     leads: asyncio.Queue[str] = asyncio.Queue()

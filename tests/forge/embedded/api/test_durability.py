@@ -66,6 +66,7 @@ def test_a_watch_resumes_across_a_restart(tmp_path: Path) -> None:
     assert [line.split('"name":"')[1].split('"')[0] for line in lines] == ["before", "after"]
 
 
+@pytest.mark.long
 def test_a_folder_belongs_to_one_process(tmp_path: Path) -> None:
     first, second = EmbeddedCluster(tmp_path), EmbeddedCluster(tmp_path)
     first.start()

@@ -160,6 +160,7 @@ def test_common_commands(kubectl: Callable[..., str]) -> None:
         assert re.match(expected, output), f"{command}: {output!r} is not {expected!r}"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("command", "given", "expected"),
     [

@@ -73,6 +73,7 @@ def _pods(node: EmbeddedNode) -> list[dict[str, dict[str, str]]]:
     return found
 
 
+@pytest.mark.long
 def test_a_pod_deleted_while_no_kubelet_ran_is_cleaned_up(mortal: EmbeddedNode) -> None:
     mortal.apply(pod("gone", shell("exec sleep 600")))
     mortal.kubectl("wait --for=condition=Ready pod/gone --timeout=30s")
@@ -103,6 +104,7 @@ def test_files_with_secrets_are_owner_only(mortal: EmbeddedNode) -> None:
     assert [place.stat().st_mode & 0o077 for place in places] == [0, 0, 0, 0]
 
 
+@pytest.mark.long
 def test_one_folder_has_one_daemon(mortal: EmbeddedNode) -> None:
     folder = mortal.folder / "cluster"
     argv = [sys.executable, "-m", "forge.embedded", "--name", "lab", "--dir", str(folder), "--api-only"]

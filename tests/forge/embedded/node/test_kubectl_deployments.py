@@ -75,6 +75,7 @@ def test_rollout_history_and_undo(node: EmbeddedNode) -> None:
     assert node.kubectl("get deploy past -o jsonpath={.spec.template.spec.containers[0].image}") == "server:1"
 
 
+@pytest.mark.long
 def test_scaling_creates_and_deletes_pods(node: EmbeddedNode) -> None:
     node.apply(deployment("sized", 1, shell("exec sleep 600")))
     node.kubectl("scale deploy/sized --replicas=3")
@@ -95,6 +96,7 @@ def test_a_stuck_rollout_keeps_the_working_pods(node: EmbeddedNode) -> None:
     node.kubectl("rollout status deploy/stuck --timeout=30s")
 
 
+@pytest.mark.long
 def test_recreate_stops_old_pods_before_starting_new_ones(node: EmbeddedNode) -> None:
     node.apply(deployment("again", 2, server(), strategy={"type": "Recreate"}))
     node.kubectl("rollout status deploy/again --timeout=30s")
@@ -102,6 +104,7 @@ def test_recreate_stops_old_pods_before_starting_new_ones(node: EmbeddedNode) ->
     node.until("get deploy again", r"2/2 +2 +2")
 
 
+@pytest.mark.long
 def test_a_paused_deployment_waits(node: EmbeddedNode) -> None:
     node.apply(deployment("paused", 1, server()))
     node.kubectl("rollout status deploy/paused --timeout=30s")
@@ -126,6 +129,7 @@ def test_deleted_pods_are_replaced_and_owner_deletion_cascades(node: EmbeddedNod
     assert node.kubectl("get rs,pods -l app=owns -o name") == ""
 
 
+@pytest.mark.long
 def test_orphaned_pods_are_adopted(node: EmbeddedNode) -> None:
     document = deployment("orphan", 1, shell("exec sleep 600"))
     node.apply(document)

@@ -204,6 +204,7 @@ def test_a_hung_daemon_is_reported(
     assert failure.value.why == f"process {pid} did not respond within 0.2 s"
 
 
+@pytest.mark.long
 def test_many_clients_at_once_share_one_daemon(
     client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:

@@ -154,6 +154,7 @@ class TestEmbeddedClusters(ClustersContract):
         subprocess.run(argv, check=True, timeout=120)
         assert look(make("east"))[EAST].phase is Phase.RUNNING
 
+    @pytest.mark.long
     def test_the_image_map_is_reloaded(
         self, create: Any, make: Make, clusters: Clusters, state_dir: Path
     ) -> None:
@@ -189,6 +190,7 @@ class TestEmbeddedClusters(ClustersContract):
         assert look(make("east")) == {}
         assert not (state_dir / "clusters").exists()
 
+    @pytest.mark.long
     def test_removal_deletes_the_directory_and_the_supervised_process(
         self,
         create: Any,

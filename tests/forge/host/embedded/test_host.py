@@ -158,7 +158,7 @@ class TestNeighbours:
             server.listen()
             assert lab.host.survey([]).subnets["127.79.0.0/16"] == "a program that listens on 127.79.3.3"
 
-    @pytest.mark.slow
+    @pytest.mark.long
     @pytest.mark.parametrize("bind", ["127.0.0.1", "0.0.0.0"])
     def test_a_port_another_environment_publishes_is_named(
         self, lab: Lab, other: Lab, program: Programs, free_port: int, network: NetworkResource, bind: str
@@ -215,7 +215,7 @@ class TestAfterACrash:
         lab.clean(lab.owner)
         assert list(state_dir.iterdir()) == []
 
-    @pytest.mark.slow
+    @pytest.mark.long
     def test_a_killed_supervisors_service_can_be_started_again(
         self, lab: Lab, program: Programs, state_dir: Path
     ) -> None:

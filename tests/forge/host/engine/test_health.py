@@ -58,10 +58,12 @@ def assert_checks_work(lab, service):
     return observed
 
 
+@pytest.mark.long
 def test_nothing_is_published_where_the_bridge_is_reachable(lab, docker, web):
     assert docker.container(assert_checks_work(lab, replace(web, health=HTTP)).id).ports == ()
 
 
+@pytest.mark.long
 def test_the_health_port_is_published_on_loopback(lab, docker, web, blocked):
     observed = assert_checks_work(lab, replace(web, health=HTTP))
     assert [(p.bind, p.container) for p in docker.container(observed.id).ports] == [("127.0.0.1", 8080)]

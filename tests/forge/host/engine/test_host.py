@@ -91,6 +91,7 @@ def by_hand(docker: DockerApi, name: str, **body: Any) -> Iterator[str]:
         docker.delete(f"/containers/{made}", {"force": True})
 
 
+@pytest.mark.long
 def test_everything_is_labelled(
     lab: Lab, docker: DockerApi, lab_network: NetworkResource, make_service: MakeService, program: Programs
 ) -> None:
@@ -102,6 +103,7 @@ def test_everything_is_labelled(
     assert found == resource_labels(NETWORK, lab.owner, FINGERPRINT)
 
 
+@pytest.mark.long
 def test_a_service_has_its_fixed_address_and_knows_it(
     lab: Lab, lab_network: NetworkResource, make_service: MakeService, program: Programs
 ) -> None:
@@ -124,6 +126,7 @@ def test_a_network_limits_engine_allocation_to_part_of_its_subnet(
     assert config == {"Subnet": lab_network.subnet, "IPRange": lab_network.dynamic, "Gateway": gateway}
 
 
+@pytest.mark.long
 def test_duplicate_networks_are_removed_together(installed_docker, owner, network, tmp_path) -> None:
     host = ContainerHost(tmp_path / "state", installed_docker)
     body = {"Name": network.name, "CheckDuplicate": False, "Labels": resource_labels(NETWORK, owner, "f")}
@@ -269,6 +272,7 @@ def test_a_container_killed_from_outside_is_seen_as_failed_and_can_be_started(
     assert lab.look(web).phase is Phase.RUNNING
 
 
+@pytest.mark.long
 def test_a_container_removed_from_outside_is_gone(
     lab: Lab, docker: DockerApi, make_service: MakeService, program: Programs
 ) -> None:
@@ -283,6 +287,7 @@ def test_a_container_removed_from_outside_is_gone(
         lab.host.exec(seen, program.true(), tty=False)
 
 
+@pytest.mark.long
 def test_a_services_command_runs_in_its_container(lab, make_service, program):
     seen = lab.create(make_service("web", program.stay()))
     found = lab.host.service_command(seen, ("python3", "-c", "print(open('/etc/hostname').read())"))
@@ -290,6 +295,7 @@ def test_a_services_command_runs_in_its_container(lab, make_service, program):
     assert output.strip() == "web"
 
 
+@pytest.mark.long
 def test_a_paused_service_counts_as_stopped_and_resumes(
     lab: Lab, docker: DockerApi, make_service: MakeService, program: Programs
 ) -> None:
@@ -304,6 +310,7 @@ def test_a_paused_service_counts_as_stopped_and_resumes(
     assert lab.host.observe(lab.owner, {}) == {}
 
 
+@pytest.mark.long
 def test_starting_a_stopped_service_restores_its_restart_policy(
     lab: Lab, docker: DockerApi, make_service: MakeService, program: Programs
 ) -> None:
@@ -327,6 +334,7 @@ def test_a_cancelled_start_leaves_nothing(lab: Lab, make_service: MakeService, p
     assert lab.host.observe(lab.owner, {}) == {}
 
 
+@pytest.mark.long
 def test_a_port_is_published_on_ipv6(
     lab: Lab, make_service: MakeService, program: Programs, free_port: int
 ) -> None:
@@ -355,6 +363,7 @@ def test_a_missing_mount_is_refused_before_anything_is_made(
 WRITE = ("sh", "-c", "echo hello > /data/word && cat /data/word; sleep 600")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("inherits", "user"), [(True, 1234), (False, 0)])
 def test_state_files_are_written_with_the_host_group_or_as_the_calling_user(
     inherits: bool, user: int, lab: Lab, docker: DockerApi, make_service: MakeService, tmp_path: Path
@@ -386,6 +395,7 @@ def test_a_non_root_caller_passes_its_own_user(
     eventually(lambda: lab.texts(lab.look(web)), lambda texts: texts == ["1234 1235 [1235, 4242]"])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("mount", "mode", "user"),
     [
@@ -478,6 +488,7 @@ def test_an_image_that_is_never_pulled_says_how_to_get_it(lab: Lab) -> None:
     assert "spec.images[].build" in failed.value.hint
 
 
+@pytest.mark.long
 def test_a_survey_names_networks_by_their_environment(lab: Lab, lab_network: NetworkResource) -> None:
     whose = lab.host.survey(()).subnets[lab_network.subnet]
     assert whose == f"network '{lab_network.name}' of environment '{lab.owner.environment}'"
@@ -527,6 +538,7 @@ def exec_script(
     return [sys.executable, "-c", TERMINAL, str(tmp_path), docker.socket_path, web.container, tty]
 
 
+@pytest.mark.long
 def test_exec_gives_the_command_its_input_and_passes_its_exit_code_on(
     lab: Lab,
     docker: DockerApi,

@@ -59,6 +59,7 @@ def test_a_missing_image_is_pulled_once(host: ContainerHost, docker: DockerApi, 
     docker.delete(f"/images/{shop.reference}")
 
 
+@pytest.mark.long
 def test_a_pull_reports_progress(host: ContainerHost, docker: DockerApi, shop: Registry) -> None:
     said = threading.Event()
     shop.hold.set()
@@ -73,6 +74,7 @@ def test_a_pull_reports_progress(host: ContainerHost, docker: DockerApi, shop: R
     docker.delete(f"/images/{shop.reference}")
 
 
+@pytest.mark.long
 def test_a_cancelled_pull_is_aborted_in_the_engine(
     host: ContainerHost, docker: DockerApi, shop: Registry
 ) -> None:

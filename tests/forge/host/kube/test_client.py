@@ -140,7 +140,7 @@ def test_apply_waits_for_a_terminating_object_before_recreating_it(kube: Kuberne
     assert kube.observe([second]) == {second: second}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_recreated_cluster_uses_its_new_kubeconfig(tmp_path: Path) -> None:
     """The new cluster has a different CA and port, and no CRDs, so nothing cached may be reused."""
     access_file = tmp_path / "kubeconfig"

@@ -64,6 +64,7 @@ class Operator:
         return overlay(self.world).valid_until > self.now
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("silence_s", [1, 11, 35, 59, 400])
 @pytest.mark.parametrize("report_first", [False, True])
 def test_a_late_address_changes_no_route(silence_s, report_first):

@@ -47,6 +47,7 @@ def test_format_validation(name: str, text: str, expected: bool) -> None:
     assert is_valid(text, name) is expected
 
 
+@pytest.mark.long
 @given(st.text(max_size=20), st.sampled_from(sorted(FORMATS)))
 def test_format_checks_handle_arbitrary_text(text: str, name: str) -> None:
     assert is_valid(text, name) in (True, False)

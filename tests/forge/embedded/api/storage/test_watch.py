@@ -122,7 +122,7 @@ async def test_a_watcher_that_does_not_read_is_dropped(machine: InProcessApi) ->
     assert await follower._stream.watcher.take() == b""
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_watcher_that_does_not_read_large_objects_is_dropped_sooner(machine: InProcessApi) -> None:
     machine.ask("POST", MAPS, {"metadata": {"name": "a"}})
     watcher = Follower(machine)._stream.watcher
