@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("edge.store")
 
 # An edited key file takes two polls and a reload to reach the others, within five seconds.
+# An edited key file takes two polls and a reload to reach the other gateways, within five seconds.
 _POLL_S: Final = 1.5
 _FULL_SYNC_S: Final = 60  # repairs records that were removed without a new stamp
 
