@@ -282,8 +282,7 @@ async def traffic(one: Site) -> None:
 
 
 @pytest.mark.slow
-async def test_keys_rotate_under_traffic_and_no_datagram_is_refused() -> None:
-    """Suspicions would prove nothing: on a busy machine, a probe is late with any key."""
+async def test_keys_rotate_under_traffic_and_nobody_is_suspected() -> None:
     async with pair() as both:
         refused_at_start = [counted(one, DropReason.NOT_AUTHENTIC) for one in both]
         for key, previous in ((ONE, OTHER), (OTHER, ONE), (OTHER, b"")):
@@ -292,9 +291,11 @@ async def test_keys_rotate_under_traffic_and_no_datagram_is_refused() -> None:
             keys = tuple(k for k in (key, previous) if k)
             await soon(lambda keys=keys: all(keys_of(o) == keys for o in both), "it is read")  # type: ignore[misc]
             await asyncio.gather(*map(traffic, both))
+            assert [one.sees(other.name) for one, other in (both, both[::-1])] == [Membership.ALIVE] * 2
         assert [counted(one, DropReason.NOT_AUTHENTIC) for one in both] == refused_at_start
-        east, west = both
-        await soon(lambda: east.sees("west") is west.sees("east") is Membership.ALIVE, "both are members")
+        for one in both:
+            assert one.mesh.opened is not None
+            assert one.mesh.opened.hosted["production"].node.view.counts["suspicions"] == 0
 
 
 @pytest.mark.slow

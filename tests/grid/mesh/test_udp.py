@@ -105,14 +105,14 @@ async def traffic(site: MeshSite) -> None:
 
 
 @pytest.mark.slow
-async def test_keys_rotate_under_traffic_without_a_refused_datagram() -> None:
+async def test_keys_rotate_under_traffic_without_a_suspicion() -> None:
     async with sites("west", "east", "north") as three:
         await soon(lambda: all_know(three), "everybody knows everybody")
         for ring in ((KEY, OTHER_KEY), (OTHER_KEY, KEY), (OTHER_KEY,)):
             for site in three:
                 site.mesh.rekey(NETWORK, keyring(*ring))
                 await traffic(site)
-        await soon(lambda: all_know(three), "all are members")
+        assert all_know(three)
         assert not any(site.mesh.counts[DropReason.NOT_AUTHENTIC] for site in three)
 
 
@@ -230,7 +230,7 @@ async def test_shutdown_also_closes_new_connections(turns: int) -> None:
         assert caller.recv(1) == b"", "the loop stands still: it was told before"
 
 
-@pytest.mark.long
+@pytest.mark.slow
 async def test_twenty_sites_become_one_grid() -> None:
     """Rounds are slow enough for twenty nodes on one event loop on a busy machine."""
     async with sites(*(f"site-{number:02}" for number in range(20)), tuning=tuned(0.5, 10.0)) as twenty:
