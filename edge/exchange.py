@@ -7,9 +7,9 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
+from edge.money.token_usage import UsageReader
 from edge.request_state import Attempt, NextUpstream, RequestState
 from edge.telemetry.model_calls import runs_model
-from edge.telemetry.token_usage import UsageReader
 from edge.wire.errors import error_response
 from edge.wire.faults import Cause, End, LocalFault, RemoteFault
 from edge.wire.handler import WAIT, Peer

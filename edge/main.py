@@ -32,15 +32,15 @@ from edge.admin import status_metrics
 from edge.admin.certificate_expiry import read_expiry
 from edge.admin.readiness import Readiness, overlay_files
 from edge.admin.secret_check import find_missing_secrets
-from edge.arguments import build_parser
+from edge.cli.arguments import build_parser
+from edge.cli.key_commands import edit_keys, show_usage
+from edge.cli.output import print_text
+from edge.cli.reprice_command import mark_copy, reprice_day
 from edge.config.load import load, load_partial
 from edge.config.problems import ConfigRejected
-from edge.key_commands import edit_keys, show_usage
-from edge.key_store import KeysUnchanged
+from edge.keys.key_store import KeysUnchanged
 from edge.money.usage_file import UsageFileError
-from edge.output import print_text
 from edge.overlay_reload import count_reload, watch_overlays
-from edge.reprice_command import mark_copy, reprice_day
 from edge.server.build import build
 from edge.server.config_dump import dump, dump_expansion
 from edge.server.config_reload import ConfigReloader

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from edge.money.token_usage import Tokens, UsageReader
 from edge.routing.load import ActiveAttempt
 from edge.routing.mcp_message import McpMessage
-from edge.telemetry.token_usage import Tokens, UsageReader
 from edge.wire.faults import Cause, End, RemoteFault
 from edge.wire.handler import Handler, Peer
 from edge.wire.load_balancing import KeyFrom

@@ -20,9 +20,9 @@ from edge.admin.readiness import Readiness
 from edge.admin.status import as_asked, full_status
 from edge.config.redact import redact
 from edge.config.values import split_address
+from edge.money.usage_ledger import UsageLedger
 from edge.server.runtime_config import RuntimeConfig
 from edge.telemetry.metrics import EdgeMetrics
-from edge.telemetry.usage_ledger import UsageLedger
 from edge.version import BUILD, version
 from grid.contract.status import write_status
 from grid.telemetry import admin

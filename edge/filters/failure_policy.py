@@ -11,9 +11,9 @@ from email.utils import mktime_tz, parsedate_tz
 from typing import Final, Literal
 
 from edge.chain import Exchange, Reply
+from edge.money.token_usage import UsageReader
 from edge.routing.error_text import event_result, status_result
 from edge.routing.health import BRIEFLY_S, Result
-from edge.telemetry.token_usage import UsageReader
 from edge.wire.errors import LONGEST_RETRY_S
 from edge.wire.faults import Cause, End
 

@@ -5,6 +5,9 @@ ends, its charge replaces the reservation. Both are kept in one SQLite file, the
 across processes and restarts.
 
     tariffs        each upstream's prices and caps, whose settings are in `edge.config.spending`
+    token_usage    reads the tokens that an answer reports, with `usage_fields` and `usage_scanner`
+    model_text     estimates tokens that are not reported
+    usage_ledger   the totals in memory, for the admin listener
     units          reads what an answer used
     price_list     prices those units
     free_routes    decides whether a route costs nothing

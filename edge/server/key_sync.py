@@ -1,4 +1,4 @@
-"""Run `edge.key_sharing` in a gateway's background. New keys take effect when the key file is reloaded."""
+"""Run `edge.keys.sharing` in a gateway's background. New keys take effect when the key file is reloaded."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from edge.filters.api_key_auth.key_file import revocations_file
-from edge.key_store import KeysUnchanged, list_keys
+from edge.keys.key_store import KeysUnchanged, list_keys
 from edge.server.key_revocation import api_key_filters
 from edge.server.runtime_config import RuntimeConfig
 
 if TYPE_CHECKING:
-    from edge.key_sharing import SharedKeys
+    from edge.keys.sharing import SharedKeys
 
 log = logging.getLogger("edge.store")
 
@@ -64,7 +64,7 @@ class KeySync:
         if plan.keys_file is None:
             store.note_failure(self, None)
             return
-        from edge.key_sharing import SharedKeys
+        from edge.keys.sharing import SharedKeys
         from edge.store.connection import StoreFailure
 
         if self._shared is None:

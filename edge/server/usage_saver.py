@@ -18,12 +18,12 @@ from edge.money.caps import Admission
 from edge.money.liveness_lock import LivenessLock
 from edge.money.transaction import CommitResult, commit
 from edge.money.usage_file import UsageFileError, read_totals
+from edge.money.usage_ledger import UsageLedger
 from edge.server.runtime_config import RuntimeConfig
 from edge.server.spend_report import SpendReporter
 from edge.store.client import Store
 from edge.store.settings import StorePlan
 from edge.telemetry.metrics import EdgeMetrics
-from edge.telemetry.usage_ledger import UsageLedger
 
 if TYPE_CHECKING:
     from edge.server.spend_sync import SpendSync

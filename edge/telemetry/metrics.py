@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable
 
+from edge.money.usage_ledger import UsageLedger
 from edge.routing.bindings import BindingOutcome as Binding
 from edge.routing.decision import Reason
 from edge.routing.health import State
 from edge.routing.overlay_store import ReloadOutcome as Reload
 from edge.telemetry.jwt_refusals import JwtRefusal
-from edge.telemetry.usage_ledger import UsageLedger
 from edge.wire.faults import Cause
 from grid.contract.reasons import RejectReason
 from grid.telemetry.metrics import Cell, Label, Metrics, Reading

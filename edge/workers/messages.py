@@ -6,8 +6,8 @@ from typing import Any
 
 from msgspec import Struct
 
+from edge.money.usage_ledger import Totals
 from edge.shared_memory import Region
-from edge.telemetry.usage_ledger import Totals
 from grid.contract.status import GatewayStatus
 
 

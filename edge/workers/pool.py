@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import count
 
-from edge.telemetry.usage_ledger import UsageLedger
+from edge.money.usage_ledger import UsageLedger
 from edge.workers import channel
 from edge.workers.channel import ChannelEnd
 from edge.workers.merge import merge_families

@@ -18,7 +18,7 @@ from statistics import median
 import aiohttp
 import psutil
 
-from edge.key_store import create_key
+from edge.keys.key_store import create_key
 from edge.version import BUILD
 from tests.edge.kit.gateway_process import gateway_process
 from tests.edge.kit.in_process_gateway import write

@@ -9,7 +9,7 @@ import openai
 import pytest
 
 from edge.config.problems import ConfigRejected
-from edge.key_store import create_key
+from edge.keys.key_store import create_key
 from edge.money.periods import end_of_day, end_of_month
 from tests.edge.kit.gateway_process import gateway_process
 from tests.edge.kit.in_process_gateway import built, write

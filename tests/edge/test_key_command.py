@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from edge.filters.api_key_auth.options import MAX_FILE_BYTES
-from edge.key_store import KeysUnchanged, create_key, expiry_time
+from edge.keys.key_store import KeysUnchanged, create_key, expiry_time
 from edge.main import main
 from tests.edge.kit.in_process_gateway import write
 

@@ -11,7 +11,7 @@ import genai_prices
 import pytest
 
 from edge.config.spending import Spending
-from edge.key_store import create_key
+from edge.keys.key_store import create_key
 from edge.main import main
 from edge.money.charges import Basis, Charge, ChargeKey, Entries, book, create_tables
 from edge.money.correction import set_total

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from edge.key_store import create_key
+from edge.keys.key_store import create_key
 from tests.edge.kit.model_servers import STREAM_END, STREAM_HEAD, chunk
 from tests.edge.kit.short_form_gateway import Office, in_virtual_time, prompts
 from tests.edge.kit.two_hops import response

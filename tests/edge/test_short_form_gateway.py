@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from edge.key_store import create_key, revoke_keys
+from edge.keys.key_store import create_key, revoke_keys
 from tests.edge.kit import raw_http
 from tests.edge.kit.in_process_gateway import edge
 from tests.edge.kit.model_servers import STREAM_END, STREAM_HEAD

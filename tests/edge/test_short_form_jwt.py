@@ -10,7 +10,7 @@ import pytest
 from aiohttp import test_utils, web
 
 from edge.config.problems import ConfigRejected
-from edge.key_store import create_key
+from edge.keys.key_store import create_key
 from edge.server.jwks_refresh import jwt_filters
 from tests.edge.filters.test_jwt_auth import KEYS, key_set
 from tests.edge.kit.in_process_gateway import built, edge, write

@@ -10,7 +10,7 @@ import pytest
 
 from edge.config.problems import ConfigRejected
 from edge.config.spending import Spending
-from edge.key_store import create_key, list_keys, revoke_keys
+from edge.keys.key_store import create_key, list_keys, revoke_keys
 from edge.main import main
 from edge.money.caps import Admission, Claim
 from edge.money.charges import Charge, Entries

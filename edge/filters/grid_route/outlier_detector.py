@@ -10,6 +10,7 @@ from edge.filters.failure_policy import BY_CAUSE, final_result, has_begun_well, 
 from edge.filters.grid_route.blanket_refusal import read_refusal
 from edge.filters.grid_route.probe_request import ProbeTarget, api_of
 from edge.filters.grid_route.prober import Prober
+from edge.money.token_usage import read_answer
 from edge.routing.avoidance import is_own
 from edge.routing.error_text import event_result, status_result
 from edge.routing.health import AttemptReport, Result, State
@@ -19,7 +20,6 @@ from edge.routing.overlay_store import OverlayStore, OverlayView
 from edge.routing.recent_outcomes import ANY_MODEL, RecentOutcomes
 from edge.routing.restrictions import Restrictions
 from edge.telemetry.model_calls import is_free, runs_model
-from edge.telemetry.token_usage import read_answer
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.own_request import Outbound
 from edge.wire.sse import first_event

@@ -12,11 +12,11 @@ from edge.chain import Chain
 from edge.filters.failure_policy import BY_CAUSE
 from edge.filters.grid_route.blanket_refusal import ControlRequests, Refusal, read_refusal
 from edge.filters.grid_route.probe_request import ProbeTarget, build_probe
+from edge.money.token_usage import read_answer
 from edge.routing.error_text import event_result, status_result
 from edge.routing.health import BRIEFLY_S, AttemptReport, Result, ServerHealth, State
 from edge.routing.health_registry import HealthRegistry
 from edge.routing.load import Load
-from edge.telemetry.token_usage import read_answer
 from edge.wire.faults import Cause
 from edge.wire.own_request import Outbound, OwnRequest
 

@@ -14,8 +14,8 @@ from edge.filters.metering.request_cost import RequestCost, read_form_cost, read
 from edge.filters.multipart import is_multipart
 from edge.money.model_prices import ModelPrices
 from edge.money.tariffs import Tariff
+from edge.money.token_usage import Tokens, UsageReader
 from edge.telemetry.model_calls import MODEL_APIS, NO_TEXT_OUTPUT, api_path, output_limit_names
-from edge.telemetry.token_usage import Tokens, UsageReader
 from edge.wire.faults import Cause, End
 
 _MAX_OUTPUT: Final = 10_000_000

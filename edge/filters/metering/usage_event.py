@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from edge.chain import Reply
-from edge.telemetry.token_usage import USAGE_HINT
-from edge.telemetry.usage_fields import read_event
+from edge.money.token_usage import USAGE_HINT
+from edge.money.usage_fields import read_event
 from edge.wire.sse import is_event_stream
 
 _MAX_LINE: Final = 32 * 1024 * 1024

@@ -10,7 +10,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from edge.admin.status import full_status
-from edge.key_store import create_key
+from edge.keys.key_store import create_key
 from grid.contract.status import Outcome
 from grid.crd.gateway_conditions import gateway_conditions
 from grid.crd.gateway_report import gateway_report

@@ -6,7 +6,7 @@ import functools
 import json
 from contextlib import AsyncExitStack
 
-from edge.key_store import create_key
+from edge.keys.key_store import create_key
 from tests.edge.kit import raw_http
 from tests.edge.kit.in_process_gateway import edge, write
 from tests.edge.kit.model_servers import HABITS, ModelServer, now

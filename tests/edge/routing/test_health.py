@@ -2,10 +2,10 @@
 
 import pytest
 
+from edge.money.token_usage import read_answer
 from edge.routing.error_text import event_result, status_result
 from edge.routing.health import BRIEFLY_S, AttemptReport, Result, ServerHealth, State
 from edge.routing.health_registry import HealthRegistry
-from edge.telemetry.token_usage import read_answer
 
 
 def seen(result, **more):

@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from edge.key_store import revoke_keys
+from edge.keys.key_store import revoke_keys
 from edge.server.overload import raise_descriptor_limit
 from tests.edge.kit.model_servers import STREAM_HEAD, chunk, now
 from tests.edge.kit.short_form_gateway import Office, in_virtual_time, prompts

@@ -6,7 +6,7 @@ import json
 import random
 from contextlib import AsyncExitStack
 
-from edge.key_store import create_key, revoke_keys
+from edge.keys.key_store import create_key, revoke_keys
 from tests.edge.kit import raw_http
 from tests.edge.kit.in_process_gateway import edge, write
 from tests.edge.kit.model_servers import AILMENTS, HABITS, ModelServer, now

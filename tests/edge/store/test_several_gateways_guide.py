@@ -9,7 +9,7 @@ import httpx
 import pytest
 import yaml
 
-from edge.key_store import create_key
+from edge.keys.key_store import create_key
 from edge.main import main
 from tests.edge.kit.gateway_process import gateway_process, until
 from tests.edge.kit.in_process_gateway import write

@@ -12,7 +12,7 @@ import yaml
 
 from edge.admin.secret_check import find_missing_secrets
 from edge.config.problems import ConfigRejected
-from edge.key_store import create_key, list_keys, revoke_keys
+from edge.keys.key_store import create_key, list_keys, revoke_keys
 from edge.main import main
 from edge.money.periods import day_of
 from edge.money.runs import start_run

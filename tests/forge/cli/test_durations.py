@@ -3,7 +3,7 @@
 import pytest
 import typer
 
-from edge.key_store import expiry_time
+from edge.keys.key_store import expiry_time
 from edge.simulator import settings
 from forge.api import parse_bounds
 from forge.render.logs import parse_since

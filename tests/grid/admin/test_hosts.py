@@ -10,9 +10,9 @@ import pytest
 import yaml
 from cryptography import x509
 
+from edge.cli.reports import configured_usage_file
 from edge.config.load import load_partial
 from edge.main import main as edge_main
-from edge.reports import configured_usage_file
 from grid.admin import certificates
 from grid.admin.main import main
 from grid.admin.status.machine import read_machine

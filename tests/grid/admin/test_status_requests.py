@@ -7,7 +7,7 @@ import httpx
 import pytest
 import yaml
 
-from edge.key_store import create_key
+from edge.keys.key_store import create_key
 from tests.grid.kit.broken_sites import BREAKAGES, check_breakage, model_server, quicken
 from tests.grid.kit.chart_sites import admin
 from tests.grid.kit.host_sites import HostSite, await_status, edit_yaml, status, wait_for

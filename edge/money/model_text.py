@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from edge.telemetry.usage_fields import Event
+from edge.money.usage_fields import Event
 
 # Members that hold messages or their parts. In any other, such as a tool's schema, everything is text.
 _PARTS: Final = frozenset((

@@ -13,8 +13,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.telemetry.token_usage import UsageReader
-from edge.telemetry.usage_scanner import UsageScanner
+from edge.money.token_usage import UsageReader
+from edge.money.usage_scanner import UsageScanner
 from tests.edge.kit.in_process_gateway import edge
 from tests.edge.kit.model_apis import FAKE, PATHS, Call, sse
 from tests.kit import backends

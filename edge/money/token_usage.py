@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from edge.telemetry.model_text import body_tokens, event_bytes
-from edge.telemetry.usage_fields import (
+from edge.money.model_text import body_tokens, event_bytes
+from edge.money.usage_fields import (
     INVALID,
     Usage,
     error_of,
@@ -20,7 +20,7 @@ from edge.telemetry.usage_fields import (
     scanned_usage,
     usage_of,
 )
-from edge.telemetry.usage_scanner import UsageScanner
+from edge.money.usage_scanner import UsageScanner
 from edge.wire.chunks import chunk_payloads
 from edge.wire.handler import BodyObserver
 

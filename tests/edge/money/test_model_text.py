@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from edge.telemetry.model_text import event_bytes, text_tokens
-from edge.telemetry.usage_fields import read_event
+from edge.money.model_text import event_bytes, text_tokens
+from edge.money.usage_fields import read_event
 
 DATA = "A" * 1000
 URL = f"data:image/png;base64,{DATA}"

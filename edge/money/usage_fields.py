@@ -10,7 +10,7 @@ from typing import Annotated, Final
 
 import msgspec
 
-from edge.telemetry.usage_scanner import UsageScanner
+from edge.money.usage_scanner import UsageScanner
 
 _Count = Annotated[int, msgspec.Meta(ge=0, le=10**9)] | None
 _MAX_USD: Final = 1e6

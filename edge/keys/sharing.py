@@ -21,7 +21,7 @@ from typing import Final
 from pydantic import ValidationError
 
 from edge.filters.api_key_auth.options import ApiKey
-from edge.key_store import KeysUnchanged, list_keys, merge_keys
+from edge.keys.key_store import KeysUnchanged, list_keys, merge_keys
 from edge.store.connection import StoreConnection, StoreFailure
 from edge.store.settings import Arguments, StorePlan
 

@@ -1,0 +1,152 @@
+"""`praxis-edge key` and `praxis-edge usage`, which work on files and need no running gateway."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import os
+import sys
+import time
+from pathlib import Path
+from typing import NamedTuple
+
+from edge.cli.output import print_text
+from edge.cli.reports import configured_usage_file, key_report, sum_totals, usage_report
+from edge.keys.key_store import (
+    KeysUnchanged,
+    configured_key_file,
+    configured_models,
+    create_key,
+    expiry_time,
+    list_keys,
+    may_have_other_edges,
+    revoke_keys,
+    sharing_store,
+)
+from edge.money.usage_file import UsageFileError, read_totals
+from edge.store.settings import StorePlan
+
+
+class _Outcome(NamedTuple):
+    """The result of an attempt to share a key file.
+
+    Attributes:
+        is_shared: A configuration asks for sharing.
+        failure: Why it did not work; empty if it did.
+        warnings: What the operator should know although it worked.
+    """
+
+    is_shared: bool
+    failure: str = ""
+    warnings: tuple[str, ...] = ()
+
+
+def edit_keys(args: argparse.Namespace, config: Path) -> int:
+    """Print a new key alone on stdout, so that a shell can capture it."""
+    file = args.keys_file or configured_key_file(config, os.environ)
+    if args.action == "list":
+        return print_text(key_report(list_keys(file), time.time(), as_json=args.json))
+    folder = file.absolute().parent
+    configs = (
+        config,
+        folder / "praxis.yaml",
+        folder.parent / "edge.yaml",
+    )  # a site keeps its keys in secrets/
+    if args.action == "revoke":
+        return _revoke(args, file, configs)
+    expires = None if args.expires is None else expiry_time(args.expires, time.time())
+    key = create_key(file, args.tenant, expires, args.models)
+    sys.stderr.write(f"Added the key's hash to {file}. The key itself cannot be shown again.\n")
+    failure = _share(file, configs).failure
+    if failure:
+        _warn(f"{failure}; other gateways get the key once this one reaches the store")
+    if args.models:
+        _warn_of_unknown_models(args.models, config)
+    return print_text(f"{key}\n")
+
+
+def _revoke(args: argparse.Namespace, file: Path, configs: tuple[Path, ...]) -> int:
+    """Revoke here in any case, and fail unless the other gateways will learn of it."""
+    before = _share(file, configs)  # the tenant may have keys that this file lacks
+    try:
+        count = revoke_keys(file, args.tenant, args.id)
+    except KeysUnchanged as error:
+        if not before.is_shared:
+            raise
+        raise KeysUnchanged(f"{error}; {before.failure or 'the store has all earlier revocations'}") from None
+    sys.stderr.write(f"Removed {count} {'key' if count == 1 else 'keys'} from {file}.\n")
+    after = before if before.failure else _share(file, configs)
+    for warning in after.warnings:
+        _warn(warning)
+    if after.failure:
+        advice = "revoke it there too, or repeat this when the store is back"
+        sys.stderr.write(f"praxis-edge: {after.failure}, so other gateways still accept the key: {advice}\n")
+        return 1
+    if not after.is_shared and any(may_have_other_edges(each, os.environ) for each in configs):
+        _warn("other edges keep accepting the key: revoke it there too, or set store.keys_secret_file")
+    return 0
+
+
+def _share(file: Path, configs: tuple[Path, ...]) -> _Outcome:
+    """Merge *file* with the store, if one of *configs* shares it."""
+    try:
+        for config in configs:
+            plan = sharing_store(config, os.environ, file)
+            if plan is not None:
+                return asyncio.run(_sync(plan, file))
+    except KeysUnchanged as error:
+        return _Outcome(is_shared=True, failure=f"the store was not updated ({error})")
+    return _Outcome(is_shared=False)
+
+
+async def _sync(plan: StorePlan, file: Path) -> _Outcome:
+    from edge.keys.sharing import SharedKeys  # imports redis-py, which is slow
+    from edge.store.connection import StoreFailure
+
+    shared = SharedKeys(plan, file)
+    try:
+        return _Outcome(is_shared=True, warnings=tuple(await shared.sync()))
+    except StoreFailure as error:
+        return _Outcome(is_shared=True, failure=f"the store cannot be reached ({error})")
+    finally:
+        await shared.close()
+
+
+def _warn(text: str) -> None:
+    sys.stderr.write(f"praxis-edge: warning: {text}\n")
+
+
+def _warn_of_unknown_models(models: list[str], config: Path) -> None:
+    """It is no error, since the model may be added later."""
+    known = configured_models(config, os.environ)
+    if known is None:
+        return
+    for model in models:
+        if model not in known:
+            listed = ", ".join(sorted(known))
+            sys.stderr.write(f"praxis-edge: warning: {config} has no model {model!r}; it has {listed}\n")
+
+
+def show_usage(args: argparse.Namespace, config: Path) -> int:
+    if args.until and args.until < args.since:
+        raise UsageFileError(f"--until {args.until} is before --since {args.since}")
+    if args.usage_file:
+        files = _distinct(args.usage_file)
+    else:
+        files = [configured_usage_file(config, os.environ)]
+        if not files[0].exists():
+            sys.stderr.write(f"No usage has been saved in {files[0]} yet.\n")
+    by_file = [read_totals(file, args.since, args.until, daily=args.daily) for file in files]
+    totals = sum_totals(by_file, daily=args.daily)
+    return print_text(usage_report(totals, as_json=args.json, daily=args.daily))
+
+
+def _distinct(files: list[Path]) -> list[Path]:
+    """Drop further names of one file, which would count twice. Raises UsageFileError if one is missing."""
+    distinct: list[Path] = []
+    for file in files:
+        if not file.exists():
+            raise UsageFileError(f"{file} does not exist")
+        if not any(map(file.samefile, distinct)):
+            distinct.append(file)
+    return distinct

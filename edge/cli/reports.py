@@ -1,0 +1,148 @@
+"""The output of `praxis-edge usage` and `praxis-edge key list`."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+
+from pydantic import TypeAdapter, ValidationError
+
+from edge.config import document
+from edge.config.expand import FilePath, LoadContext
+from edge.config.load import load_partial, read_text
+from edge.config.short_form import default_usage_file, is_short_form
+from edge.filters.api_key_auth.options import ApiKey
+from edge.money.usage_file import Amounts, UsageFileError, UsageKey
+
+_USAGE_COLUMNS = {
+    "tenant": "TENANT",
+    "key": "KEY",
+    "model": "MODEL",
+    "requests": "REQUESTS",
+    "input_tokens": "INPUT",
+    "output_tokens": "OUTPUT",
+    "estimated_tokens": "ESTIMATED",
+    "paid_input_tokens": "PAID INPUT",
+    "paid_output_tokens": "PAID OUTPUT",
+    "estimated_usd": "ESTIMATED USD",
+    "usd": "USD",
+}
+_KEY_COLUMNS = {"tenant": "TENANT", "id": "KEY", "expires": "EXPIRES", "models": "MODELS"}
+
+
+def configured_usage_file(config: Path, environ: Mapping[str, str]) -> Path:
+    """Return the configuration's only usage file. Raises ConfigRejected or UsageFileError."""
+    value = document.read(str(config), read_text(config)).value
+    named: list[object] = []
+    if isinstance(value, dict) and is_short_form(value):
+        named.append(value.get("usage_file", default_usage_file(str(config))))
+    else:
+        for chain in load_partial(config, environ).gateway.filter_chains:
+            named += [entry.options.get("file") for entry in chain.filters if entry.filter == "usage"]
+    context = LoadContext(environ, config.parent.resolve())
+    try:
+        files = TypeAdapter(set[FilePath]).validate_python(filter(None, named), context=context)
+    except ValidationError:
+        raise UsageFileError(f"{config} names an invalid usage file: check it with -t") from None
+    if len(files) != 1:
+        raise UsageFileError(f"{config} names {len(files)} usage files: choose one with --usage-file")
+    return Path(files.pop())
+
+
+def sum_totals(by_file: Iterable[Mapping[UsageKey, Amounts]], *, daily: bool) -> dict[UsageKey, Amounts]:
+    """Add up the rows of several files, in the order of one file's rows."""
+    sums: dict[UsageKey, Amounts] = {}
+    for totals in by_file:
+        for account, amounts in totals.items():
+            row = account if daily else account._replace(day="")  # each file has its own first day of use
+            sums.setdefault(row, Amounts()).add(amounts)
+    return {row: sums[row] for row in sorted(sums)}
+
+
+def usage_report(totals: Mapping[UsageKey, Amounts], *, as_json: bool, daily: bool = False) -> str:
+    """Render one row for each key and model. The paid and estimated amounts are parts of the totals."""
+    whole: dict[tuple[str, str, str, str], Amounts] = {}
+    paid: dict[tuple[str, str, str, str], Amounts] = {}
+    for account, amounts in totals.items():
+        names = (account.day if daily else "", account.tenant, account.key, account.model)
+        whole.setdefault(names, Amounts()).add(amounts)
+        if account.is_paid:
+            paid[names] = amounts
+    rows = []
+    for names, amounts in whole.items():
+        row = _usage_row(names[1:], amounts, paid.get(names, Amounts()))
+        rows.append({"day": names[0], **row} if daily else row)
+    if as_json:
+        return json.dumps({"usage": rows}) + "\n"
+    total = _usage_row(("TOTAL", "", ""), _sum(whole.values()), _sum(paid.values()))
+    columns = dict(_USAGE_COLUMNS)
+    for row in (*rows, total):
+        if row["unpriced_requests"]:
+            columns["unpriced_requests"] = "UNPRICED REQUESTS"
+            row["usd"] = row["usd"] or "unpriced"
+    if daily:
+        return _table({"day": "DAY"} | columns, [*rows, total | {"day": "TOTAL", "tenant": None}])
+    return _table(columns, [*rows, total])
+
+
+def key_report(keys: Iterable[ApiKey], now: float, *, as_json: bool) -> str:
+    rows: list[dict[str, object]] = []
+    for key in sorted(keys, key=lambda each: each.tenant):
+        row: dict[str, object] = {"tenant": key.tenant, "id": key.id}
+        is_expired = now >= key.expires_at
+        if as_json:
+            row |= {"expires": key.expires, "expired": is_expired, "models": key.models}
+        else:
+            row["expires"] = f"{key.expires} (expired)" if is_expired else key.expires or "never"
+            row["models"] = "all" if key.models is None else ", ".join(key.models)
+        rows.append(row)
+    return json.dumps({"keys": rows}) + "\n" if as_json else _table(_KEY_COLUMNS, rows)
+
+
+def _usage_row(names: tuple[str, str, str], whole: Amounts, paid: Amounts) -> dict[str, object]:
+    tenant, key, model = names
+    return {
+        "tenant": tenant or None,
+        "key": key or None,
+        "model": model or None,
+        "requests": whole.requests,
+        "input_tokens": whole.input_tokens,
+        "output_tokens": whole.output_tokens,
+        "cache_read_tokens": whole.cache_read_tokens,
+        "cache_write_tokens": whole.cache_write_tokens,
+        "estimated_tokens": whole.estimated_tokens,
+        "paid_input_tokens": paid.input_tokens,
+        "paid_output_tokens": paid.output_tokens,
+        "estimated_usd": round(whole.estimated_usd, 6),
+        "unpriced_requests": whole.unpriced_requests,
+        "usd": round(whole.usd, 6),
+    }
+
+
+def _sum(rows: Iterable[Amounts]) -> Amounts:
+    total = Amounts()
+    for row in rows:
+        total.add(row)
+    return total
+
+
+def _table(columns: Mapping[str, str], rows: Sequence[Mapping[str, object]]) -> str:
+    """Lay out *rows* under the titles of *columns*, with numbers aligned to the right."""
+    lines: list[list[str]] = [[] for _ in range(len(rows) + 1)]
+    for name, title in columns.items():
+        cells = [title, *(_cell(row[name]) for row in rows)]
+        width = max(map(len, cells))
+        is_number = any(isinstance(row[name], int | float) for row in rows)
+        for line, cell in zip(lines, cells, strict=True):
+            line.append(cell.rjust(width) if is_number else cell.ljust(width))
+    return "".join("  ".join(line).rstrip() + "\n" for line in lines)
+
+
+def _cell(value: object) -> str:
+    if value is None:
+        return "-"
+    if isinstance(value, float):
+        return f"{value:.4f}"
+    text = str(value)
+    return text if text.isprintable() else ascii(text)  # a token's tenant may hold terminal controls

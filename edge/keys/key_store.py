@@ -1,0 +1,231 @@
+"""Create, list and revoke API keys in a key file, for `praxis-edge key`.
+
+The file is replaced in one step, so a running gateway reads either the old keys or the new ones.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import os
+import secrets
+import stat
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from pathlib import Path
+
+from pydantic import TypeAdapter, ValidationError
+
+from edge.config import document
+from edge.config.expand import FilePath, LoadContext
+from edge.config.load import load_partial, read_text
+from edge.config.problems import ConfigRejected
+from edge.config.short_form import is_short_form
+from edge.config.store import StoreOptions
+from edge.filters.api_key_auth.key_file import parse_keys, read_revoked, render_keys, revocations_file
+from edge.filters.api_key_auth.options import MAX_FILE_BYTES, ApiKey, parse_time
+from edge.filters.context import FilterConfigError, SecretReader
+from edge.filters.grid_route.options import Options as RouteOptions
+from edge.store.plan import StoreConfigError, plan_store
+from edge.store.settings import StorePlan
+from forge import durations
+from grid import atomic
+
+
+class KeysUnchanged(Exception):
+    """The key file was left as it is, for the reason in the message."""
+
+
+def configured_key_file(config: Path, environ: Mapping[str, str]) -> Path:
+    """Return the configuration's only key file, whatever else is wrong in it. Raises KeysUnchanged."""
+    context = LoadContext(environ, config.parent.resolve())
+    try:
+        value = document.read(str(config), read_text(config)).value
+        if isinstance(value, dict) and is_short_form(value):
+            named = [value.get("keys_file")]
+        else:
+            chains = load_partial(config, environ).gateway.filter_chains
+            named = [f.options.get("file") for c in chains for f in c.filters if f.filter == "api_key_auth"]
+        files = TypeAdapter(set[FilePath]).validate_python(filter(None, named), context=context)
+    except ConfigRejected as rejected:
+        raise KeysUnchanged(f"no key was changed; use --keys-file, or fix {rejected.problems[0]}") from None
+    except ValidationError:
+        raise KeysUnchanged(f"{config} names an invalid key file: check it with -t") from None
+    if not files:
+        raise KeysUnchanged(f"{config} names no key file: set keys_file, or use --keys-file")
+    if len(files) > 1:
+        raise KeysUnchanged(f"{config} names several key files: choose one with --keys-file")
+    return Path(files.pop())
+
+
+def sharing_store(config: Path, environ: Mapping[str, str], file: Path) -> StorePlan | None:
+    """Return the store through which *config* shares *file*, if it says so. Raises KeysUnchanged."""
+    try:
+        value = document.read(str(config), read_text(config)).value
+    except ConfigRejected:
+        return None
+    store = value.get("store") if isinstance(value, dict) else None
+    if not isinstance(store, dict) or store.get("keys_secret_file") is None:
+        return None
+    if configured_key_file(config, environ).resolve() != file.resolve():
+        return None
+    try:
+        options = StoreOptions.model_validate(store, context=LoadContext(environ, config.parent.resolve()))
+        return plan_store(options, SecretReader().read)
+    except ValidationError:
+        raise KeysUnchanged(f"{config} has an invalid store: check it with -t") from None
+    except (FilterConfigError, StoreConfigError) as unusable:
+        raise KeysUnchanged(unusable.why) from None
+
+
+def may_have_other_edges(config: Path, environ: Mapping[str, str]) -> bool:
+    """Return whether the gateway belongs to a grid or has a store. An unreadable file says neither."""
+    try:
+        gateway = load_partial(config, environ).gateway
+    except ConfigRejected:
+        return False
+    for chain in gateway.filter_chains:
+        if any(entry.options.get("overlay_file") for entry in chain.filters):
+            return True
+    return gateway.store is not None
+
+
+def configured_models(config: Path, environ: Mapping[str, str]) -> set[str] | None:
+    """Return the models that clients can name; None if the configuration is unreadable or does not say."""
+    try:
+        chains = load_partial(config, environ).gateway.filter_chains
+    except ConfigRejected:
+        return None
+    names: set[str] = set()
+    for chain in chains:
+        for entry in chain.filters:
+            if entry.filter == "router":
+                return None
+            if entry.filter != "grid_route":
+                continue
+            try:
+                options = RouteOptions.model_validate(
+                    entry.options, context=LoadContext(environ, config.parent)
+                )
+            except ValidationError:
+                return None
+            if options.overlay_file is not None:
+                return None
+            names.update(candidate.name for candidate in options.candidates)
+            names.update(options.logical_models)
+    return names or None
+
+
+def _moment(given: str, now: float) -> datetime:
+    try:
+        return datetime.fromtimestamp(now + durations.seconds(given), UTC)
+    except (ValueError, OSError):
+        return parse_time(given).astimezone(UTC)
+
+
+def expiry_time(given: str, now: float) -> str:
+    """Turn a lifetime such as `30d`, a date or a time into a time in UTC. Raises KeysUnchanged."""
+    try:
+        moment = _moment(given, now)
+    except (ValueError, OverflowError):
+        raise KeysUnchanged(
+            "--expires takes a lifetime such as 30d or 12h, or a date such as 2027-01-31"
+        ) from None
+    if moment.timestamp() <= now:
+        raise KeysUnchanged("--expires must be in the future")
+    return f"{moment:%Y-%m-%dT%H:%M:%SZ}"
+
+
+def create_key(file: Path, tenant: str, expires: str | None = None, models: list[str] | None = None) -> str:
+    """Add a key for *tenant* and return it; only its hash is stored. Raises KeysUnchanged."""
+    key = f"sk-praxis-{secrets.token_hex(24)}"
+    try:
+        entry = ApiKey(
+            sha256=hashlib.sha256(key.encode()).hexdigest(), tenant=tenant, expires=expires, models=models
+        )
+    except ValidationError as error:
+        if error.errors()[0]["loc"][0] == "models":
+            raise KeysUnchanged("--models takes whole model names, separated by commas") from None
+        why = "a tenant's name has 1 to 128 letters, digits, '.', '_' or '-', or is an email address"
+        raise KeysUnchanged(why) from None
+    with _editing(file) as (keys, _):
+        keys.append(entry)
+    return key
+
+
+def list_keys(file: Path) -> list[ApiKey]:
+    """Return the file's entries that are not revoked. Raises KeysUnchanged."""
+    try:
+        content = SecretReader().read(str(file), limit=MAX_FILE_BYTES)
+        keys = parse_keys(content, str(file)) if content.strip() else []
+        revoked = read_revoked(file, SecretReader())
+        return [key for key in keys if key.sha256 not in revoked]
+    except FilterConfigError as unusable:
+        raise KeysUnchanged(unusable.why) from None
+
+
+def revoke_keys(file: Path, tenant: str, key_id: str | None = None) -> int:
+    """Remove the keys of *tenant*, or only its key *key_id*, and count them. Raises KeysUnchanged."""
+    with _editing(file) as (keys, all_revoked):
+        own = [key for key in keys if key.tenant == tenant]
+        if not own:  # not quoted, since it may be a key given by mistake
+            raise KeysUnchanged(f"{file} has no tenant of that name")
+        revoked = {key.sha256 for key in own if key_id in (None, key.id)}
+        if not revoked:
+            raise KeysUnchanged("that tenant has no key with this ID: see `praxis-edge key list`")
+        all_revoked.update(revoked)
+    return sum(key.sha256 in revoked for key in keys)
+
+
+def merge_keys(file: Path, others: list[ApiKey], revoked: set[str]) -> tuple[list[ApiKey], set[str]]:
+    """Add other gateways' keys and revocations, and return all of both. Raises KeysUnchanged."""
+    with _editing(file) as (keys, all_revoked):
+        all_revoked.update(revoked)
+        known = {key.sha256 for key in keys}
+        keys.extend({key.sha256: key for key in others if key.sha256 not in known}.values())
+    return [key for key in keys if key.sha256 not in all_revoked], all_revoked
+
+
+@contextmanager
+def _editing(file: Path) -> Iterator[tuple[list[ApiKey], set[str]]]:
+    """Yield the file's keys and the revoked hashes, and then store what has changed.
+
+    A lock on the directory serialises edits. Revocations are written first, so a crash loses none.
+    """
+    target = Path(os.path.realpath(file))
+    try:
+        folder = os.open(target.parent, os.O_RDONLY)
+        try:
+            fcntl.flock(folder, fcntl.LOCK_EX)
+            content = SecretReader().read(str(target), limit=MAX_FILE_BYTES) if target.exists() else b""
+            keys = parse_keys(content, str(file)) if content.strip() else []
+            revoked = read_revoked(target, SecretReader())
+            keys_before = list(keys) if content.strip() else None
+            revoked_before = set(revoked)
+            yield keys, revoked
+            if revoked != revoked_before:
+                lines = "".join(f"{digest}\n" for digest in sorted(revoked))
+                _replace(revocations_file(target), lines.encode(), like=target)
+            kept = [key for key in keys if key.sha256 not in revoked]
+            if kept == keys_before:
+                return
+            content = render_keys(kept)
+            if len(content) > MAX_FILE_BYTES:
+                raise KeysUnchanged(f"{file} would be larger than {MAX_FILE_BYTES} bytes: revoke unused keys")
+            _replace(target, content, like=target)
+        finally:
+            os.close(folder)
+    except FilterConfigError as unusable:
+        raise KeysUnchanged(unusable.why) from None
+    except OSError as error:
+        raise KeysUnchanged(f"{file} cannot be written: {error.strerror}") from None
+
+
+def _replace(file: Path, content: bytes, like: Path) -> None:
+    """Write with the owner and mode of *like*, as the gateway may run as another user, or else privately."""
+    if like.exists():
+        old = like.stat()
+        atomic.write(file, content, stat.S_IMODE(old.st_mode), (old.st_uid, old.st_gid))
+    else:
+        atomic.write(file, content, 0o600)
