@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import PurePath
+from urllib.parse import parse_qs, urlsplit
 
 from edge.config.base_url import parse_base_url
 from edge.config.params import COST_PARAMS, output_limit
@@ -20,9 +21,11 @@ from edge.config.problems import Path
 from edge.config.short_form import Fallback, Server, ShortForm
 from edge.config.short_upstreams import Plain, Sourced, Upstream
 from edge.config.spending import Billing, Spending
-from edge.config.vendors import find_listing, find_vendor
+from edge.config.vendors import find_listing, find_vendor, find_vendor_by_alias
 
 _ADVICE = "Add `spending: {input_price: 0, output_price: 0}` if it is free, or else the same with its prices"
+_REFUSE_STREAM_OPTIONS = ("mistral", "databricks")
+_FIRST_AZURE_VERSION_WITH_STREAM_OPTIONS = "2024-09-01"
 
 
 def billed_models(upstream: Upstream, *, has_budgets: bool) -> Iterator[Sourced]:
@@ -44,9 +47,7 @@ def billed_models(upstream: Upstream, *, has_budgets: bool) -> Iterator[Sourced]
             "billing": billing,
             "fixed_params": _fixed_params(server),
         }
-        # Some APIs refuse a request for usage, so that is risked only where the operator counts money.
-        counts_money = server.spending is not None or (has_budgets and billing != "unknown")
-        if server.request_usage is False or not (counts_money or upstream.is_asked_for_usage):
+        if not _is_asked_for_usage(upstream, model, billing, has_budgets=has_budgets):
             entry["request_usage"] = False
         if spending.input_price is None or spending.output_price is None:
             entry["url"] = _api_url(server)
@@ -66,6 +67,34 @@ def billing_warnings(short: ShortForm) -> Iterator[tuple[Path, str]]:
                 yield ("models", index, *path), f"{host} has no spending, {assumption}. {_ADVICE}"
 
 
+def _is_asked_for_usage(upstream: Upstream, model: str, billing: Billing, *, has_budgets: bool) -> bool:
+    """Return whether streams get `stream_options`: priced ones do, unless their API refuses it."""
+    server = upstream.entries[model]
+    if server.request_usage is not None:
+        return server.request_usage
+    if upstream.is_asked_for_usage:
+        return True
+    url = _api_url(server)
+    vendor = find_vendor(url)
+    if vendor is not None and vendor.id in _REFUSE_STREAM_OPTIONS:
+        return False
+    if billing == "unknown":
+        return False
+    if server.spending is not None or has_budgets:  # hidden reasoning must not pass a limit
+        return True
+    if vendor is not None and vendor.id == "azure" and _azure_may_refuse(server.url):
+        return False
+    return find_listing(url, _listed_names(server, upstream.models[model])) is not None
+
+
+def _azure_may_refuse(url: str) -> bool:
+    """Return whether *url* is an early version of Azure's API, or its API for other makers' models."""
+    parts = urlsplit(url)
+    versions = parse_qs(parts.query).get("api-version", [])
+    is_early = any(version < _FIRST_AZURE_VERSION_WITH_STREAM_OPTIONS for version in versions)
+    return is_early or "/openai" not in parts.path
+
+
 def _billing(server: Server, model: str, *, has_budgets: bool) -> Billing | None:
     """Return what is known about the server's bills; None if nobody can bill its requests."""
     is_fallback = isinstance(server, Fallback)
@@ -75,6 +104,8 @@ def _billing(server: Server, model: str, *, has_budgets: bool) -> Billing | None
         # A budget needs a price. Where a release has started without one, its lack is only a warning.
         has_always_needed_price = server.has_key and (is_fallback or not server.ca_file)
         return "priced" if has_budgets and has_always_needed_price else "if_listed"
+    if find_vendor_by_alias(_api_url(server)) is not None:
+        return "if_listed"
     if not server.has_key:
         return None
     return "if_listed" if has_budgets and _is_assumed_to_bill(server, model) else "unknown"
@@ -100,7 +131,7 @@ def _assumption(server: Server, model: str) -> str | None:
     listing = find_listing(url, _listed_names(server, model))
     if listing is None:
         return f"and {model!r} has no listed price: it is assumed to bill, but its requests use up no budget"
-    if find_vendor(url) is None:
+    if find_vendor(url) is None and listing.provider is not find_vendor_by_alias(url):
         return f"so it is assumed to bill {listing.vendor}'s prices for {listing.model}"
     return None
 

@@ -60,8 +60,9 @@ class Server(StrictModel):
         output limit such as `max_tokens` is a ceiling, and is sent under the name that the request's API has.
     drop_params: top-level fields that are removed from JSON requests to it.
     request_usage: ask it for the usage of streams, which is otherwise estimated if it reports none. If
-        unset, true with `spending`, and for your `http://` servers, OpenAI, OpenRouter, DeepSeek and
-        Azure's v1 API.
+        unset, true for your `http://` servers, OpenAI, OpenRouter, DeepSeek, Azure's v1 API and whatever
+        has a price, except at Mistral and Databricks. Azure's versions before 2024-09-01 are asked only
+        with `spending` or a budget.
     forward_headers: further client headers to pass on. A fallback, or a server with a key, gets only
         the APIs' own.
     proxy: for `https://`, the `http://` proxy to tunnel through, `environment` or `none`. If unset,

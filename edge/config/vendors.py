@@ -7,10 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from itertools import product
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from genai_prices.types import ModelInfo, Provider
+
+_OTHER_ADDRESSES = {"https://api.together.ai/": "https://api.together.xyz/"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +45,14 @@ def find_vendor(url: str | None) -> Provider | None:
         return None
 
 
+def find_vendor_by_alias(url: str | None) -> Provider | None:
+    """Return the vendor at *url* if the package knows it only under another address."""
+    for alias, listed in _OTHER_ADDRESSES.items():
+        if f"{url}/".startswith(alias):
+            return find_vendor(listed)
+    return None
+
+
 def find_listing(url: str | None, names: Sequence[str]) -> Listing | None:
     """Return the entry for the first of *names* that has one.
 
@@ -49,8 +60,13 @@ def find_listing(url: str | None, names: Sequence[str]) -> Listing | None:
     """
     from genai_prices.data_snapshot import get_snapshot
 
-    vendor = find_vendor(url)
-    for name in names:
+    vendors = [find_vendor(url)]
+    aliased = find_vendor_by_alias(url)
+    if aliased is not None:
+        vendors.insert(0, aliased)
+    # Gemini lists its models with this prefix, and takes them with or without it.
+    plain_names = [name.removeprefix("models/") for name in names if name.startswith("models/")]
+    for vendor, name in product(vendors, [*names, *plain_names]):
         try:
             seller, info = get_snapshot().find_provider_model(name, vendor, None, None)
         except LookupError:

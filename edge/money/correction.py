@@ -100,7 +100,8 @@ def _recompute(key: ChargeKey, charge: Charge, configured: Mapping[Payee, PriceL
         raise _needs_total(f"long prompts cost more at {model!r}, and the file does not say which were long")
     if any(rates != prices.rates(0, midnight + offset) for offset in _HALF_HOURS_S):
         raise _needs_total(f"the prices of {model!r} depend on the hour, which the file does not keep")
-    unpriced_requests = charge.unpriced_requests if needs_details else 0
+    lacks_rate = charge.long_cache_write_tokens > 0 and not prices.covers_long_writes(rates)
+    unpriced_requests = charge.unpriced_requests if needs_details or lacks_rate else 0
     return replace(charge, usd=charge.usd_at(rates.text), unpriced_requests=unpriced_requests)
 
 

@@ -155,9 +155,17 @@ class PriceList:
                 parts.append(f"{unit} {usd * 1e6:g}")
         return ", ".join(parts) or "free"
 
+    def covers_long_writes(self, rates: Rates) -> bool:
+        """Return whether writes to a long-lived cache have a price. The operator's for writes covers all."""
+        return (
+            self.listing is None or "cache_write" in self.typed or "cache_write_1h_tokens" in rates.per_unit
+        )
+
     def _covers(self, units: Units, tier: Tier, rates: Rates) -> bool:
         """Return whether there is a price for the model's work, for each tool call and for the tier."""
         if any(unit in units and unit not in rates.per_unit for unit in TOOL_CALLS.values()):
+            return False
+        if units.get("cache_write_1h_tokens") and not self.covers_long_writes(rates):
             return False
         for name, value in tier.items():
             if (

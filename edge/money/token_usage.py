@@ -33,6 +33,7 @@ USAGE_HINT: Final = b"_tokens"
 _BATCH_BYTES: Final = 8 * 1024
 _MAX_PARSED: Final = 1024 * 1024  # a larger body or event is scanned as it passes
 _ENDING_BYTES: Final = 1024
+_MAX_COUNT: Final = 10**9
 _BRACE: Final = 0x7B
 _BRACKET: Final = 0x5B
 _ERROR_EVENT_NAMES: Final = (b"error", b"response.failed")
@@ -55,6 +56,8 @@ class UsageReader(BodyObserver):
     unreported: the estimated output since the last report; None if the body's text could not be read.
     is_object: the body is a JSON object.
     has_begun: the body has more than whitespace and comment lines.
+    is_done: the stream's last event, `[DONE]`, has arrived. Clients often leave as soon as they have it.
+    has_other_model: `tokens` includes those of a further model, such as Anthropic's advisor.
     error: what the body or an event says about its failure, despite the status; empty if none does.
     batch_output: with `is_batch`, the estimated text of a body, or the number of text pieces of a stream.
     estimated: what a quota charged on top of `tokens`.
@@ -75,6 +78,8 @@ class UsageReader(BodyObserver):
         self.is_running_total = False
         self.unreported: int | None = None
         self.has_begun = False
+        self.is_done = False
+        self.has_other_model = False
         self.error = b""
         self.is_batch = False
         self.batch_output = 0
@@ -185,6 +190,8 @@ class UsageReader(BodyObserver):
             for line in lines:
                 if line.startswith(b"data:") and (size or USAGE_HINT in line) and _BRACE in line:
                     self._read_event(line[5:])
+                elif line in (b"data: [DONE]", b"data:[DONE]"):
+                    self.is_done = True
         return data[end:]
 
     def _find_error(self, lines: list[bytes]) -> None:
@@ -241,13 +248,15 @@ class UsageReader(BodyObserver):
         """Take a report. Those of a stream are cumulative, and `message_delta` omits what has not changed."""
         if usage is None:
             return
-        if usage.cost is not None:
+        if usage.cost is not None or usage.estimated_cost is not None:
             self.reported_usd = reported_usd(usage)
         if self._reported is not None:
             _inherit(usage, self._reported)
         prompt, output, cache_read, cache_write = _counts(usage)
         long_write = _long_cache_write(usage)
         for iteration in usage.iterations or ():
+            if iteration.type == "advisor_message":
+                self.has_other_model = True
             if iteration.type in _SEPARATE_ITERATIONS:
                 more = _counts(iteration)
                 prompt, output = prompt + more[0], output + more[1]
@@ -314,10 +323,12 @@ def _counts(usage: Usage) -> tuple[int, int, int, int]:
     """Return the prompt, the output, and the parts of the prompt read from and written to a cache."""
     prompt = usage.prompt_tokens or usage.input_tokens or 0
     output = usage.completion_tokens or usage.output_tokens or 0
+    output += _output_reported_apart(usage, output)
     read, written = usage.cache_read_input_tokens or 0, usage.cache_creation_input_tokens or 0
     details = usage.prompt_tokens_details or usage.input_tokens_details
     if details is not None:
-        read, written = details.cached_tokens or read, details.cache_write_tokens or written
+        read = details.cached_tokens or _count(details.cache_read_input_tokens) or read
+        written = details.cache_write_tokens or written
     elif not usage.prompt_tokens:  # Anthropic's input_tokens leaves out the cached parts
         prompt += read + written
     rest = (usage.total_tokens or 0) - prompt - output
@@ -325,5 +336,23 @@ def _counts(usage: Usage) -> tuple[int, int, int, int]:
         output += rest
     elif rest > 0:  # rerankers report nothing else
         prompt = rest
-    read = min(read or usage.prompt_cache_hit_tokens or 0, prompt)
+    read = min(read or usage.prompt_cache_hit_tokens or _count(usage.cached_tokens), prompt)
     return prompt, output, read, min(written, prompt - read)
+
+
+def _output_reported_apart(usage: Usage, output: int) -> int:
+    """Return the billed tokens that are not in *output*, and that the total may not show either.
+
+    The report's own numbers decide, and not the model's maker, since a relay may have added them already.
+    """
+    reasoning = _count(usage.reasoning_tokens)
+    if usage.citation_tokens is not None or usage.num_search_queries is not None:
+        return reasoning + _count(usage.citation_tokens)
+    details = usage.completion_tokens_details
+    if not usage.total_tokens and isinstance(details, dict):
+        reasoning = reasoning or _count(details.get("reasoning_tokens"))
+    return reasoning if reasoning > output else 0
+
+
+def _count(value: object) -> int:
+    return value if isinstance(value, int) and 0 <= value <= _MAX_COUNT else 0

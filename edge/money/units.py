@@ -3,6 +3,8 @@
 The package's extractors know each vendor's usage report. Their counts nest: `input_audio_tokens` is a part
 of `input_tokens`, for example. This module chooses the extractor, and adds what vendors bill but the package
 does not read: transcriptions, the tool calls in a response's output, and the service tier.
+
+The totals of tokens come from `edge.money.token_usage` alone. An extractor only says what they consist of.
 """
 
 from __future__ import annotations
@@ -105,6 +107,19 @@ def read_report(texts: Iterable[bytes], path: bytes, listing: Listing | None) ->
         if isinstance(count, int | float) and 0 < count <= _MAX_COUNT:
             report.units[unit] = count
     return report
+
+
+def within_totals(units: Units, totals: Units) -> Units:
+    """Return *units* with these *totals* of tokens, and with no part larger than its total."""
+    fitted: Units = {}
+    for unit, count in units.items():
+        if not unit.endswith("_tokens"):
+            fitted[unit] = count
+        elif unit.startswith("output_"):
+            fitted[unit] = min(count, totals["output_tokens"])
+        else:
+            fitted[unit] = min(count, totals["input_tokens"])
+    return fitted | totals
 
 
 def _answers(texts: Iterable[bytes]) -> Iterator[_Answer]:

@@ -28,6 +28,7 @@ class Details(msgspec.Struct, gc=False):
     """OpenAI's breakdown of a prompt. The prompt's count includes these."""
 
     cached_tokens: _Count = None
+    cache_read_input_tokens: object = None  # Perplexity
     cache_write_tokens: _Count = None
     cache_write_tokens_details: CacheWrites | None = None
 
@@ -46,7 +47,13 @@ class Usage(msgspec.Struct, gc=False):
     cache_creation_input_tokens: _Count = None
     cache_creation: CacheWrites | None = None
     prompt_cache_hit_tokens: _Count = None  # DeepSeek
-    # Any type is taken, so that a cost in an unknown form does not hide the tokens.
+    # Any type is taken, so that a member in an unknown form does not hide the tokens.
+    cached_tokens: object = None
+    completion_tokens_details: object = None
+    reasoning_tokens: object = None
+    citation_tokens: object = None  # Perplexity
+    num_search_queries: object = None  # Perplexity
+    estimated_cost: object = None  # DeepInfra
     cost: object = None
     cost_details: object = None
     is_byok: object = None
@@ -148,7 +155,9 @@ def usage_of(body: Body) -> Usage | None:
 
 
 def reported_usd(usage: Usage) -> float | None:
-    """Return what the API says that the request cost, as OpenRouter and Perplexity do."""
+    """Return what the API says that the request cost, as OpenRouter, Perplexity and DeepInfra do."""
+    if usage.cost is None:
+        return _usd(usage.estimated_cost)
     cost = _usd(usage.cost.get("total_cost") if isinstance(usage.cost, dict) else usage.cost)
     if cost is None or usage.is_byok is not True:
         return cost

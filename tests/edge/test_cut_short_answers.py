@@ -237,3 +237,39 @@ async def test_an_error_that_comes_after_the_gateways_own_headers_costs_nothing(
         await office.start(keepalive_before_headers=True)
         assert b"event: error" in (await office.ask(stream=True)).body
     assert books(tmp_path).usd == pytest.approx(0)
+
+
+DONE = b"e\r\ndata: [DONE]\n\n\r\n"
+OPENING = chunk({"choices": [{"delta": {"role": "assistant", "content": ""}}]})
+MESSAGE_START = chunk(
+    {"type": "message_start", "message": {"usage": {"input_tokens": 9, "output_tokens": 1}}}
+)
+FINISH = chunk({"choices": [{"delta": {}, "finish_reason": "stop"}]})
+
+
+@pytest.mark.parametrize("budget", [{}, {"usd_per_day": 10**6}], ids=["no budget", "a budget"])
+@pytest.mark.parametrize(
+    ("sent", "patience_s", "tokens"),
+    [
+        pytest.param(text(40) + FINISH + DONE + b"0\r\n\r\n", 4, 40, id="ends normally"),
+        pytest.param(text(40) + FINISH + b"0\r\n\r\n", 4, 40, id="ends without DONE"),
+        pytest.param(text(40) + FINISH + DONE, 4, 40, id="is left at DONE"),
+        pytest.param(text(40) + FINISH, 4, 1000, id="is left just before its report"),
+        pytest.param(OPENING, 4, 1000, id="is left after its opening"),
+        pytest.param(OPENING, 60, 0, id="stalls after its opening"),
+        pytest.param(MESSAGE_START, 60, 1, id="stalls after its opening report"),
+    ],
+)
+@in_virtual_time
+async def test_only_a_stream_that_may_hide_output_is_timed(tmp_path, budget, sent, patience_s, tokens):
+    async def answer(_, wire):
+        await wire.send(STREAM_HEAD)
+        await asyncio.sleep(3)
+        await wire.send(sent)
+
+    async with backend(answer) as api, Office(tmp_path) as office:
+        office.model["servers"] = [{"url": f"http://127.0.0.1:{api.port}", "spending": CENT_A_TOKEN}]
+        await office.start(timeout_secs=10, **budget)
+        await hang_up_after(patience_s, office, stream=True)
+    booked = books(tmp_path)
+    assert (booked.output_tokens, booked.usd) == pytest.approx((tokens, tokens / 100), rel=0.03)

@@ -210,3 +210,62 @@ async def test_codex_is_refused_in_the_form_that_it_shows(tmp_path):
     assert (at_cap.status, at_cap.fields[b"retry-after"]) == (503, b"0")
     assert (at_budget.status, json.loads(at_budget.body)["error"]["type"]) == (429, "usage_limit_reached")
     assert b"budget of 0 USD is used up" in at_budget.fields[b"x-codex-promo-message"]
+
+
+AZURE = "https://team.openai.azure.com/openai/deployments/gpt-4o?api-version="
+
+
+@pytest.mark.parametrize(
+    ("server", "without_budget", "with_budget"),
+    [
+        ({"url": AZURE + "2024-10-21"}, True, True),
+        ({"url": AZURE + "2024-10-21", "request_usage": False}, False, False),
+        ({"url": AZURE + "2024-02-01"}, False, True),
+        ({"url": "https://api.x.ai/v1", "model": "grok-3"}, True, True),
+        ({"url": "https://generativelanguage.googleapis.com/v1beta/openai", "model": "models/gemini-2.5-pro"}, True, True),
+        ({"url": "https://api.together.ai/v1", "model": "mistralai/Mixtral-8x7B-Instruct-v0.1"}, True, True),
+        ({"url": "https://api.mistral.ai/v1", "model": "mistral-large-latest"}, False, False),
+        ({"url": "https://api.mistral.ai/v1", "model": "mistral-large-latest", "request_usage": True}, True, True),
+        ({"url": "https://gpu.example.com"}, False, False),
+    ],
+)  # fmt: skip
+def test_who_is_asked_for_the_usage_of_streams(tmp_path, server, without_budget, with_budget):
+    config = {
+        "keys_file": "keys.json",
+        "models": [{"name": "m", "servers": [server | {"api_key_env": "KEY"}]}],
+    }
+    for budget, is_asked in (({}, without_budget), ({"usd_per_day": 5}, with_budget)):
+        loaded = parse("praxis.yaml", json.dumps(config | budget), LoadContext({}, tmp_path))
+        (usage,) = [each for each in loaded.gateway.filter_chains[0].filters if each.filter == "usage"]
+        assert usage.options["upstreams"][0].get("request_usage", True) is is_asked
+
+
+REASONED = {"completion_tokens_details": {"reasoning_tokens": 900}}
+LONG_WRITES = {"prompt_tokens_details": {"cache_write_tokens": 100, "cache_write_tokens_details": {"ttl_12h_tokens": 100}}}  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("model", "usage", "output", "micro_usd", "unpriced"),
+    [
+        pytest.param("grok-3", {"completion_tokens": 100, "total_tokens": 1100, **REASONED}, 1000, 15_300, 0, id="reasoning apart"),
+        pytest.param("grok-3", {"completion_tokens": 100, **REASONED}, 1000, 15_300, 0, id="apart, without a total"),
+        pytest.param("grok-3", {"completion_tokens": 1000, "total_tokens": 1100, **REASONED}, 1000, 15_300, 0, id="a relay has added it"),
+        pytest.param("grok-3", {"completion_tokens": 1000, "reasoning_tokens": 900}, 1000, 15_300, 0, id="included, as by SGLang"),
+        pytest.param("gpt-6.2-sol", LONG_WRITES, 0, 250, 1, id="long writes without a rate"),
+        pytest.param("claude-sonnet-4-5", LONG_WRITES, 0, 600, 0, id="long writes with a rate"),
+        pytest.param("claude-sonnet-4-5", {"iterations": [{"type": "advisor_message", "output_tokens": 10}]}, 10, 450, 1, id="an advisor"),
+        pytest.param("grok-3", {"estimated_cost": 0.5}, 0, 500_000, 0, id="DeepInfra's cost"),
+    ],
+)  # fmt: skip
+@in_virtual_time
+async def test_the_charge_covers_the_tokens_that_are_booked(
+    tmp_path, model, usage, output, micro_usd, unpriced
+):
+    async with Office(tmp_path) as office:
+        await start(office, reporting(prompt_tokens=100, **usage), {"model": model, "spending": LISTED})
+        await office.ask()
+    command(office, "reprice", day_of(time.time()), "llama")  # which must agree
+    (row,) = read_totals(tmp_path / "praxis.usage.db").values()
+    assert (row.output_tokens, row.usd * 1e6, row.unpriced_requests) == pytest.approx(
+        (output, micro_usd, unpriced)
+    )

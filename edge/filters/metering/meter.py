@@ -118,16 +118,19 @@ class TokenMeter(UsageReader):
     def _unreported_answer(self, exchange: Exchange, until: float) -> Tokens:
         """Estimate a paid answer that has no final report, including any reasoning that it hides.
 
-        A stream is charged for the time since its headers: at least its visible text, and at most its limit.
+        A stream that is cut short is charged for the time since its headers: at least its visible text, and
+        at most its limit. One that ends normally is charged its text, since no client has kept a report back.
         Any other answer is finished once its body begins, so that is charged its limit.
         """
-        if self._is_billed_whole and exchange.fault is None and exchange.end not in (None, End.COMPLETE):
+        has_ended = self.is_done or (exchange.end is End.COMPLETE and bool(self.unreported))
+        is_left = exchange.fault is None and exchange.end not in (None, End.COMPLETE)
+        if self._is_billed_whole and is_left and not has_ended:
             return self._with_output(self._whole_answer())
         if exchange.observer is None or exchange.reply_at is None:
             return self._with_output(0)
         if self._is_background or (self.has_begun and not self.streams):
             return self._with_output(self._whole_answer())
-        ran_s = until - exchange.reply_at
+        ran_s = 0.0 if has_ended and not self.has_failed else until - exchange.reply_at
         visible = (0 if self.tokens is None else self.tokens[1]) + (self.unreported or 0)
         timed = int(ran_s * _TOKENS_PER_S) * self._answers
         limit = self._output_for(self._paid_limit or _LONGEST_ANSWER)
@@ -154,12 +157,13 @@ class TokenMeter(UsageReader):
         """Return the tokens to charge for an ended request, and set `estimated`."""
         tokens, output = self.tokens, self.unreported
         if self._is_priced(exchange) and self._lacks_final_report(exchange):
-            self.is_unanswered = exchange.observer is None or (
-                exchange.fault is not None and not self.has_begun
-            )
-            if self.is_unanswered and exchange.fault is not None:  # the API failed, and not the client
-                return self.estimated
             reported = tokens or (0, 0)
+            has_output = self.has_begun
+            if self.streams and output is not None:  # an opening event is no output
+                has_output = output > 0 or self.has_final_report
+            self.is_unanswered = exchange.observer is None or (exchange.fault is not None and not has_output)
+            if self.is_unanswered and exchange.fault is not None:  # the API failed, and not the client
+                return reported
             used = self._unreported_answer(exchange, exchange.ended_at or exchange.clock())
             self.estimated = used[0] - reported[0], used[1] - reported[1]
             self.is_cost_partial = exchange.end is not End.COMPLETE
@@ -187,7 +191,7 @@ class TokenMeter(UsageReader):
         if exchange.observer is None:
             return _was_given_up(exchange)
         is_parsed_body = self.is_object and self.unreported is not None  # also after the client has left
-        is_whole = exchange.end is End.COMPLETE or is_parsed_body
+        is_whole = exchange.end is End.COMPLETE or is_parsed_body or self.is_done
         if self.has_final_report and (is_whole or not self.is_running_total):
             return False
         if self.has_failed:

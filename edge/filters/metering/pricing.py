@@ -24,7 +24,7 @@ from edge.money.charges import Basis, Charge
 from edge.money.price_list import SPECIAL_TIERS, TEXT_UNITS, PriceList
 from edge.money.tenant_spend import SpendCounter
 from edge.money.token_usage import Tokens
-from edge.money.units import TOOL_CALLS, Tier, Units, read_report
+from edge.money.units import TOOL_CALLS, Tier, Units, read_report, within_totals
 
 _LARGEST_CONTEXT: Final = 1_000_000
 _TEXT_INPUTS: Final = ("input_tokens", "cache_write_tokens", "cache_write_1h_tokens")
@@ -80,9 +80,7 @@ def final_charges(
     request = meter.request_cost
     report = read_report(meter.report_texts, meter.path, prices.listing)
     tier = request.tier | report.tier
-    # The gateway's totals include what the package leaves out, such as the tokens of a compaction.
-    for unit, count in _units_of(reported).items():
-        report.units[unit] = max(count, report.units.get(unit, 0))
+    report.units = within_totals(report.units, _units_of(reported))
     cost = prices.cost(with_media_parts(report.units, meter.path, request), tier, wall)
     reported.usd = cost.usd
 
@@ -96,7 +94,8 @@ def final_charges(
     has_unseen_calls = cost.usd > 0 and _hides_tool_calls(meter, report.units)
     if has_unseen_calls and "requests" in prices.rates(0, wall).per_unit:  # that fee covers them
         has_unseen_calls = False
-    if not cost.is_complete or meter.is_unanswered or has_unseen_calls or is_unreported_image:
+    lacks_rate = not cost.is_complete or (meter.has_other_model and cost.usd > 0)
+    if lacks_rate or meter.is_unanswered or has_unseen_calls or is_unreported_image:
         (estimated if meter.tokens is None else reported).unpriced_requests = 1
 
     text_price = prices.rates(reported.input_tokens + estimated.input_tokens, wall).text
@@ -146,7 +145,7 @@ def _hides_tool_calls(meter: TokenMeter, units: Units) -> bool:
 
 def _has_details(meter: TokenMeter, units: Units, tier: Tier) -> bool:
     """Return whether a price list could need more than the request's token totals to price it."""
-    if _hides_tool_calls(meter, units):
+    if meter.has_other_model or _hides_tool_calls(meter, units):
         return True
     if meter.is_unanswered or meter.request_cost.wants_audio or meter.path.endswith(MEDIA_ROUTES):
         return True

@@ -73,6 +73,7 @@ ITERATIONS = [
     ("usage", "expected"),
     [
         pytest.param({"prompt_tokens": 3, "completion_tokens": 2, "total_tokens": 9}, (3, 6), id="hidden reasoning"),
+        pytest.param({"prompt_tokens": 3, "completion_tokens": 9, "total_tokens": 12, "reasoning_tokens": 5, "citation_tokens": 2}, (3, 16), id="reasoning outside the total"),
         pytest.param({"total_tokens": 9}, (9, 0), id="a reranker"),
         pytest.param({"prompt_tokens": 9, "cache_read_input_tokens": 5}, (9, 0), id="both vendors' names"),
         pytest.param({"input_tokens": 1, "output_tokens": 2, "iterations": ITERATIONS}, (2201, 22), id="iterations"),
