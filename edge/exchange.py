@@ -113,6 +113,9 @@ class Exchange(RequestState):
             outcome = refuse(self, 500, "internal_error")
         proceed(outcome)
 
+    def body_owner(self) -> str | None:
+        return self.tenant
+
     def is_waiting(self) -> bool:
         return self._proceed is not None
 

@@ -82,9 +82,11 @@ class ActiveRequest(ResponseWriter):
         if size == 0 and self.request.declared_length <= 0:
             return True
         bodies = self._downstream.listener.dispatcher.bodies
-        if not bodies.has_room(max(size, self.request.declared_length), self._body_bytes):
+        if not self._body_bytes:  # a reload may change the tenant later
+            self._body_owner = self.handler.body_owner()
+        if not bodies.has_room(max(size, self.request.declared_length), self._body_bytes, self._body_owner):
             return False
-        bodies.held += size - self._body_bytes
+        bodies.add(size - self._body_bytes, self._body_owner)
         self._body_bytes = size
         return True
 

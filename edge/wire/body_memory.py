@@ -5,6 +5,8 @@ chunked bodies are treated like the others, and a stalled upload holds only what
 
 Each body must also leave room for several more of its size. Large bodies are therefore refused first, and
 however many of them stall, smaller requests still fit.
+
+A tenant may take most of what the others leave, but not all. So a batch leaves room for the rest of the team.
 """
 
 from __future__ import annotations
@@ -16,6 +18,10 @@ DEFAULT_BYTES: Final = 200 * 1024 * 1024
 
 _SPARE_BODIES: Final = 8
 _MOST_SPARE_PERCENT: Final = 15
+_SHARE_PERCENT: Final = 80
+_SPARE_PERCENT_OF_SHARE: Final = 5
+_FEW_PERCENT: Final = 1
+"""A tenant that holds no more than this may go past its share for one body, and must leave as much."""
 
 
 class BodyMemory:
@@ -29,8 +35,27 @@ class BodyMemory:
     def __init__(self) -> None:
         self.limit = DEFAULT_BYTES
         self.held = 0
+        self._by_tenant: dict[str, int] = {}
 
-    def has_room(self, size: int, counted: int) -> bool:
+    def has_room(self, size: int, counted: int, tenant: str | None) -> bool:
         """Return whether a body of *size* bytes fits, of which *counted* are part of `held` already."""
-        spare = min(size * _SPARE_BODIES, self.limit * _MOST_SPARE_PERCENT // 100)
-        return self.held - counted + size + spare <= self.limit
+        free = self.limit - self.held + counted
+        if tenant is None:
+            return size + _spare(size, self.limit, _MOST_SPARE_PERCENT) <= free
+        own = self._by_tenant.get(tenant, 0) - counted
+        if own <= self.limit * _FEW_PERCENT // 100:
+            return size + _spare(size, self.limit, _FEW_PERCENT) <= free
+        share = (free + own) * _SHARE_PERCENT // 100
+        return own + size + _spare(size, share, _SPARE_PERCENT_OF_SHARE) <= share
+
+    def add(self, count: int, tenant: str | None) -> None:
+        """Count more bytes as held, or fewer if *count* is negative."""
+        self.held += count
+        if tenant is not None:
+            own = self._by_tenant.pop(tenant, 0) + count
+            if own:
+                self._by_tenant[tenant] = own
+
+
+def _spare(size: int, room: int, most_percent: int) -> int:
+    return min(size * _SPARE_BODIES, room * most_percent // 100)

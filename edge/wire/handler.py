@@ -97,6 +97,10 @@ class Handler:
         """Return another cluster or a response, after a cluster failed without receiving a byte."""
         raise NotImplementedError
 
+    def body_owner(self) -> str | None:
+        """Return the tenant whose share of the memory holds the body, once `on_head` has run."""
+        return None
+
     def cluster_limit(self) -> int:
         """Return how many clusters the route allows this request to try; 0 if it states no limit."""
         return 0

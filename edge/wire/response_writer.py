@@ -33,6 +33,7 @@ class ResponseWriter:
 
     __slots__ = (
         "_body_bytes",
+        "_body_owner",
         "_chunked",
         "_downstream",
         "_ended",
@@ -70,6 +71,7 @@ class ResponseWriter:
         self._previous_framed = self._last_framed = False
         self._sent = self._limit = 0
         self._body_bytes = 0  # the request's part of `BodyMemory.held`
+        self._body_owner: str | None = None
         self._is_error = False
         self._left_as: End | None = None  # set while the request goes on without its client
         self._sent_to_client = 0
@@ -94,8 +96,9 @@ class ResponseWriter:
         """Drop the request's body, which makes room for others."""
         self.request.body = b""
         self.request.parts = None
-        self._downstream.listener.dispatcher.bodies.held -= self._body_bytes
-        self._body_bytes = 0
+        if self._body_bytes:
+            self._downstream.listener.dispatcher.bodies.add(-self._body_bytes, self._body_owner)
+            self._body_bytes = 0
 
     def watch_for_silence(self) -> None:
         """From now on, send comment lines while the stream is silent, if the listener is set to."""
