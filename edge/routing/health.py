@@ -12,7 +12,8 @@ gateway has no other tenant, nothing more can be learned, so that tenant may go 
 
 A refusal that blames the request, such as a 400 or 404, never counts against a server, however many tenants
 meet it. It can only start a probe. A sound server may refuse the probe too, so that counts only where the
-same probe has passed before, or where the server also refuses requests that cannot be at fault.
+same probe has passed before, or where the server also refuses requests that cannot be at fault. If it
+refuses every request that the gateway can think of in the clients' words, those clients go elsewhere.
 
 A server that has claimed to be busy for a while, with nothing running there, is suspect as well.
 
@@ -31,6 +32,7 @@ from typing import Final
 BRIEFLY_S: Final = 1.0
 _AFTER_ERRORS_S: Final = 5.0
 _AFTER_SILENCE_S: Final = 10.0
+_AFTER_CONTROLS_S: Final = 30.0
 _MAX_TRIAL_S: Final = 10.0
 _ERRORS_IN_A_ROW: Final = 5
 _ABANDONED_IN_A_ROW: Final = 3
@@ -153,6 +155,7 @@ class ServerHealth:
         self.progress_at = -math.inf
         self._failed_at = -math.inf
         self._probed_at = -math.inf
+        self._probe_refused_at = -math.inf
         self._avoid_s = 0.0
         self._asked_for_time = False
         self._errors = 0
@@ -161,6 +164,8 @@ class ServerHealth:
         self._several_tenants_erred = False
         self._refusals = RefusalRun()
         self._bad_requests = 0
+        self._refused_tenants: set[str | None] = set()
+        self._has_refused_controls = False
 
     @property
     def is_troubled(self) -> bool:
@@ -172,6 +177,11 @@ class ServerHealth:
         if self.suspicion is None:
             return False
         return self.suspicion not in (Result.ABANDONED, Result.REFUSED, Result.CIRCUIT_OPEN)
+
+    @property
+    def awaits_client(self) -> bool:
+        """Whether it is failing for refused control requests, which a client's success may yet refute."""
+        return self._has_refused_controls and self.state is State.FAILING
 
     def unconfirmed_failure(self, tenant: str | None, now: float) -> UnconfirmedFailure | None:
         failure = self.unconfirmed.get(tenant)
@@ -189,7 +199,7 @@ class ServerHealth:
         elif self._refuses_everything(report, now):
             self._suspect(report, now, _AFTER_SILENCE_S)
         elif result is Result.REFUSED:
-            self._observe_bad_request(report)
+            self._observe_bad_request(report, now)
         elif result is Result.UNREACHABLE:
             self._avoid(State.DOWN, report, now, BRIEFLY_S)
         elif result is Result.SHED:
@@ -218,6 +228,7 @@ class ServerHealth:
             self._bad_requests = 0
             self.suspicion = None
             self.refuses_probes = False
+            self._forget_refusals()
         if self.unconfirmed:
             self.drop_unconfirmed(sent_at)
         if self.state is State.SERVING:
@@ -244,7 +255,28 @@ class ServerHealth:
         self.passed_probes.add(path)
         self._refusals.reset()
         self.refuses_probes = False
+        self._forget_refusals()
         self.clear("passed a probe")
+
+    def controls_refused(self, failure: AttemptReport, now: float) -> None:
+        """Avoid a server that seems to refuse everybody. One witness among several moves only itself."""
+        if not self._refused_tenants:  # it has answered meanwhile
+            return
+        self.refuses_probes = True
+        self._has_refused_controls = True
+        if failure.is_only_tenant or len(self._refused_tenants) > 1:
+            self.unconfirmed.clear()
+            self._avoid(State.FAILING, failure, now, _AFTER_CONTROLS_S)
+            return
+        for tenant in self._refused_tenants:
+            self.unconfirmed[tenant] = UnconfirmedFailure(
+                now, now + _AFTER_SILENCE_S, _AFTER_SILENCE_S, is_final=True
+            )
+
+    def _forget_refusals(self) -> None:
+        if self._refused_tenants:
+            self._refused_tenants.clear()
+        self._has_refused_controls = False
 
     def probe_failed(self, failure: AttemptReport, now: float) -> None:
         """Take the failure of the gateway's own probe, which no client can have caused."""
@@ -301,9 +333,16 @@ class ServerHealth:
             return False
         return self._refusals.is_long(now)
 
-    def _observe_bad_request(self, report: AttemptReport) -> None:
+    def _observe_bad_request(self, report: AttemptReport, now: float) -> None:
         """Ask for a probe after several in a row, since the server may be refusing everybody."""
         self._bad_requests += 1
+        if len(self._refused_tenants) < 2:
+            self._refused_tenants.add(report.tenant)
+        if self._has_refused_controls:
+            self.controls_refused(report, now)
+            return
+        if self.refuses_probes and now - self._probe_refused_at < _AFTER_ERRORS_S:
+            return
         if report.can_probe and self.suspicion is None and self._bad_requests >= _REFUSALS_IN_A_ROW:
             self._bad_requests = 0
             self.suspicion = Result.REFUSED
@@ -314,6 +353,7 @@ class ServerHealth:
         if self.state is State.FAILING and not self.refuses_probes:
             self.avoid_until = now
         self.refuses_probes = True
+        self._probe_refused_at = now
 
     def _observe_refused_account(self, report: AttemptReport, now: float) -> None:
         """A client's header can cause a 401, and its output limit a 402, so get a second opinion if any."""

@@ -185,6 +185,61 @@ async def test_chat_requests_to_a_new_speech_server_move_nobody(tmp_path):
     assert prompts(paid) == []
 
 
+async def ask_in_turn(office, keys, prompt, times):
+    statuses = []
+    for count in range(times):
+        statuses.append((await office.ask(prompt, key=keys[count % len(keys)])).status)
+        await asyncio.sleep(0.5)
+    return statuses
+
+
+@pytest.mark.parametrize("status", [400, 405, 409, 422])
+@pytest.mark.parametrize(("served", "asking"), [(0, 1), (0, 2), (2, 1), (2, 2)])
+@in_virtual_time
+async def test_a_server_without_its_model_loses_its_traffic(tmp_path, status, served, asking):
+    async def unloaded(request, wire):
+        if b"/images/" in request.line:
+            await wire.send(response(404))
+        else:
+            await wire.send(OK if request.line.startswith(b"GET") else response(status, body=b"not loaded"))
+
+    async with Office(tmp_path) as office:
+        keys = [office.key, create_key(tmp_path / "keys.json", "bob")]
+        server, paid = await start(office, OK)
+        await ask_in_turn(office, keys, "earlier", served)
+        server.answer = unloaded
+        assert (await ask_in_turn(office, keys[:asking], "now", 15))[3:] == [200] * 12
+        server.answer = lambda _, wire: wire.send(OK)
+        await asyncio.sleep(10)
+        await office.ask("later")
+    assert "later" not in prompts(paid)
+
+
+@pytest.mark.parametrize(
+    ("accepts", "erring", "wait_s"),
+    [
+        pytest.param(lambda body: b'"hi"' in body and b"max_" not in body, 2, 0, id="it takes no limit"),
+        pytest.param(lambda body: b'"documents"' in body, 2, 0, id="it has another API"),
+        pytest.param(lambda _: False, 1, 0, id="only a client knows what it takes"),
+        pytest.param(lambda _: False, 2, 31, id="and everybody has erred, so a client must refute that"),
+    ],
+)
+@in_virtual_time
+async def test_a_sound_server_with_one_wording_for_all_errors(tmp_path, accepts, erring, wait_s):
+    async def answer(request, wire):
+        is_good = request.line.startswith(b"GET") or b"good" in request.body or accepts(request.body)
+        await wire.send(OK if is_good else response(400, body=b"Bad request"))
+
+    async with Office(tmp_path) as office:
+        keys = [office.key, create_key(tmp_path / "keys.json", "bob")]
+        _, paid = await start(office, answer)
+        await ask_in_turn(office, keys, "good", 2)
+        await ask_in_turn(office, keys[:erring], "bad", 12)
+        await asyncio.sleep(wait_s)
+        assert await ask_in_turn(office, keys[::-1], "good", 4) == [200] * 4
+    assert "good" not in prompts(paid)
+
+
 KEY = b"sk-first/second"
 ECHO = b'{"error": {"message": "Bad key %b."}}' % KEY
 ECHOES = {

@@ -49,7 +49,7 @@ def llama_cpp(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LlamaCpp]:
     ):
         try:
             deadline = time.monotonic() + _START_S
-            while not _is_healthy(server):
+            while not is_healthy(server):
                 if process.poll() is not None or time.monotonic() > deadline:
                     pytest.fail(f"llama.cpp did not start: {log.read_text()[-2000:]}")
                 time.sleep(0.1)
@@ -58,7 +58,7 @@ def llama_cpp(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LlamaCpp]:
             process.kill()
 
 
-def _is_healthy(server: LlamaCpp) -> bool:
+def is_healthy(server: LlamaCpp) -> bool:
     with suppress(httpx.TransportError):
         return httpx.get(f"{server.url}/health", trust_env=False, verify=False).is_success
     return False

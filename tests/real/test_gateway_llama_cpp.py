@@ -1,10 +1,18 @@
 """The official OpenAI and Anthropic clients reach a real model through an edge and a provider gateway."""
 
+import asyncio
+import subprocess
+
 import anthropic
 import openai
 import pytest
 
+from tests.edge.kit.short_form_gateway import Office, prompts
 from tests.edge.kit.two_hops import TwoHops
+from tests.kind import fetch
+from tests.kit.eventually import eventually
+from tests.kit.ports import free_port
+from tests.real.llama_cpp import LlamaCpp, is_healthy
 
 pytestmark = pytest.mark.llama
 
@@ -80,3 +88,29 @@ async def test_the_engines_own_error_reaches_the_client(client):
 
 def tokens(line):
     return line["tokens_in"], line["tokens_out"]
+
+
+@pytest.fixture
+def router(tmp_path, llama_cpp):
+    """llama.cpp in router mode, which lists the model `llama` and has not loaded it."""
+    (tmp_path / "models").mkdir()
+    (tmp_path / "models/llama.gguf").symlink_to(fetch.model())
+    server = LlamaCpp(free_port())
+    flags = ["--port", str(server.port), "--models-dir", tmp_path / "models", "--no-models-autoload"]
+    with subprocess.Popen([fetch.llama_server(), *flags], env={"HOME": str(tmp_path)}) as process:
+        try:
+            eventually(lambda: is_healthy(server))
+            yield server
+        finally:
+            process.kill()
+
+
+async def test_a_server_whose_model_is_not_loaded_loses_its_traffic(tmp_path, router):
+    async with Office(tmp_path) as office, asyncio.timeout(30):
+        office.model["servers"] = [router.url]
+        paid = await office.add_fallback()
+        await office.start()
+        assert b"not loaded" in (await office.ask()).body
+        while not prompts(paid):
+            await office.ask()
+        assert [(await office.ask()).status for _ in range(5)] == [200] * 5

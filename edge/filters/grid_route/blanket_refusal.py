@@ -7,17 +7,27 @@ gateway sends control requests, which a sound server cannot refuse in that way:
     400   The list of models is asked for. That request has no body to blame, so the same words are about
           something else, such as a shut account.
 
-No control request has any input, so none runs a model.
+Those prove the failure. A server without its model passes them, so two more rounds follow for any status.
+Every inference route is asked without input, and then with a short input and no optional field. A sound
+server misses the input at some route, or answers it. If each route that exists repeats the clients' refusal,
+the failure is likely. It is not proven, because the server may demand something that only its clients know.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from edge.filters.grid_route.probe_request import MODELS, ProbeTarget, api_of, build_probe
-from edge.routing.health import Result
+from edge.filters.grid_route.probe_request import (
+    MODELS,
+    NO_SUCH_PATH,
+    Input,
+    ProbeTarget,
+    api_of,
+    build_probe,
+)
 from edge.wire.connector import Connector
 from edge.wire.faults import Cause
 from edge.wire.own_request import OwnRequest
@@ -39,6 +49,10 @@ class Refusal(NamedTuple):
     status: int
     words: bytes
 
+    def resembles(self, clients: Refusal | None) -> bool:
+        """Whether a client got this refusal too. For most statuses, a client's text is not read."""
+        return clients is not None and clients.status == self.status and clients.words in (b"", self.words)
+
 
 def read_refusal(status: int, text: bytes) -> Refusal:
     if status == 404:
@@ -47,59 +61,104 @@ def read_refusal(status: int, text: bytes) -> Refusal:
     return Refusal(status, b" ".join(words))
 
 
-def _control_paths(refusal: Refusal, probed_path: bytes) -> list[bytes]:
-    """Return the paths that must all repeat *refusal* before it counts; none if it never does."""
+class Finding(Enum):
+    """Whether the server refuses everything."""
+
+    NOT_SHOWN = auto()
+    LIKELY = auto()
+    PROVEN = auto()
+
+
+class _Round(NamedTuple):
+    """Requests that are sent together. is_proof: they settle it alone, if all of them repeat the refusal."""
+
+    paths: list[bytes]
+    given: Input
+    is_proof: bool = False
+
+
+def _rounds(refusal: Refusal, probed_path: bytes) -> list[_Round]:
     base = probed_path.removesuffix(api_of(probed_path))
+    routes = [base + path.removeprefix("/v1").encode() for path in INFERENCE_PATHS]
+    rounds = []
     if refusal.status == 404:
-        return [base + path.removeprefix("/v1").encode() for path in INFERENCE_PATHS]
-    if refusal.status == 400 and refusal.words:
-        return [base + MODELS]
-    return []
+        rounds.append(_Round(routes, Input.NONE, is_proof=True))
+    elif refusal.status == 400 and refusal.words:
+        rounds.append(_Round([base + MODELS], Input.NONE, is_proof=True))
+    rounds.append(_Round(routes, Input.NONE))
+    rounds.append(_Round([path for path in routes if api_of(path)], Input.WITHOUT_LIMIT))
+    return rounds
 
 
 class ControlRequests:
-    """One round of control requests, which are sent together.
+    """The rounds of control requests for one refusal.
 
     Args:
         refusal: What clients and the probe got.
-        on_done: Called once: with ERROR if all of them got it too, and otherwise with REFUSED.
+        on_done: Called once, unless the rounds are cancelled.
     """
 
-    def __init__(self, refusal: Refusal, on_done: Callable[[Result], None]) -> None:
+    def __init__(
+        self,
+        refusal: Refusal,
+        target: ProbeTarget,
+        connector: Connector,
+        now: Callable[[], float],
+        on_done: Callable[[Finding], None],
+    ) -> None:
         self._refusal = refusal
+        self._target = target
+        self._connector = connector
+        self._now = now
         self._on_done = on_done
+        self._rounds = _rounds(refusal, target.path)
         self._requests: list[OwnRequest] = []
         self._unanswered = 0
 
-    def start(self, target: ProbeTarget, connector: Connector, now: Callable[[], float]) -> None:
-        paths = _control_paths(self._refusal, target.path)
-        self._unanswered = len(paths)
-        if not paths:
-            self.give_up()
-        for path in paths:
-            built = build_probe(target, path, now, has_input=False)
+    def start(self) -> None:
+        current = self._rounds[0]
+        requests = []
+        for path in current.paths:
+            built = build_probe(self._target, path, self._now, current.given)
             if built is None:
                 self.give_up()
                 return
-            self._requests.append(OwnRequest(connector, built[0], built[1], self._on_outcome))
-        for request in self._requests:
-            if self._unanswered:  # an earlier one may have failed at once
+            requests.append(OwnRequest(self._connector, built[0], built[1], self._on_outcome))
+        self._requests = requests
+        self._unanswered = len(requests)
+        for request in requests:
+            if self._requests is requests:  # an earlier one may have failed at once
                 request.start()
 
     def give_up(self) -> None:
-        """End the round without proof."""
+        """End without a finding."""
         self.cancel()
-        self._on_done(Result.REFUSED)
+        self._on_done(Finding.NOT_SHOWN)
 
     def cancel(self) -> None:
-        self._unanswered = 0
         for request in self._requests:
             request.cancel()
+        self._requests = []
 
     def _on_outcome(self, outcome: int | Cause, body: bytes) -> None:
-        if isinstance(outcome, Cause) or read_refusal(outcome, body) != self._refusal:
+        is_proof = self._rounds[0].is_proof
+        if isinstance(outcome, Cause):
             self.give_up()
-            return
-        self._unanswered -= 1
-        if not self._unanswered:
-            self._on_done(Result.ERROR)
+        elif read_refusal(outcome, body) == self._refusal or (outcome in NO_SUCH_PATH and not is_proof):
+            self._unanswered -= 1
+            if not self._unanswered and is_proof:
+                self._on_done(Finding.PROVEN)
+            elif not self._unanswered:
+                self._next_round()
+        elif is_proof:
+            self._next_round()
+        else:
+            self.give_up()
+
+    def _next_round(self) -> None:
+        self.cancel()
+        del self._rounds[0]
+        if self._rounds:
+            self.start()
+        else:
+            self._on_done(Finding.LIKELY)

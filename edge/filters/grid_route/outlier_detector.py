@@ -223,7 +223,7 @@ class OutlierDetector:
             exchange.sent_at,
             exchange.tenant,
             has_other_requests=result is Result.UNAVAILABLE and self._has_other_requests(exchange),
-            can_probe=bool(path) and not server.refuses_probes,
+            can_probe=bool(path) and (result is Result.REFUSED or not server.refuses_probes),
             retry_after_s=retry_after_s,
             is_only_tenant=len(self.registry.tenants) == 1,
             may_be_working=self._may_be_working(exchange, result),

@@ -6,6 +6,7 @@ import json
 import uuid
 from collections.abc import Callable
 from dataclasses import dataclass
+from enum import Enum, auto
 from typing import Final, Protocol, runtime_checkable
 
 from edge.chain import Chain, Exchange, Request
@@ -14,6 +15,8 @@ from edge.wire.handler import Peer
 from edge.wire.pool import Cluster
 
 MODELS: Final = b"/models"
+NO_SUCH_PATH: Final = (404, 405, 501)
+_LIMITS: Final = ("max_tokens", "max_output_tokens")
 _CHAT: Final = b"/chat/completions"
 _EMBEDDINGS: Final = b"/embeddings"
 _ONE_TOKEN: Final = {"messages": [{"role": "user", "content": "hi"}], "max_tokens": 1}
@@ -26,6 +29,14 @@ _BODIES: Final[dict[bytes, dict[str, object]]] = {
     b"/rerank": {"query": "hi", "documents": ["hi"]},
 }
 _FORWARDING_FILTERS: Final = ("headers", "credential_inject", "upstream_rewrite", "load_balancer")
+
+
+class Input(Enum):
+    """What a probe's body has beside the model."""
+
+    NONE = auto()
+    SMALLEST = auto()
+    WITHOUT_LIMIT = auto()  # some models refuse `max_tokens`
 
 
 @runtime_checkable
@@ -71,7 +82,7 @@ def api_of(path: bytes) -> bytes:
 
 
 def build_probe(
-    target: ProbeTarget, path: bytes, now: Callable[[], float], *, has_input: bool = True
+    target: ProbeTarget, path: bytes, now: Callable[[], float], given: Input = Input.SMALLEST
 ) -> tuple[Cluster, Request] | None:
     """Return the probe with the server's credential, path and model name; None if the chain refuses it."""
     route_target = target.find()
@@ -82,7 +93,9 @@ def build_probe(
     request.fields = {b"content-type": b"application/json", b"user-agent": b"praxis-edge-probe"}
     if target.path.endswith(b"/messages"):
         request.fields[b"anthropic-version"] = b"2023-06-01"
-    members = _BODIES[api_of(path)] if has_input else {}
+    members = {} if given is Input.NONE else _BODIES[api_of(path)]
+    if given is Input.WITHOUT_LIMIT:
+        members = {name: value for name, value in members.items() if name not in _LIMITS}
     request.body = json.dumps({"model": target.model, **members}).encode()
     if route_target.is_hop:
         route_target.address_hop(request.fields, str(uuid.uuid4()))

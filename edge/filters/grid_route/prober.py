@@ -10,8 +10,8 @@ from typing import Final
 
 from edge.chain import Chain
 from edge.filters.failure_policy import BY_CAUSE
-from edge.filters.grid_route.blanket_refusal import ControlRequests, Refusal, read_refusal
-from edge.filters.grid_route.probe_request import ProbeTarget, build_probe
+from edge.filters.grid_route.blanket_refusal import ControlRequests, Finding, Refusal, read_refusal
+from edge.filters.grid_route.probe_request import NO_SUCH_PATH, ProbeTarget, build_probe
 from edge.money.token_usage import read_answer
 from edge.routing.error_text import event_result, status_result
 from edge.routing.health import BRIEFLY_S, AttemptReport, Result, ServerHealth, State
@@ -24,7 +24,6 @@ _PATIENCE_S: Final = 10.0
 _PATIENCE_AFTER_ABANDONED_S: Final = 30.0  # no request has waited for its whole timeout
 _LONGEST_PAUSE_S: Final = 4.0  # less than the time for which a failed probe keeps clients away
 _FORBIDDEN: Final = 403
-_NO_SUCH_PATH: Final = (404, 405, 501)
 
 
 class Prober:
@@ -132,7 +131,7 @@ class Prober:
             self._pass(paths[0])
         elif isinstance(outcome, Cause):
             self._on_fault(outcome)
-        elif outcome in _NO_SUCH_PATH or first_failure is not None:
+        elif outcome in NO_SUCH_PATH or first_failure is not None:
             failure = first_failure or self._judge_refusal(paths[0], outcome, body)
             if len(paths) > 1:
                 self._send(paths[1:], failure)
@@ -145,21 +144,28 @@ class Prober:
     def _on_refused(self, failure: AttemptReport, refusal: Refusal) -> None:
         """Conclude, unless control requests can show that the server refuses everything."""
         connector = self._outbound.connector
-        if failure.result is not Result.REFUSED or refusal != self.clients_refusal or connector is None:
+        is_shared = failure.result is Result.REFUSED and refusal.resembles(self.clients_refusal)
+        if not is_shared or self._server.awaits_client or connector is None:
             self._conclude(failure)
             return
-        self._controls = ControlRequests(refusal, partial(self._on_controls, failure))
-        self._controls.start(self.target, connector, self._now)
+        on_done = partial(self._on_controls, failure)
+        self._controls = ControlRequests(refusal, self.target, connector, self._now, on_done)
+        self._controls.start()
 
-    def _on_controls(self, failure: AttemptReport, result: Result) -> None:
-        self._conclude(replace(failure, result=result))
+    def _on_controls(self, failure: AttemptReport, finding: Finding) -> None:
+        if finding is Finding.PROVEN:
+            failure = replace(failure, result=Result.ERROR)
+        elif finding is Finding.LIKELY:
+            is_only_tenant = len(self._registry.tenants) == 1
+            self._server.controls_refused(replace(failure, is_only_tenant=is_only_tenant), self._now())
+        self._conclude(failure)
 
     def _judge_refusal(self, path: bytes, status: int, text: bytes) -> AttemptReport:
         """Classify an error. One that blames the probe counts only if the server used to accept it."""
         server = self._server
         is_event = status < 300
         result = event_result(text) if is_event else status_result(status, text)
-        has_lost_path = status in _NO_SUCH_PATH and path == server.good_path
+        has_lost_path = status in NO_SUCH_PATH and path == server.good_path
         if status == _FORBIDDEN:
             result = Result.NOT_READY
         elif result is Result.REFUSED and (path in server.passed_probes or has_lost_path):
