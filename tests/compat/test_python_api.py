@@ -54,6 +54,11 @@ MODULES = {
     ),
 }
 MODULES["0.6.0"] = MODULES["0.5.0"]
+MODULES["0.7.0"] = (
+    *MODULES["0.6.0"],
+    *("edge/arguments.py", "edge/key_commands.py", "edge/key_store.py"),
+    *("edge/reports.py", "edge/reprice_command.py"),
+)
 PROGRAMS = (
     *("forge", "forge.embedded", "forge.embedded.process", "grid.reconcile.main", "grid.sync.main"),
     *("edge", "edge.main", "edge.simulator", "edge.simulator.main", "e2e.main"),

@@ -123,8 +123,9 @@ def test_a_released_lab_is_taken_over_with_nothing_lost(runtime, version, reques
 
 
 @pytest.mark.slow
-def test_a_lab_from_a_procfile_keeps_its_processes_and_runs_its_release_once(tmp_path) -> None:
-    checkout = Checkout(tmp_path, "0.6.0", {"FORGE_RUNTIME": "embedded"})
+@pytest.mark.parametrize("version", [pytest.param("0.6.0", marks=pytest.mark.long), "0.7.0"])
+def test_a_lab_from_a_procfile_keeps_its_processes_and_runs_its_release_once(version, tmp_path) -> None:
+    checkout = Checkout(tmp_path, version, {"FORGE_RUNTIME": "embedded"})
     checkout.lab = tmp_path / f"shop-{secrets.token_hex(3)}"
     checkout.lab.mkdir()
     (checkout.lab / "Procfile").write_text("release: echo migrated >> runs\nworker: sleep 600\n")

@@ -17,6 +17,7 @@ COMMITS = {
     "0.4.0": "4e28afab",
     "0.5.0": "6e5584b4",
     "0.6.0": "42abb900",
+    "0.7.0": "ac96ed28",
 }
 OLDEST, *BETWEEN, NEWEST = COMMITS
 VERSIONS = [OLDEST, *(pytest.param(version, marks=pytest.mark.long) for version in BETWEEN), NEWEST]
