@@ -99,8 +99,8 @@ GRID_LAB := tests/e2e/test_grid_edge_kind.py
 # The seeds of these share nothing, so they run in parallel.
 MODELS   := tests/real/convergence tests/forge/data_safety
 
-test: $(TOOLS) ## run the tests that need neither root nor Docker
-	$(PYTEST) $(PARALLEL) --quick-modules -m 'not (long or slow or $(REAL))'
+test: $(TOOLS) ## run the quick tests, which a bare pytest selects too, with no second try
+	$(BIN)/python -m pytest $(ARGS) $(PARALLEL) --quick-modules -m 'not (long or slow or $(REAL))'
 
 test-slow: $(TOOLS) ## run the slower tests on the embedded runtime
 	$(PYTEST) $(PARALLEL) --modules-marked=slow -m 'slow and not (long or $(REAL))'

@@ -5,7 +5,7 @@ second time is reported as UNSTEADY: a defect to fix, but not a regression. The 
 arguments and takes whole modules, because a test may fail for what an earlier one left behind.
 
 There is no second run after a failed property, whose counterexample stands whatever happens next, or after a
-failed teardown, which is how fixtures report leaks.
+failed teardown, which is how fixtures report leaks. PRAXIS_TEST_RETRY=0 forbids it, as for a release.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def main(arguments: list[str]) -> int:
         record = Path(folder, "failed.json")
         code = subprocess.run([*command, f"--record-retryable={record}"], check=False).returncode
         failed = json.loads(record.read_text("utf-8")) if record.exists() else []
-    if code != 1 or not 1 <= len(failed) <= FEW:
+    if code != 1 or not 1 <= len(failed) <= FEW or os.environ.get("PRAXIS_TEST_RETRY") == "0":
         return code
     modules = sorted({test.partition("::")[0] for test in failed})
     _say("once more", modules)

@@ -162,3 +162,8 @@ def test_it(lab, host): ...
 """
     code, output = run(tmp_path, tests, "-pxdist", "-ptests.plugins.spread", "-n2", "--dist=loadscope")
     assert code == 0, output
+
+
+@pytest.mark.slow
+def test_a_release_gets_no_second_run(tmp_path):
+    assert run(tmp_path, ONCE, PRAXIS_TEST_RETRY="0")[0] == 1

@@ -4,6 +4,7 @@ import itertools
 import re
 import shlex
 import subprocess
+import sys
 import tomllib
 
 import pytest
@@ -20,7 +21,7 @@ def pytest_runs(*targets):
     """Return the arguments of each pytest that these targets start."""
     argv = ["make", "--dry-run", "ARGS=", *targets]
     recipes = subprocess.check_output(argv, cwd=ROOT, text=True)
-    return [shlex.split(arguments) for arguments in re.findall(r"-m tests\.run (.*)", recipes)]
+    return [shlex.split(arguments) for arguments in re.findall(r"-m (?:tests\.run|pytest) (.*)", recipes)]
 
 
 def paths_of(run):
@@ -63,3 +64,15 @@ def test_a_file_of_tests_that_pytest_would_not_collect_is_named_by_a_suite():
         if not file.match("test_*.py") and re.search(r"(?m)^(async )?def test_", file.read_text("utf-8")):
             uncollected.add(str(file.relative_to(ROOT)))
     assert uncollected - named == set()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("arguments", "passed"), [([], 1), (["toys"], 3), (["-m", "slow or long"], 2)])
+def test_a_bare_pytest_selects_the_quick_tests(tmp_path, arguments, passed):
+    (tmp_path / "pytest.ini").write_text("[pytest]\ntestpaths = toys\n")
+    (tmp_path / "toys").mkdir()
+    tests = [f"@pytest.mark.{name}\ndef test_{name}(): pass\n" for name in ("other", "slow", "long")]
+    (tmp_path / "toys/test_toy.py").write_text("import pytest\n" + "".join(tests))
+    argv = [sys.executable, "-m", "pytest", "-p", "tests.plugins.marked_modules", *arguments]
+    env = {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    assert f" {passed} passed" in subprocess.check_output(argv, cwd=tmp_path, env=env, text=True)

@@ -9,7 +9,7 @@ jobs:
     uses: ./.github/workflows/stage.yml
     strategy:
       matrix:
-        stage: [lint, test, slow]
+        stage: [lint, test, slow, real, long, real-long]
     with:
       stage: ${{ matrix.stage }}
       python: "3.11"

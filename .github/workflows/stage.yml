@@ -21,6 +21,7 @@ jobs:
       options: --privileged --cgroupns host --init --volume /tmp
     env:
       STAGE: ${{ inputs.stage }}
+      PRAXIS_TEST_RETRY: ${{ github.ref_type == 'tag' && '0' || '1' }}
     steps:
       - uses: actions/checkout@v4
         with:

@@ -3,6 +3,8 @@
 `--modules-marked=kind,docker` collects only modules whose text says `mark.kind` or `mark.docker`.
 `--quick-modules` leaves out the modules whose `pytestmark` gives them wholly to such a stage. So some stage
 collects each module, and checks that it names every marker that its tests have.
+
+A run that names neither a path nor a marker selects the quick tests.
 """
 
 import re
@@ -20,6 +22,16 @@ def pytest_addoption(parser):
     parser.addoption(
         "--quick-modules", action="store_true", help="import no module that is marked so as a whole"
     )
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_cmdline_main(config):
+    """Select before xdist counts its workers and hands them the options."""
+    names_no_path = config.args_source is pytest.Config.ArgsSource.TESTPATHS
+    if names_no_path and not config.option.markexpr and not _wanted(config):
+        config.option.markexpr = f"not (long or {' or '.join(_MARKERS)})"
+        config.option.quick_modules = True
+    return (yield)
 
 
 def pytest_configure(config):
