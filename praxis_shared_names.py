@@ -29,6 +29,18 @@ def share_name(package: str, search_path: MutableSequence[str]) -> None:
         sys.meta_path.insert(sys.meta_path.index(PathFinder), _SubpackageFinder(package))
 
 
+def explain_clash(error: BaseException) -> None:
+    """Add to a failed import which of the project's modules have taken the place of Forge's own."""
+    ours = Path(__file__).parent
+    for name, module in list(sys.modules.items()):
+        file = getattr(module, "__file__", None) if name.partition(".")[0] == "forge" else None
+        own = ours.joinpath(*name.split("."))
+        if file is None or Path(file).is_relative_to(ours / "forge"):
+            continue
+        if own.is_dir() or own.with_suffix(".py").exists():
+            error.add_note(f"{file} hides Forge's own `{name}`, which the lab fixture needs: rename it")
+
+
 class _SubpackageFinder:
     """Shares the names below a package in the same way, such as `e2e.steps`."""
 

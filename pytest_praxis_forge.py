@@ -50,8 +50,18 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
+def _explain_clash(error: BaseException) -> None:
+    from praxis_shared_names import explain_clash
+
+    explain_clash(error)
+
+
 def _run(config: pytest.Config) -> Run:
-    from forge.testing.run import Run
+    try:
+        from forge.testing.run import Run
+    except (ImportError, AttributeError) as error:
+        _explain_clash(error)
+        raise
 
     if config not in _RUNS:
         _RUNS[config] = Run(config)
@@ -109,6 +119,8 @@ def pytest_runtest_makereport(
         yield
         return
     failure = call.excinfo.value if call.excinfo is not None else None
+    if isinstance(failure, ImportError):  # Forge imports some modules only when they are used
+        _explain_clash(failure)
     if call.when == "call" and isinstance(failure, Exception | pytest.fail.Exception):
         run.reword_hint(failure)
         with suppress(Exception):  # the test's own failure matters more

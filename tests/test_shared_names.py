@@ -62,3 +62,13 @@ def test_the_plugin_leaves_a_run_of_the_distributions_pytest_alone(tmp_path):
     env = os.environ | {"PYTHONPATH": str(ROOT)}
     done = subprocess.run(argv, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
     assert "1 failed, 1 passed" in done.stdout, done.stderr
+
+
+@pytest.mark.slow
+def test_the_lab_fixture_names_a_module_that_hides_forges_own(tmp_path):
+    (tmp_path / "forge").mkdir()
+    (tmp_path / "forge/errors.py").touch()
+    (tmp_path / "test_mine.py").write_text("def test_it(lab): pass\n")
+    with pytest.raises(subprocess.CalledProcessError) as failed:
+        python(tmp_path, "-m", "pytest", "-p", "pytest_praxis_forge", PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
+    assert f"{tmp_path}/forge/errors.py hides Forge's own `forge.errors`" in failed.value.output
