@@ -1,6 +1,6 @@
 """Replace a file so that a reader or a crash sees the old or the new one.
 
-Grid, Edge and E2E share this writer, because none of them imports Forge.
+Grid, Edge and E2E share this writer. Forge has its own, since neither it nor Grid imports the other.
 """
 
 from __future__ import annotations

@@ -2,32 +2,48 @@
 
 from __future__ import annotations
 
-from pkgutil import resolve_name
-
 from forge.spec.stacks import BaseStep, ForEachStep, Stack, Step, StepType
+from forge.stack.steps.capture import CaptureStep
+from forge.stack.steps.configmap import ConfigMapStep
+from forge.stack.steps.core_dns_forward import CoreDnsForwardStep
+from forge.stack.steps.delete import DeleteStep
+from forge.stack.steps.deployment import DeploymentStep
+from forge.stack.steps.exec import ExecStep
+from forge.stack.steps.helm import HelmStep
+from forge.stack.steps.http_wait import HttpWaitStep
+from forge.stack.steps.kubeconfig import KubeconfigStep
+from forge.stack.steps.kustomize import KustomizeStep
+from forge.stack.steps.manifest import ManifestStep
+from forge.stack.steps.metallb_auto_pool import MetallbAutoPoolStep
+from forge.stack.steps.secret import SecretStep
+from forge.stack.steps.service import ServiceStep
+from forge.stack.steps.template_file import TemplateFileStep
+from forge.stack.steps.template_manifest import TemplateManifestStep
+from forge.stack.steps.url import UrlStep
+from forge.stack.steps.wait import WaitStep
 
 __all__ = ["STEP_TYPES", "BaseStep", "ForEachStep", "Stack", "Step", "StepType"]
 
 
 STEP_TYPES: tuple[type[Step], ...] = (
-    resolve_name("forge.stack.steps.url:UrlStep"),
-    resolve_name("forge.stack.steps.manifest:ManifestStep"),
-    resolve_name("forge.stack.steps.kustomize:KustomizeStep"),
-    resolve_name("forge.stack.steps.helm:HelmStep"),
-    resolve_name("forge.stack.steps.deployment:DeploymentStep"),
-    resolve_name("forge.stack.steps.service:ServiceStep"),
-    resolve_name("forge.stack.steps.wait:WaitStep"),
-    resolve_name("forge.stack.steps.exec:ExecStep"),
+    UrlStep,
+    ManifestStep,
+    KustomizeStep,
+    HelmStep,
+    DeploymentStep,
+    ServiceStep,
+    WaitStep,
+    ExecStep,
     ForEachStep,
-    resolve_name("forge.stack.steps.metallb_auto_pool:MetallbAutoPoolStep"),
-    resolve_name("forge.stack.steps.core_dns_forward:CoreDnsForwardStep"),
-    resolve_name("forge.stack.steps.capture:CaptureStep"),
-    resolve_name("forge.stack.steps.template_manifest:TemplateManifestStep"),
-    resolve_name("forge.stack.steps.template_file:TemplateFileStep"),
-    resolve_name("forge.stack.steps.configmap:ConfigMapStep"),
-    resolve_name("forge.stack.steps.secret:SecretStep"),
-    resolve_name("forge.stack.steps.kubeconfig:KubeconfigStep"),
-    resolve_name("forge.stack.steps.delete:DeleteStep"),
-    resolve_name("forge.stack.steps.http_wait:HttpWaitStep"),
+    MetallbAutoPoolStep,
+    CoreDnsForwardStep,
+    CaptureStep,
+    TemplateManifestStep,
+    TemplateFileStep,
+    ConfigMapStep,
+    SecretStep,
+    KubeconfigStep,
+    DeleteStep,
+    HttpWaitStep,
 )
 """In the order that messages and the schema list them."""

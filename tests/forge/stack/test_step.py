@@ -44,13 +44,14 @@ def test_types_are_final_so_that_mypy_finds_missing_methods(shape) -> None:
 @pytest.mark.slow
 def test_the_documented_type_works_in_a_copy_of_forge(tmp_path: Path) -> None:
     module = blocks(ROOT / "CONTRIBUTING.md", "python")[0]
-    registration = blocks(ROOT / "CONTRIBUTING.md", "text")[0]
+    imported, registration = blocks(ROOT / "CONTRIBUTING.md", "text")[0].splitlines()
     copy = shutil.copytree(
         Path(forge.__file__).parent, tmp_path / "forge", ignore=shutil.ignore_patterns("explain")
     )
     (tmp_path / "tests").symlink_to(ROOT / "tests")
     (copy / "stack/steps/banner.py").write_text(module)
     registry = copy / "spec/steps.py"
-    registry.write_text(registry.read_text().replace("    ForEachStep,\n", f"ForEachStep, {registration}"))
+    source = registry.read_text().replace("__all__", f"{imported}\n__all__")
+    registry.write_text(source.replace("    ForEachStep,\n", f"ForEachStep, {registration}"))
     output = subprocess.check_output([sys.executable, "-c", TRIAL], cwd=tmp_path, text=True, timeout=120)
     assert output.splitlines() == ["hello 1", "goodbye 2", "None"]
