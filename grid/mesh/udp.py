@@ -24,6 +24,7 @@ from grid.seal.aead import MAX_DATAGRAM, DecryptedMessage, DropReason, Keyring
 from grid.swim.codec import decode_exchange, is_join
 from grid.swim.messages import DecodeFailure, Event, Lane, Notify, Output, SendTo, StartPushPull, WakeAt
 from grid.swim.node import SwimNode
+from grid.swim.tuning import MAX_INLINE
 
 MAX_NETWORKS: Final = 16
 """Each extra network adds a decryption attempt per datagram."""
@@ -51,7 +52,7 @@ class HostedNetwork:
 
     Attributes:
         was_called: A peer has connected over TCP. Until then this site may be behind NAT, where nobody can
-            fetch its large facts, so it sends them with its own exchanges.
+            fetch its large facts, so it sends each in an exchange of its own.
     """
 
     network: str
@@ -128,7 +129,12 @@ class MeshTransport(asyncio.DatagramProtocol):
     def publish(self, network: str, lane: Lane, payload: bytes) -> None:
         """Gossip *payload* on a lane. Raises EncodeError, changing nothing, if it is too large."""
         hosted = self.hosted[network]
+        view = hosted.node.view
+        before = view.facts.get(lane, view.me.site)
         self._perform(hosted, hosted.node.publish(lane, payload, self._loop.time()))
+        is_new = before is None or before.payload != payload
+        if is_new and len(payload) > MAX_INLINE and not hosted.was_called:
+            self._perform(hosted, hosted.node.push(self._loop.time()))
 
     def reseed(self, network: str, seeds: Iterable[str]) -> None:
         """Replace the seeds that a network contacts while it has no live members."""

@@ -21,6 +21,9 @@ PEERS_SAVED_AT_ONCE = 4
 SUSPECTS_AT_ONCE = 8
 """Suspects pinged per period. If a whole region fails, other nodes cover the rest."""
 
+PUSHES_AT_ONCE = 3
+"""Members that get a pushed fact, and pass it on. Some of them may be behind NAT too."""
+
 
 class AntiEntropy:
     """Schedules join attempts, suspect pings and push/pull exchanges."""
@@ -123,6 +126,14 @@ class AntiEntropy:
         if address in self._exchanged and now - self._exchanged[address] < gap_s:
             return
         self._make_exchange(address, now)
+
+    def push(self, now: float) -> None:
+        """Push/pull with a few members at once. Seeds come first, since they take connections."""
+        living = [member.address for member in self._view.table.living]
+        seeds = [address for address in living if address in self.rejoin.seeds]
+        chosen = dict.fromkeys((*sample(self._rng, seeds, 1), *sample(self._rng, living, PUSHES_AT_ONCE)))
+        for address in list(chosen)[:PUSHES_AT_ONCE]:
+            self._make_exchange(address, now)
 
     def _make_exchange(self, address: str, now: float) -> None:
         self.record_exchange(address, now)

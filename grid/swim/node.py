@@ -142,6 +142,13 @@ class SwimNode:
         self.view.publish(lane, payload, next_revision(self.view.revisions.get(lane, 0)), now)
         return self._finish(now)
 
+    def push(self, now: float) -> list[Output]:
+        """Start a push/pull with a few members, for a site whose large facts they cannot fetch."""
+        if self.has_left:
+            return []
+        self._anti_entropy.push(now)
+        return self._take()
+
     def offer(self, now: float, *, whole: bool = False) -> bytes:
         """Build a push/pull request from the members and fact digests, and if *whole* our payloads."""
         return self._sender.offer(now, whole=whole)

@@ -49,6 +49,20 @@ async def test_a_fact_too_large_for_udp_arrives_over_tcp() -> None:
         await soon(lambda: all(heard(o, Lane.CERT) == [large] for o in others), "the large fact arrives")
 
 
+async def test_a_site_that_nobody_has_called_pushes_each_new_large_fact() -> None:
+    async with sites("west", "home") as two:
+        await soon(lambda: all_know(two), "both know each other")
+        home = two[1].mesh
+        hosted = home.hosted[NETWORK]
+        large = os.urandom(20_000)
+        rows = [(False, b"small", 0), (False, large, 1), (False, large, 0), (True, large + b"x", 0)]
+        for was_called, payload, pushes in rows:
+            hosted.was_called = was_called
+            before = hosted.node.view.counts["exchanges"]
+            home.publish(NETWORK, Lane.STATE, payload)
+            assert hosted.node.view.counts["exchanges"] - before == pushes
+
+
 async def test_a_late_joiner_receives_earlier_facts() -> None:
     async with sites("west", "east") as two:
         await soon(lambda: all_know(two), "both know each other")
