@@ -112,6 +112,8 @@ def _with_failed_probe(verdict: Verdict, failure: ProbeFailure) -> Verdict:
         return Verdict(verdict.state, f"{verdict.cause}; the probe got {failure.text}")
     if failure.is_callers_fault:
         return Verdict(verdict.state, f"not probed: the key got {failure.text}; try another with --key-file")
+    if failure.other_api:
+        return Verdict(verdict.state, f"not probed: there is no probe for {failure.other_api}")
     if failure.is_held_back:
         return Verdict(verdict.state, f"not probed: the edge answered with {failure.text}")
     return Verdict("failing", f"the probe of this model got {failure.text}")

@@ -26,7 +26,11 @@ _REQUESTS: dict[str, dict[str, object]] = {
     "/v1/chat/completions": {"messages": [{"role": "user", "content": "hi"}], "max_tokens": 1},
     "/v1/embeddings": {"input": "hi"},
     "/v1/rerank": {"query": "hi", "documents": ["hi"]},
+    "/v1/completions": {"prompt": "hi", "max_tokens": 1},
 }
+_MEDIA_PATHS = ("/v1/audio/speech", "/v1/audio/transcriptions", "/v1/images/generations")
+"""A valid request there needs a voice or a recording, or costs much. So they are only asked without input."""
+_INPUT_MISSED = (400, 415, 422)
 _OTHER_API = (400, 404, 405, 501)
 """How servers refuse a request for an API that the model does not have."""
 _ABOUT_THE_CALLER = (
@@ -50,11 +54,13 @@ class ProbeFailure(NamedTuple):
         text: The status and the error's message.
         is_callers_fault: The probe's key or address was refused, which says nothing about the model.
         is_held_back: A limit or a rule kept the edge from asking the one provider that the probe named.
+        other_api: The path of an API that the model has, and for which there is no probe.
     """
 
     text: str
     is_callers_fault: bool = False
     is_held_back: bool = False
+    other_api: str = ""
 
 
 OfferKey = tuple[str, str, str]
@@ -104,7 +110,11 @@ class EdgeClient:
                 return failure
             failures.append(failure)
             if status not in _OTHER_API:
-                break
+                return failures[0]
+        for path in _MEDIA_PATHS:
+            status, failure = self._post(path, {"model": model}, candidate)
+            if failure is None or (status in _INPUT_MISSED and failure not in failures):
+                return failures[0]._replace(other_api=path)
         return failures[0]
 
     def check_key(self) -> None:

@@ -62,6 +62,24 @@ def test_a_probe_finds_a_fault_and_its_end_without_any_client(east, server, tmp_
     assert (code, "m east ok" in output, "needs a valid API key" in output) == (1, True, True)
 
 
+@pytest.mark.parametrize(
+    ("path", "answer", "code", "words"),
+    [
+        ("/v1/audio/speech", 422, 0, "not probed: there is no probe for /v1/audio/speech"),
+        ("/v1/audio/transcriptions", 400, 0, "not probed"),
+        ("/v1/completions", 200, 0, "m east ok"),
+        ("/other", 200, 1, "m east failing"),
+    ],
+)
+def test_a_model_without_chat(east, server, path, answer, code, words):
+    flags = ["--dir", east.folder, "--probe"]
+    server.path, server.status = path, answer
+    found, output = status(*flags)
+    server.reset()
+    await_status(flags, 0, "m east ok Available none\n")
+    assert (found, words in output) == (code, True), output
+
+
 def test_a_model_that_the_probes_key_may_not_use_is_not_probed(east, tmp_path):
     key = create_key(east.folder / "secrets/api-keys.json", "narrow", None, ["other"])
     (tmp_path / "key").write_text(key)
