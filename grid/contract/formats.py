@@ -76,6 +76,7 @@ def read_envelope(document: fields.Json) -> Overlay:
             raise OverlayRejected(RejectReason.SCOPE_MISMATCH, f"scope.{field} does not match the overlay")
     # Check the digest first: the revision is meaningless if the digest is wrong.
     if _sha256_value(stated) != overlay.digest:
+        _refuse_selection_policy(payload, _sha256_value(stated))
         raise OverlayRejected(RejectReason.DIGEST_MISMATCH)
     if _sha256_value(revision) != overlay.digest:
         raise OverlayRejected(RejectReason.REVISION_DIGEST_MISMATCH)
@@ -126,6 +127,17 @@ def _times(value: object) -> dict[str, int]:
 
 def _payload_digest(payload: fields.Json) -> str:
     return sha256(canonical({name: payload[name] for name in _ENVELOPE_COVERED if name in payload}))
+
+
+def _refuse_selection_policy(payload: fields.Json, stated_digest: str) -> None:
+    """Name the fields that we lack, if the envelope is intact and its digest covers a policy.
+
+    To ignore a policy would send all traffic to the first candidate.
+    """
+    covered = {name: payload[name] for name in (*_ENVELOPE_COVERED, "selection_policy") if name in payload}
+    if sha256(canonical(covered)) == stated_digest:
+        detail = "selection_policy is not supported, nor its selection_group and traffic_weight"
+        raise OverlayRejected(RejectReason.UNSUPPORTED_SCHEMA_VERSION, detail)
 
 
 def _sha256_value(owner: fields.Json) -> str:

@@ -10,6 +10,7 @@ import pytest
 
 from grid.contract.canonical import canonical
 from grid.contract.digest import stable_id
+from grid.contract.formats import read_envelope
 from grid.contract.overlay import Admission, Format, Scope, Tier
 from grid.contract.parse import parse
 from grid.contract.reasons import OverlayRejected, RejectReason
@@ -181,3 +182,16 @@ def _expect(made: object, reason: RejectReason | None, expected: Scope | None = 
     with pytest.raises(OverlayRejected) as refused:
         parse(encoded(made), expected=expected or Scope())
     assert refused.value.reason is reason
+
+
+@pytest.mark.parametrize(("is_intact", "words"), [(True, "selection_policy"), (False, "digest_mismatch")])
+def test_an_envelope_whose_digest_covers_a_policy_is_refused_by_name(is_intact, words) -> None:
+    made = envelope()
+    made["overlay"] = made["overlay"] | {"selection_policy": {"mode": "weightedRandom"}}
+    assert read_envelope(made).candidates  # an unknown field outside the digest is ignored
+    covered = {
+        name: made["overlay"][name] for name in ("candidates", "local_site", "network", "selection_policy")
+    }
+    made["content_digest"]["value"] = hashlib.sha256(canonical(covered) if is_intact else b"").hexdigest()
+    with pytest.raises(OverlayRejected, match=words):
+        read_envelope(made)
