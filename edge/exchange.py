@@ -22,6 +22,7 @@ __all__ = ["Attempt", "Exchange", "Hooks", "NextUpstream", "refuse"]
 log = logging.getLogger("edge.chain")
 
 _READ_STATUSES: Final = (400, 403, 404, 429, 503, 529)
+_SESSION_HEADER: Final = b"x-praxis-session-id"
 _NO_RETRY: Final = (b"x-should-retry", b"false")
 
 
@@ -112,6 +113,15 @@ class Exchange(RequestState):
             log.exception("filter failed")
             outcome = refuse(self, 500, "internal_error")
         proceed(outcome)
+
+    def withheld_header(self) -> bytes:
+        """Keep the session's ID from a model server. A provider gateway may balance by it.
+
+        A chain that reads no model is a plain proxy, which may stand in front of other gateways.
+        """
+        if _SESSION_HEADER not in self.request.fields or self.trusts_unsent:
+            return b""
+        return b"" if self.model is None and self.candidate is None else _SESSION_HEADER
 
     def body_owner(self) -> str | None:
         return self.tenant

@@ -23,11 +23,14 @@ def host_line(authority: str) -> bytes:
     return f" HTTP/1.1\r\nhost: {authority}\r\nvia: 1.1 praxis".encode("ascii")
 
 
-def request_head(request: Request, prefix: bytes) -> bytes:
+def request_head(request: Request, prefix: bytes, withheld: bytes = b"") -> bytes:
     """Encode an upstream request head. *prefix* is the cluster's `host_line`."""
+    fields = request.fields
+    if withheld:
+        fields = {name: value for name, value in fields.items() if name != withheld}
     size = len(request.body)
     framing = b"content-length: %d\r\n" % size if size or request.method not in _BODILESS else b""
-    return _head(b"%b %b%b\r\n" % (request.method, request.target, prefix), request.fields, framing)
+    return _head(b"%b %b%b\r\n" % (request.method, request.target, prefix), fields, framing)
 
 
 def reply_head(reply: Reply, framing: bytes) -> bytes:

@@ -281,7 +281,8 @@ class Forwarder(UpstreamRequest):
         cluster, request = self._cluster, self._writer.request
         self._upstream = upstream
         self._writer.handler.is_forwarded = True
-        upstream.send(self, request.method, request_head(request, cluster.host_line), request.body)
+        head = request_head(request, cluster.host_line, self._writer.handler.withheld_header())
+        upstream.send(self, request.method, head, request.body)
         self._arm(upstream, cluster.timeouts.first_byte_s)
 
     def _arm(self, upstream: UpstreamConnection, in_s: float) -> None:

@@ -97,6 +97,10 @@ class Handler:
         """Return another cluster or a response, after a cluster failed without receiving a byte."""
         raise NotImplementedError
 
+    def withheld_header(self) -> bytes:
+        """Return a header that filters and balancers may read, but this attempt must not send, if any."""
+        return b""
+
     def body_owner(self) -> str | None:
         """Return the tenant whose share of the memory holds the body, once `on_head` has run."""
         return None
