@@ -261,14 +261,18 @@ async def _run(
             _on_signals(stop, server.cut_drain_short, reloader.request_reload)
         else:
             server.inherited, server.draining = worker.sockets, worker.draining
+        serve_admin = None
+        if config.loaded.gateway.admin is not None and worker is None:
+            # This takes a third of start-up time. After `start`, the store's first answer would time out.
+            from edge.admin import endpoints
+
+            pages = endpoints.AdminEndpoints(server, reloader, readiness, process.metrics)
+            serve_admin = partial(endpoints.serve, stack, config, pages)
         try:
             await server.start(config)
             readiness.certificates = await asyncio.to_thread(read_expiry, config)
-            if config.loaded.gateway.admin is not None and worker is None:
-                from edge.admin import endpoints  # a third of start-up time, and `-t` does not need it
-
-                pages = endpoints.AdminEndpoints(server, reloader, readiness, process.metrics)
-                await endpoints.serve(stack, config, pages)
+            if serve_admin is not None:
+                await serve_admin()
         except OSError as error:
             await server.stop(0)
             return error

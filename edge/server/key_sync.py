@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("edge.store")
 
-# An edited key file takes two polls and a reload to reach the others, within five seconds.
 # An edited key file takes two polls and a reload to reach the other gateways, within five seconds.
 _POLL_S: Final = 1.5
 _FULL_SYNC_S: Final = 60  # repairs records that were removed without a new stamp
@@ -79,7 +78,7 @@ class KeySync:
             store.note_failure(self, None)
         except (StoreFailure, KeysUnchanged) as error:
             self._synced = None
-            warnings = [str(error)]
+            warnings = [error.describe() if isinstance(error, StoreFailure) else str(error)]
             store.note_failure(self, str(error))
         for auth in api_key_filters(config).values():
             auth.revoke(shared.revoked)

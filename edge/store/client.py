@@ -31,11 +31,11 @@ _FEED_BATCH: Final = 512
 _PROBE: Final = "return redis.call('SET', KEYS[1], 1, 'PX', 10000)"
 
 
-def _check(replies: list[object]) -> None:
+def _check(replies: list[object], connection: StoreConnection) -> None:
     from edge.store.connection import StoreFailure
 
     if None in replies:
-        raise StoreFailure("write_refused")
+        raise StoreFailure("write_refused", connection.refusal)
 
 
 class Waiter:
@@ -72,6 +72,7 @@ class Store:
         self._is_up = False
         self._failures = 0
         self._last_failure: str | None = None
+        self._last_cause = ""
         self._refusals: set[object] = set()
         self._is_stopping = False
         self._woken = asyncio.Event()
@@ -172,11 +173,11 @@ class Store:
                     await self._send_batch(connection)
                     self._mark_up()
                 except Exception as error:  # neither a reply nor a bug may stop the gateway
-                    reason = str(error)
-                    if not isinstance(error, StoreFailure):
-                        reason = "protocol"
+                    if isinstance(error, StoreFailure):
+                        self._mark_down(str(error), error.cause)
+                    else:
                         log.exception("store exchange failed")
-                    self._mark_down(reason)
+                        self._mark_down("protocol", "")
                     await connection.close()  # after a failover, the address leads to another server
                     if self._is_stopping:
                         return
@@ -199,7 +200,7 @@ class Store:
 
     async def _probe(self, connection: StoreConnection, plan: StorePlan) -> None:
         own = "EVAL", _PROBE, 2, plan.key("probe"), plan.key("probe:{slot}")
-        _check(await connection.execute([own, *plan.probes]))
+        _check(await connection.execute([own, *plan.probes]), connection)
 
     async def _send_batch(self, connection: StoreConnection) -> None:
         if self._batch_timer is not None:
@@ -218,7 +219,7 @@ class Store:
             for command, reply in zip(commands, replies, strict=True):
                 self.metrics.store_commands.add("failed" if reply is None else "ok")
                 command.done(reply)
-        _check(replies)
+        _check(replies, connection)
 
     async def _follow(self, plan: StorePlan) -> None:
         """Read the change feed on a second connection, resuming after an outage where it left off."""
@@ -257,9 +258,13 @@ class Store:
         self._is_up = self.is_usable = True
         self.metrics.store_up[()] = 0.0 if self._refusals else 1.0
 
-    def _mark_down(self, reason: str) -> None:
-        if self.is_usable or reason != self._last_failure:
-            log.warning("store", extra={"state": "down", "reason": reason})
+    def _mark_down(self, reason: str, cause: str) -> None:
+        if self.is_usable or (reason, cause) != (self._last_failure, self._last_cause):
+            fields = {"state": "down", "reason": reason}
+            if cause:
+                fields["cause"] = cause
+            log.warning("store", extra=fields)
+        self._last_cause = cause
         self._failures += 1
         self._last_failure = reason
         self.metrics.store_up[()] = 0.0

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -14,9 +15,33 @@ from redis.asyncio import Connection, ConnectionPool, SSLConnection
 from edge.store.settings import Arguments, StoreSettings
 from grid.dial import dial
 
+_CAUSES = {
+    "certificate verify failed": "its certificate is not trusted or not for this name; check store.ca_file",
+    "alert.*certificate|certificate required|unknown ca": "it refuses the certificate in store.cert_file",
+    "wrong version number": "it does not speak TLS; use redis:// in store.url",
+    r"NoPermission|NOPERM|\bACL\b|can't (run this command|access)": "its ACL denies a command or a key",
+    r"OutOfMemory|\bOOM\b": "it is out of memory; raise its maxmemory",
+    "ReadOnly|read.only replica|MasterDown": "it is a replica; store.url must lead to the primary",
+    "NOREPLICAS": "it has fewer replicas than its min-replicas-to-write",
+    "MISCONF": "it cannot save to its disk",
+}
+"""By a pattern for the error's class and text. Errors inside a script have no class of their own."""
+
 
 class StoreFailure(Exception):
-    """The store did not answer. The message is a fixed word, since a server's error can echo the password."""
+    """The store did not answer. Both texts are fixed, since a server's error can echo the password.
+
+    Args:
+        reason: One word, for metrics and the status. It is the exception's message.
+        cause: What to correct, for the log; empty if it is unknown.
+    """
+
+    def __init__(self, reason: str, cause: str = "") -> None:
+        super().__init__(reason)
+        self.cause = cause
+
+    def describe(self) -> str:
+        return f"{self}: {self.cause}" if self.cause else str(self)
 
 
 class _Dialing(Connection):
@@ -36,7 +61,11 @@ class _DialingTls(_Dialing, SSLConnection):
 
 
 class StoreConnection:
-    """Connects on first use and after each failure, with the TLS files as they are then."""
+    """Connects on first use and after each failure, with the TLS files as they are then.
+
+    Attributes:
+        refusal: Why the server rejected a command of the last batch, if that is known.
+    """
 
     def __init__(self, settings: StoreSettings) -> None:
         options = settings.options
@@ -59,6 +88,7 @@ class StoreConnection:
         self._files = [file for file in (options.ca_file, options.cert_file, options.key_file) if file]
         self._versions: list[object] | None = None
         self._connection: Any = None
+        self.refusal = ""
         self._timeout_s = options.down_after_ms / 1000
 
     async def execute(self, commands: Sequence[Arguments], blocks_s: float = 0.0) -> list[Any]:
@@ -66,13 +96,14 @@ class StoreConnection:
         if self._connection is None or not self._connection.is_connected:
             self._renew()
         connection = self._connection
+        self.refusal = ""
         try:
             async with asyncio.timeout(self._timeout_s + blocks_s):
                 await connection.send_packed_command(connection.pack_commands(commands))
                 return [await self._read() for _ in commands]
         except (exceptions.RedisError, OSError, ValueError) as error:
             await self.close()
-            raise StoreFailure(_reason(error)) from None
+            raise StoreFailure(_reason(error), _cause(error)) from None
 
     async def close(self) -> None:
         if self._connection is not None:
@@ -95,12 +126,21 @@ class StoreConnection:
         except exceptions.ResponseError as error:
             if _is_cluster(error):
                 raise
+            self.refusal = self.refusal or _cause(error)
             return None
 
 
 def _is_cluster(error: Exception) -> bool:
     kinds = exceptions.AskError, exceptions.ClusterCrossSlotError, exceptions.ClusterDownError
     return isinstance(error, kinds) or "in cluster mode" in str(error)
+
+
+def _cause(error: Exception) -> str:
+    text = f"{type(error).__name__} {error}"
+    for pattern, cause in _CAUSES.items():
+        if re.search(pattern, text, re.IGNORECASE):
+            return cause
+    return ""
 
 
 def _reason(error: Exception) -> str:

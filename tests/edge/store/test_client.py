@@ -221,3 +221,20 @@ async def test_a_unix_socket_and_database_number_are_used(tmp_path) -> None:
             async with front(tmp_path, quota_config(1, store, default=LIMIT)) as gateway:
                 await gateway.sees_store(up=True)
                 assert "db3" in server.call("INFO")
+
+
+@pytest.mark.parametrize(
+    ("command", "words"),
+    [
+        (("ACL", "SETUSER", "default", "-set"), "ACL"),
+        (("ACL", "SETUSER", "default", "-eval"), "ACL"),
+        (("CONFIG", "SET", "maxmemory", "1"), "memory"),
+        (("REPLICAOF", "127.0.0.1", dead_port), "replica"),
+    ],
+)
+async def test_the_log_names_why_writes_are_refused(tmp_path, caplog, command, words) -> None:
+    with redis_server(tmp_path) as server:
+        server.call(*(word() if callable(word) else word for word in command))
+        async with front(tmp_path, quota_config(1, {"url": server.url, **PATIENT}, default=LIMIT)) as gateway:
+            await gateway.sees_store(up=False)
+    assert words in next(record.cause for record in caplog.records if record.msg == "store")
