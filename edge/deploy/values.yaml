@@ -6,6 +6,7 @@ profile: edge
 network: production
 additionalNetworks: []      # provider: other GridNetworks that name this release in providerGateway
 site: ""                    # edge, consumer: required; the gateway's localSiteName
+region: ""                  # edge, consumer: its region, for the access log
 tlsSecret: site-tls         # tls.crt, tls.key and ca.crt, from the grid's CA
 caConfigMap: ""             # a ConfigMap whose ca.crt replaces the one in tlsSecret
 publicTlsSecret: public-tls # edge: tls.crt and tls.key for clients

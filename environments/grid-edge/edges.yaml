@@ -42,6 +42,7 @@ spec:
       env:
         GRID_GATEWAY: edge-{{ edge.name }}
         GRID_SITE: edge-{{ edge.name }}
+        GRID_REGION: "{{ edge.region }}"
         GRID_DIR: /etc/grid
         CERTS_DIR: /etc/praxis/certs
         PUBLIC_DIR: /etc/praxis/public

@@ -7,6 +7,7 @@ edge.yaml, provider.yaml     the gateways' configurations
 from __future__ import annotations
 
 import ipaddress
+import json
 from typing import Any, Final
 
 import yaml
@@ -63,7 +64,7 @@ def site_files(
         files[PROVIDERS] = _providers(options)
         files["provider.yaml"] = _provider_config(host)
     if host.has_edge:
-        files["edge.yaml"] = _edge_config(site, host, usage_file)
+        files["edge.yaml"] = _edge_config(site, grant.region or options.region, host, usage_file)
     files[NETWORK] = dump(_network(site, seeds, trust, host))
     return files
 
@@ -150,7 +151,7 @@ def _providers(options: SiteOptions) -> bytes:
     return b"# One InferenceProvider for each model server, separated by ---\n" + b"---\n".join(documents)
 
 
-def _edge_config(site: str, host: HostOptions, usage_file: str) -> bytes:
+def _edge_config(site: str, region: str, host: HostOptions, usage_file: str) -> bytes:
     return f"""\
 # The gateway for customers. It reloads this file when it changes.
 listeners:
@@ -173,6 +174,7 @@ filter_chains:
         start_unready: true  # the operator may start later
         expected_overlay_scope: {{network: {_NETWORK_NAME}, gateway: edge, local_site: "{site}"}}
         overlay_age: {{degraded_after_seconds: 200}}
+        local_region: {json.dumps(region)}  # for the access log
         spread: least_request
         affinity: {{session_header: X-Praxis-Session-ID, secret_file: secrets/affinity-key}}
       - filter: circuit_breaker

@@ -97,6 +97,9 @@ filter_chains:
           gateway: {{ include "gateway.name" . | quote }}
           local_site: {{ required "set site to the gateway's localSiteName" .Values.site | quote }}
         overlay_age: {degraded_after_seconds: 200}  # the default maxAge of 5m is renewed after 150 s
+        {{- if and .Values.region (not (hasKey (.Values.routing | default dict) "local_region")) }}
+        local_region: {{ quote .Values.region }}
+        {{- end }}
         {{- if and (.Values.routing).prefix_affinity (not $edge) (not .Values.routing.affinity) }}
         {{- fail "routing.prefix_affinity needs a key: list its Secret in credentialSecrets, and set routing.affinity.secret_file to /etc/praxis/credentials/SECRET/KEY" }}
         {{- end }}

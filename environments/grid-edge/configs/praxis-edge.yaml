@@ -54,6 +54,7 @@ filter_chains:
           network: production
           gateway: "${GRID_GATEWAY}"
           local_site: "${GRID_SITE}"
+        local_region: "${GRID_REGION:-}"  # for the access log
         reload: {enabled: true, debounce_ms: 25, keep_last_good: true}
         affinity:
           session_header: X-Praxis-Session-ID
