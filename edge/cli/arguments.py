@@ -78,7 +78,7 @@ def _add_key_actions(key: argparse.ArgumentParser) -> None:
     listing.add_argument("--json", action="store_true", help=_JSON_HELP)
     revoke = add_action("revoke", "Remove the keys of a tenant from the key file.")
     revoke.add_argument("tenant", help=tenant_help)
-    revoke.add_argument("--id", help="remove only the key with this ID from `key list`")
+    revoke.add_argument("--id", help="remove only the key with this ID or name from `key list`")
 
 
 def _add_usage_options(usage: argparse.ArgumentParser) -> None:

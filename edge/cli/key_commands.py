@@ -23,6 +23,7 @@ from edge.keys.key_store import (
     revoke_keys,
     sharing_store,
 )
+from edge.keys.names import read_names
 from edge.money.usage_file import UsageFileError, read_totals
 from edge.store.settings import StorePlan
 
@@ -45,7 +46,7 @@ def edit_keys(args: argparse.Namespace, config: Path) -> int:
     """Print a new key alone on stdout, so that a shell can capture it."""
     file = args.keys_file or configured_key_file(config, os.environ)
     if args.action == "list":
-        return print_text(key_report(list_keys(file), time.time(), as_json=args.json))
+        return print_text(key_report(list_keys(file), time.time(), as_json=args.json, names=read_names(file)))
     folder = file.absolute().parent
     configs = (
         config,
@@ -107,7 +108,7 @@ async def _sync(plan: StorePlan, file: Path) -> _Outcome:
     try:
         return _Outcome(is_shared=True, warnings=tuple(await shared.sync()))
     except StoreFailure as error:
-        return _Outcome(is_shared=True, failure=f"the store cannot be reached ({error})")
+        return _Outcome(is_shared=True, failure=f"the store cannot be reached ({error.describe()})")
     finally:
         await shared.close()
 

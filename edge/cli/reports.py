@@ -86,7 +86,10 @@ def usage_report(totals: Mapping[UsageKey, Amounts], *, as_json: bool, daily: bo
     return _table(columns, [*rows, total])
 
 
-def key_report(keys: Iterable[ApiKey], now: float, *, as_json: bool) -> str:
+def key_report(
+    keys: Iterable[ApiKey], now: float, *, as_json: bool, names: Mapping[str, str] | None = None
+) -> str:
+    columns = _KEY_COLUMNS | {"name": "NAME"} if names else _KEY_COLUMNS
     rows: list[dict[str, object]] = []
     for key in sorted(keys, key=lambda each: each.tenant):
         row: dict[str, object] = {"tenant": key.tenant, "id": key.id}
@@ -96,8 +99,10 @@ def key_report(keys: Iterable[ApiKey], now: float, *, as_json: bool) -> str:
         else:
             row["expires"] = f"{key.expires} (expired)" if is_expired else key.expires or "never"
             row["models"] = "all" if key.models is None else ", ".join(key.models)
+        if names:
+            row["name"] = names.get(key.sha256)
         rows.append(row)
-    return json.dumps({"keys": rows}) + "\n" if as_json else _table(_KEY_COLUMNS, rows)
+    return json.dumps({"keys": rows}) + "\n" if as_json else _table(columns, rows)
 
 
 def _usage_row(names: tuple[str, str, str], whole: Amounts, paid: Amounts) -> dict[str, object]:

@@ -54,6 +54,8 @@ def _check_required_inputs(steps: Sequence[Step]) -> Iterator[OrderProblem]:
                     if writers
                     else "no filter in this chain sets it"
                 )
+                if fact == "tenant" and not writers:
+                    where += ": put api_key_auth or jwt_auth before it"
                 yield OrderProblem(at, f"{step.name} needs the {fact}, and {where}")
             elif _phase(step) < min(_phase(steps[i]) for i in writers if i < at):
                 yield OrderProblem(

@@ -27,6 +27,7 @@ from edge.filters.api_key_auth.key_file import parse_keys, read_revoked, render_
 from edge.filters.api_key_auth.options import MAX_FILE_BYTES, ApiKey, parse_time
 from edge.filters.context import FilterConfigError, SecretReader
 from edge.filters.grid_route.options import Options as RouteOptions
+from edge.keys.names import names_file, read_names, render_names
 from edge.store.plan import StoreConfigError, plan_store
 from edge.store.settings import StorePlan
 from forge import durations
@@ -166,12 +167,13 @@ def list_keys(file: Path) -> list[ApiKey]:
 
 
 def revoke_keys(file: Path, tenant: str, key_id: str | None = None) -> int:
-    """Remove the keys of *tenant*, or only its key *key_id*, and count them. Raises KeysUnchanged."""
+    """Remove the keys of *tenant*, or the one with this ID or name, and count them. Raises KeysUnchanged."""
     with _editing(file) as (keys, all_revoked):
         own = [key for key in keys if key.tenant == tenant]
         if not own:  # not quoted, since it may be a key given by mistake
             raise KeysUnchanged(f"{file} has no tenant of that name")
-        revoked = {key.sha256 for key in own if key_id in (None, key.id)}
+        names = read_names(file)
+        revoked = {key.sha256 for key in own if key_id in (None, key.id, names.get(key.sha256))}
         if not revoked:
             raise KeysUnchanged("that tenant has no key with this ID: see `praxis-edge key list`")
         all_revoked.update(revoked)
@@ -185,6 +187,17 @@ def merge_keys(file: Path, others: list[ApiKey], revoked: set[str]) -> tuple[lis
         known = {key.sha256 for key in keys}
         keys.extend({key.sha256: key for key in others if key.sha256 not in known}.values())
     return [key for key in keys if key.sha256 not in all_revoked], all_revoked
+
+
+def merge_names(file: Path, others: dict[str, str]) -> dict[str, str]:
+    """Add other gateways' names of keys, and return all. A key keeps its name. Raises KeysUnchanged."""
+    own = read_names(file)
+    if others.keys() <= own.keys():
+        return own
+    with _editing(file):
+        names = others | read_names(file)
+        _replace(names_file(file), render_names(names), like=file)
+    return names
 
 
 @contextmanager

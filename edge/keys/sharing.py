@@ -4,8 +4,9 @@ Keys and revocations are two sets that only grow, and a revocation beats its key
 clocks and the age of a copy do not matter. Every gateway has both sets on disk, where requests are checked,
 and sends the store whatever it lacks.
 
-The hash `PREFIX:keys` has a record `SIGNATURE key JSON` or `SIGNATURE revoked SHA256` under each signature.
-That is an HMAC with a secret that the store never sees. The field `stamp` changes with every write.
+The hash `PREFIX:keys` has a record under each signature: `SIGNATURE key JSON`, `SIGNATURE revoked SHA256` or
+`SIGNATURE name SHA256 NAME`. A signature is an HMAC with a secret that the store never sees.
+The field `stamp` changes with every write.
 """
 
 from __future__ import annotations
@@ -21,7 +22,8 @@ from typing import Final
 from pydantic import ValidationError
 
 from edge.filters.api_key_auth.options import ApiKey
-from edge.keys.key_store import KeysUnchanged, list_keys, merge_keys
+from edge.keys.key_store import KeysUnchanged, list_keys, merge_keys, merge_names
+from edge.keys.names import parse_names, read_names
 from edge.store.connection import StoreConnection, StoreFailure
 from edge.store.settings import Arguments, StorePlan
 
@@ -37,11 +39,13 @@ class _Stored:
     Attributes:
         keys: The entries with a valid signature.
         revoked: The SHA-256 of each key whose revocation has a valid signature.
+        names: The names of keys, by their SHA-256.
         ignored: The number of other records.
     """
 
     keys: list[ApiKey] = field(default_factory=list)
     revoked: set[str] = field(default_factory=set)
+    names: dict[str, str] = field(default_factory=dict)
     ignored: int = 0
 
 
@@ -83,6 +87,7 @@ class SharedKeys:
             warnings.append(str(unusable))
         keys, revoked = await asyncio.to_thread(merge_keys, self.file, imported + stored.keys, stored.revoked)
         missing = [f"revoked {digest}" for digest in revoked - stored.revoked]
+        missing += await asyncio.to_thread(self._merge_names, stored.names)
         known = {key.sha256: key for key in stored.keys}
         for key in keys:
             if key.sha256 not in known:
@@ -115,6 +120,12 @@ class SharedKeys:
     def _read_imported(self) -> list[ApiKey]:
         return [] if self.import_file is None else list_keys(self.import_file)
 
+    def _merge_names(self, stored: dict[str, str]) -> list[str]:
+        """Return the records that the store lacks."""
+        imported = {} if self.import_file is None else read_names(self.import_file)
+        names = merge_names(self.file, stored | imported)
+        return [f"name {digest} {name}" for digest, name in names.items() if digest not in stored]
+
     def _sign(self, record: bytes) -> bytes:
         return hmac.new(self._secret, self._key + b" " + record, "sha256").hexdigest().encode()
 
@@ -129,6 +140,8 @@ class SharedKeys:
                 stored.ignored += 1
             elif kind == b"revoked":
                 stored.revoked.add(value.decode())
+            elif kind == b"name":
+                stored.names |= parse_names(value)
             elif kind == b"key":
                 try:
                     stored.keys.append(ApiKey.model_validate_json(value))
@@ -147,5 +160,5 @@ class SharedKeys:
         (reply,) = await self._connection.execute([command])
         if reply is None:
             await self.close()  # after a failover, the address leads to another server
-            raise StoreFailure("write_refused")
+            raise StoreFailure("write_refused", self._connection.refusal)
         return reply if isinstance(reply, bytes) else b""

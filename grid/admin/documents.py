@@ -61,7 +61,7 @@ trust:
 def site_values(site: str, seeds: tuple[str, ...], options: SiteOptions, grant: Grant) -> bytes:
     place = {"region": grant.region or options.region, "zone": grant.zone}
     providers = {name: provider_spec(model, url) for name, (model, url) in options.providers.items()}
-    values = {
+    values: dict[str, object] = {
         **{chart: {"site": site} for chart in ("operator", "edge", "consumer")},
         "gridSite": {name: value for name, value in place.items() if value},
         **({"siteLabels": dict(grant.labels)} if grant.labels else {}),
@@ -69,6 +69,9 @@ def site_values(site: str, seeds: tuple[str, ...], options: SiteOptions, grant: 
         "inferenceProviders": providers,
         "certManager": {"enabled": options.cert_manager},
     }
+    if place["region"]:
+        for chart in ("edge", "consumer"):
+            values[chart] = {"site": site, "region": place["region"]}
     return b"# Values of the chart helm/site for this site.\n" + dump(values)
 
 
@@ -129,6 +132,11 @@ def stated_place(values: bytes) -> Grant:
 
 def api_keys(key: bytes) -> bytes:
     return json.dumps({"keys": [{"tenant": "admin", "sha256": hashlib.sha256(key).hexdigest()}]}).encode()
+
+
+def api_key_names(key: bytes, site: str) -> bytes:
+    """Name the first key after its site. Its tenant is `admin` everywhere, because budgets name that."""
+    return f"{hashlib.sha256(key).hexdigest()} {site}\n".encode()
 
 
 def dump(document: object) -> bytes:

@@ -75,8 +75,8 @@ def _prepare_state(root: Path) -> None:
         raise AdminError(f"cannot write {root / layout.STATE}: {error.strerror}") from None
 
 
-def replace_trust(folder: GridFolder, site: str, trust: NetworkTrust) -> None:
-    """Replace the GridNetwork's `trust`, and keep the rest of its file, including comments."""
+def replace_trust(folder: GridFolder, site: str, trust: NetworkTrust) -> list[str]:
+    """Replace the GridNetwork's `trust`, keeping the file's comments. Returns the newly revoked sites."""
     name = f"{site}/{host_documents.NETWORK}"
     text = folder.read(name, bytes.decode, _BY_HAND)
     network = folder.read(name, yaml.safe_load, _BY_HAND)
@@ -89,7 +89,7 @@ def replace_trust(folder: GridFolder, site: str, trust: NetworkTrust) -> None:
     if before == trust:
         host_check.check_changes(folder, site, {name: text.encode()})
         folder.report(f"kept {folder.root / name}")
-        return
+        return []
     network["spec"]["trust"] = host_documents.trust_spec(trust)
     try:
         changed = _with_trust(text, network["spec"]["trust"])
@@ -103,6 +103,7 @@ def replace_trust(folder: GridFolder, site: str, trust: NetworkTrust) -> None:
     folder.write(name, changed.encode())
     newly_revoked = [each for each in trust.revoked_sites if each not in before.revoked_sites]
     host_check.warn_of_unknown_sites(folder, site, newly_revoked, trust.domain)
+    return [revoked for revoked in trust.revoked_sites if revoked not in before.revoked_sites]
 
 
 def _undone(before: NetworkTrust, after: NetworkTrust) -> Iterator[str]:

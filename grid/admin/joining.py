@@ -148,6 +148,10 @@ def _edge_files(
             )
     affinity = keys.files() if len(keys.accepted) > 1 else {"affinity-key": keys.in_use}
     return {
-        "edge-keys": {"api-keys.json": documents.api_keys(api_key), **affinity},
+        "edge-keys": {
+            "api-keys.json": documents.api_keys(api_key),
+            "api-keys.json.names": documents.api_key_names(api_key, site),
+            **affinity,
+        },
         "public-tls": {"tls.crt": public, "tls.key": pem(key)},
     }

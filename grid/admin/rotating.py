@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import shlex
 from contextlib import suppress
 from datetime import datetime
+from pathlib import Path
 
 from cryptography import x509
 
@@ -28,7 +30,21 @@ def update_trust(folder: GridFolder, site: str) -> None:
         )
     trust = read_trust(folder)
     accept_invitation(folder, site, trust)
-    host.replace_trust(folder, site, trust)
+    for revoked in host.replace_trust(folder, site, trust):
+        folder.warn(_still_held(revoked.lower().removesuffix(f".{trust.domain}"), folder.root / site))
+
+
+def _still_held(revoked: str, site_folder: Path) -> str:
+    config = shlex.quote(str(site_folder / "edge.yaml"))
+    return (
+        f"{revoked} still holds secrets that its revocation does not end:\n"
+        "  - the store's password and keys.secret, if the edges share a store: replace both at every edge\n"
+        "  - its API key, if the edges share keys: after that, run "
+        f"`praxis-edge key revoke admin --id {revoked} -c {config}`, and check `key list` for others\n"
+        "  - the gossip and affinity keys: see `grid-admin rotate-gossip --help`\n"
+        "  - any key to a paid API that it was given: replace it at the vendor\n"
+        'The manual has the steps under "Revoke a site"'
+    )
 
 
 def renew(folder: GridFolder, site: str, now: datetime) -> None:

@@ -36,6 +36,11 @@ class Gateway(ExitStack):
         argv = [sys.executable, "-m", "edge", "key", *arguments, "-c", self.file]
         return subprocess.check_output(argv, cwd=tree, text=True).strip()
 
+    def spent(self, key):
+        url = f"http://127.0.0.1:{self.port}/v1/spend"
+        reply = httpx.get(url, headers={"Authorization": f"Bearer {key}"}, timeout=60, verify=False)
+        return reply.json()["month"]["usd"]
+
     def ask(self, key):
         url = f"http://127.0.0.1:{self.port}/v1/chat/completions"
         headers = {"Authorization": f"Bearer {key}"}
@@ -68,6 +73,9 @@ def upgrade(folder, settings):
         one.key(release.ROOT, "revoke", "bob")
         until(lambda: two.ask(bob) == 401, "the released gateway follows the revocation")
         assert [one.ask(alice), two.ask(alice)] == [200, 200]
+        until(lambda: one.spent(alice) == two.spent(alice) == 4, "both releases count all spend")
 
         two.restart(release.ROOT)
-        assert [two.ask(alice), two.ask(alice), one.ask(alice), two.ask(bob)] == [200, 429, 429, 401]
+        assert two.ask(alice) == 200
+        until(lambda: one.spent(alice) == two.spent(alice) == 5, "the budget is used up")
+        assert [two.ask(alice), one.ask(alice), two.ask(bob)] == [429, 429, 401]

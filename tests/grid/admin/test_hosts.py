@@ -276,3 +276,14 @@ def test_a_machine_waits_as_long_and_takes_as_much_as_the_short_form(name):
     machine = load_partial(SITES / f"east/{name}.yaml", {}).gateway
     assert machine.body_limits == short.body_limits
     assert machine.topology.cluster_defaults.first_byte_timeout_ms == short.clusters[0].first_byte_timeout_ms
+
+
+def test_a_revocation_names_what_the_site_still_holds_once(capsys):
+    admin("init east --host 127.0.0.1")
+    grid = SITES / "grid.yaml"
+    grid.write_text(grid.read_text().replace("revokedSites: []", "revokedSites: [west]"))
+    for is_new in (True, False):
+        capsys.readouterr()
+        admin("update-trust east")
+        said = capsys.readouterr().err
+        assert {words in said for words in ("password", "keys.secret", "revoke admin --id west")} == {is_new}

@@ -1,0 +1,39 @@
+"""The names of keys, which tell whose a key is when several have one tenant, as each site's first key does.
+
+They are a file beside the key file, with `SHA256 NAME` on each line, because earlier releases refuse a key
+with a field that they do not know. A name grants nothing, so a line that cannot be read is skipped.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping
+from pathlib import Path
+
+_LINE = re.compile(r"([0-9a-f]{64})\s+([A-Za-z0-9._-]{1,253})")
+
+
+def names_file(keys_file: Path) -> Path:
+    return Path(f"{os.path.realpath(keys_file)}.names")
+
+
+def read_names(keys_file: Path) -> dict[str, str]:
+    """Return the names by their keys' SHA-256."""
+    try:
+        return parse_names(names_file(keys_file).read_bytes())
+    except OSError:
+        return {}
+
+
+def parse_names(content: bytes) -> dict[str, str]:
+    names = {}
+    for line in content.decode("utf-8-sig", "replace").splitlines():
+        found = _LINE.fullmatch(line.strip())
+        if found:
+            names[found[1]] = found[2]
+    return names
+
+
+def render_names(names: Mapping[str, str]) -> bytes:
+    return "".join(f"{digest} {name}\n" for digest, name in sorted(names.items())).encode()
