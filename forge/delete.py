@@ -19,6 +19,7 @@ from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.live_update import STOP_GRACE_S
 from forge.plan.objects import FOUND_FILE, Object, ObjectRef, StepOutput
 from forge.plan.resources import AuthorityResource, SecretResource
+from forge.plan.shutdown import report_forced_end
 from forge.plan.values import Key, Observed
 
 
@@ -33,7 +34,7 @@ def service(live: Observed, context: ApplyContext) -> None:
     if context.is_live_update:
         context.host.remove_service(live, STOP_GRACE_S)
     else:
-        context.host.remove_service(live)
+        report_forced_end(live.key, context.host.remove_service(live), context.note)
 
 
 def service_at_once(live: Observed, context: ApplyContext) -> None:

@@ -5,9 +5,12 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from forge.app.lab import Lab
-from forge.app.services import published_ports
+from forge.app.service_ports import published_ports
 from forge.errors import UsageError
-from forge.plan.host_ports import ALL_ADDRESSES, forward_binding
+from forge.plan.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
+from forge.plan.listeners import main_port
+from forge.plan.resources import PortBinding
+from forge.spec.services import Service
 
 _LOOPBACK = {ALL_ADDRESSES: "127.0.0.1", "::": "::1"}
 
@@ -32,5 +35,23 @@ def find_address(lab: Lab, name: str, port: int | str | None) -> Address:
             raise UsageError("FG0408", f"forward {name!r} has no port yet", hint="run `up`", changed=False)
     else:
         hint = f"for a Service in a cluster, call lab.forward(CLUSTER, {name!r})"
-        found = published_ports(lab, name, None if port is None else str(port), if_unknown=hint)[0]
+        ports = published_ports(lab, name, None if port is None else str(port), if_unknown=hint)
+        service = next((service for service in spec.services if service.name == name), None)
+        found = ports[0]
+        if port is None and service is not None:
+            found = _main_port(lab, service, ports)
     return Address(_LOOPBACK.get(found.bind, found.bind), found.host)
+
+
+def _main_port(lab: Lab, service: Service, ports: tuple[PortBinding, ...]) -> PortBinding:
+    published = [port.target for port in port_bindings(service, lab.state().allocation.ports)]
+    found = main_port(ports, [*published, service.env.get("PORT", "")])
+    if found is None:
+        name = service.name
+        raise UsageError(
+            "FG0408",
+            f"service {name!r} listens on several ports: {', '.join(port.target for port in ports)}",
+            hint=f"say which one, as in lab.address({name!r}, PORT) or --url http://{name}:PORT/",
+            changed=False,
+        )
+    return found

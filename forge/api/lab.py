@@ -227,7 +227,11 @@ class Lab:
         return evidence.diff(self._lab, name)[1]
 
     def address(self, name: str, port: int | str | None = None) -> Address:
-        """Return where this machine reaches one of `spec.forwards`, or a service's first or given port."""
+        """Return where this machine reaches one of `spec.forwards`, or a service's given or first port.
+
+        A service without an image needs no published port. It gets a minute from its start to listen, and
+        keeps its address during a fault. If it has several ports and none is its `PORT`, say which.
+        """
         with self._runner.reading():
             return find_address(self._lab, name, port)
 
@@ -402,7 +406,9 @@ class Lab:
         new = crashed[self._crashes_reported :]
         self._crashes_reported = len(crashed)
         if new:
-            raise AssertionError(f"{'; '.join(new)}. If that is intended, call lab.expect_crash first")
+            raise AssertionError(
+                f"{'; '.join(dict.fromkeys(new))}. If that is intended, call lab.expect_crash first"
+            )
 
     def note(self, text: str) -> None:
         """Put an event of your own on the timeline."""

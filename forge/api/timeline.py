@@ -8,7 +8,7 @@ import time
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import cached_property, partial
 
 from forge.api import evidence
 from forge.api.bounds import MeasuredTime
@@ -25,6 +25,7 @@ from forge.app.faults.entrances import (
     read_socket_table,
 )
 from forge.app.faults.inject import active_faults
+from forge.app.outsiders import OutsiderWatch
 from forge.app.run_options import RunOptions
 from forge.app.services import service_runs
 from forge.errors import ForgeError
@@ -160,16 +161,29 @@ class Timeline:
         connections = OwnConnections(endpoints, dict(self.forwards))
         return checks.missing_evidence(self.runner.lab, span.name, connections, options)
 
+    @cached_property
+    def _outsiders(self) -> OutsiderWatch:
+        return OutsiderWatch(self.runner.lab)
+
     def forget_runs(self) -> None:
         """Take the services as the next look finds them, because they are about to be replaced."""
         with self._lock:
             self._runs = None
 
     def find_crashes(self, *, report: bool = True) -> None:
-        """Record each crash since the last call as an event, which lasts back to that call."""
+        """Record each crash since the last call as an event, which lasts back to that call.
+
+        Another program that answered in place of a service counts as one, since it also spoils a verdict.
+        """
         with self._lock:
             runs = service_runs(self.runner.lab)
+            replaced = self._outsiders.look()
             now = time.time()
+            for name, text in replaced.items():
+                lane = NOTE if name in self.may_crash else CRASH
+                self.events.append(
+                    TimelineEvent(now, lane, text, now - max(self._inspected_at, self.started))
+                )
             if report and self._runs is not None:
                 for name, how in crashes(self._runs, runs).items():
                     lane = NOTE if name in self.may_crash else CRASH

@@ -289,7 +289,11 @@ def _remove(  # noqa: PLR0913, PLR0917 - the parts of one run
 
         restore_foreign_workloads(FaultContext(journal, host, adapters, listener.note, cancel), observed)
     tools = ExecutorContext(
-        host, adapters, deletions.admit(plan), secrets=partial(captured_secrets, journal.state)
+        host,
+        adapters,
+        deletions.admit(plan),
+        secrets=partial(captured_secrets, journal.state),
+        note=listener.note,
     )
     executor = Executor(tools, journal, {}, observed, cancel, timeout_s=120.0)
     executor.begin(plan.actions, service_dependencies(lab, journal.state, observed))

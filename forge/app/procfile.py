@@ -13,8 +13,11 @@ from forge.spec.procfile import DEFAULT_PORT, ENV_FILE, PROCFILE, PROCFILES, ord
 from forge.stack.service_env import read_env_file, read_text
 
 
-def find_procfile(lab: Lab) -> str | None:
-    return next((file for file in PROCFILES if (lab.root / file).is_file()), None)
+def find_procfile(lab: Lab, note: Callable[[str], None] = lambda _: None) -> str | None:
+    found = [file for file in PROCFILES if (lab.root / file).is_file()]
+    if len(found) > 1:
+        note(f"reading {found[0]}, and not {found[1]}; to choose that one, add `-c {found[1]}`")
+    return found[0] if found else None
 
 
 def lab_from_procfile(

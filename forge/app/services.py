@@ -17,14 +17,11 @@ from forge.errors import ForgeError, LockHeld, UsageError
 from forge.plan.crashes import ServiceRun
 from forge.plan.deletion_policy import DeletionPolicy
 from forge.plan.faults import services_with_full_disks
-from forge.plan.host_ports import port_bindings
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.lifetimes import with_exit_judged
-from forge.plan.listeners import unpublished
-from forge.plan.registries import with_registry_services
 from forge.plan.reports.run import RunOutcome
-from forge.plan.resources import PortBinding
+from forge.plan.shutdown import report_forced_end
 from forge.plan.values import Key, Observed, Phase, Plan, Recorded, RecordPhase
 from forge.spec.lifetime import Lifetime
 
@@ -43,47 +40,6 @@ def services(lab: Lab, open_host: labs.HostFactory = labs.open_host) -> tuple[Se
     recorded = {key.name: r for key, r in found.state.resources.items() if key.kind == "service"}
     names = sorted(set(recorded) | set(found.live))
     return tuple(ServiceSummary(name, recorded.get(name), found.live.get(name)) for name in names)
-
-
-def published_ports(
-    lab: Lab, name: str, target: str | None = None, if_unknown: str = ""
-) -> tuple[PortBinding, ...]:
-    """Return a service's published ports, or those of one container port. Raises UsageError if none.
-
-    A service without an image is also reached where it listens, as any process of this machine is.
-    """
-    state = lab.state()
-    declared = with_registry_services(lab.load().environment, state.runtime).spec.services
-    published = [
-        (service.name, port)
-        for service in declared
-        for port in port_bindings(service, state.allocation.ports)
-        if port.host and service.network != "host"
-    ]
-    if any(service.name == name and not service.image for service in declared):
-        published += [(name, port) for port in _unpublished_ports(lab, name, published)]
-    found = tuple(
-        p for owner, p in published if owner == name and target in (None, p.target, f"{p.target}/tcp")
-    )
-    if not found:
-        known = ", ".join(f"{owner} {port.target}" for owner, port in published) or "none"
-        what = f"service {name!r} publishes no port {target or ''}".rstrip()
-        hint = f"published ports: {known}"
-        if all(service.name != name for service in declared):
-            what, hint = (
-                f"this lab has no service called {name!r}",
-                "; ".join(filter(None, (if_unknown, hint))),
-            )
-        raise UsageError("FG0408", what, hint=hint, changed=False)
-    return found
-
-
-def _unpublished_ports(
-    lab: Lab, name: str, published: Sequence[tuple[str, PortBinding]]
-) -> list[PortBinding]:
-    host = labs.open_host(lab.state().runtime, lab.state_dir)
-    own = [port for owner, port in published if owner == name]
-    return unpublished(own, host.listeners(Key("service", name)) or ())
 
 
 def stop(
@@ -109,7 +65,7 @@ def stop(
         def stop_one(key: Key) -> None:
             journal.mark_stopped(key)
             if selected[key].is_active:
-                found.host.stop_service(selected[key], grace_s)
+                report_forced_end(key, found.host.stop_service(selected[key], grace_s), listener.note)
 
         Shutdown(selected, service_dependencies(lab, found.state, selected), stop_one).stop_all()
         return tuple(key.name for key, live in selected.items() if live.is_active)

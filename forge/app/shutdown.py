@@ -30,7 +30,7 @@ class Shutdown:
     """
 
     def __init__(
-        self, ending: Collection[Key], dependencies: Dependencies, stop: Callable[[Key], None]
+        self, ending: Collection[Key], dependencies: Dependencies, stop: Callable[[Key], object]
     ) -> None:
         self._dependents = dependents_among(ending, dependencies)
         self._stop = stop

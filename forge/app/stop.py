@@ -45,7 +45,7 @@ def stop(
         journal.begin_operation(STOP, state.runtime, state.allocation)
         journal.activity.begin(STOP)
         journal.mark_lab_stopped(targets, running)
-        context = ApplyContext(host, state.owner, note, cancel, adapters, RuntimeFacts)
+        context = ApplyContext(host, state.owner, note, cancel, adapters, RuntimeFacts, note=note)
         try:
             _stop_all(targets, service_dependencies(lab, state, targets), context)
             host.release()

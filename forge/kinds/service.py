@@ -29,6 +29,7 @@ from forge.plan.resources import (
     ServiceResource,
 )
 from forge.plan.runtimes import traits_of
+from forge.plan.shutdown import report_forced_end
 from forge.plan.values import Change, Condition, Desired, Key, Need, Observed, Verb
 from forge.spec.container_settings import InlineFile
 from forge.spec.images import declared_name
@@ -278,7 +279,7 @@ def _ensure_platform(resource: ServiceResource, context: ApplyContext) -> None:
 
 
 def stop(observed: Observed, context: ApplyContext) -> None:
-    context.host.stop_service(observed)
+    report_forced_end(observed.key, context.host.stop_service(observed), context.note)
 
 
 def remove(observed: Observed, context: ApplyContext) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from forge.plan.resources import PortBinding, ServiceResource
@@ -48,11 +48,55 @@ def unpublished(published: Collection[PortBinding], listeners: Collection[Listen
 
 def working_ports(service: ServiceResource, listeners: Collection[Listener]) -> tuple[PortBinding, ...]:
     """Return the addresses to show to the user. A service with an image has only its published ones."""
-    dead = unserved(service, listeners)
-    ports = [port for port in service.ports if port not in dead]
-    if not service.image:
+    return reachable_ports(service.ports, service.address, listeners, has_image=bool(service.image))
+
+
+def reachable_ports(
+    published: Collection[PortBinding],
+    address: str | None,
+    listeners: Collection[Listener],
+    *,
+    has_image: bool,
+) -> tuple[PortBinding, ...]:
+    """Return the published ports that lead to the service at *address*, and then its other ports."""
+    served = {listener.address for listener in listeners}
+    ports = [port for port in published if port.protocol != "tcp" or (address, port.container) in served]
+    if not has_image:
         ports += unpublished(ports, listeners)
     return tuple(ports)
+
+
+def main_port(ports: Sequence[PortBinding], preferred: Sequence[str]) -> PortBinding | None:
+    """Choose the port that a service's bare name means, or return None if the user must say.
+
+    Args:
+        ports: Where the service is reached.
+        preferred: The container ports that it publishes, and then its variable PORT.
+    """
+    for target in preferred:
+        for port in ports:
+            if port.target == target:
+                return port
+    return ports[0] if len(ports) == 1 else None
+
+
+@dataclass(frozen=True, slots=True)
+class OutsiderUse:
+    """Who has connected to the program that holds a service's port on this machine's localhost.
+
+    Attributes:
+        by_test: The process of the test or the sweep.
+        by_unknown_client: A connection has come and gone. It may be the test's `curl`, or a stranger's.
+        is_service_used: The service itself has clients.
+    """
+
+    by_test: bool = False
+    by_unknown_client: bool = False
+    is_service_used: bool = False
+
+
+def is_test_misled(use: OutsiderUse) -> bool:
+    return use.by_test or (use.by_unknown_client and not use.is_service_used)
 
 
 def mix_up(listeners: Collection[Listener]) -> str:

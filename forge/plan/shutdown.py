@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 
 from forge.plan.order import topological
@@ -37,6 +37,15 @@ def dependents_among(ending: Collection[Key], dependencies: Dependencies) -> dic
     for needed, dependent in without_cycles(dependents, pairs):
         dependents[needed].append(dependent)
     return dependents
+
+
+def report_forced_end(service: Key, how: str, note: Callable[[str], None]) -> None:
+    """Warn if a service's grace period was too short. *how* is the result of `Host.stop_service`."""
+    if how:
+        note(
+            f"warning: {service} {how}, and may have lost work; "
+            "if it needs more time to stop, raise its `stopGracePeriod` in forge.yaml"
+        )
 
 
 def with_images_first(actions: Sequence[Action], desired: Mapping[Key, Desired]) -> tuple[Action, ...]:

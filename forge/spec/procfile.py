@@ -1,8 +1,11 @@
 """Translate a Procfile into services that run as they do under honcho. No I/O.
 
-A Procfile states no order, so Heroku's names supply it. `web`, `worker` and `clock` are the application, and
-start when `release` has completed. Any other line may be their database, so it starts first and ends last.
-Nothing tells when such a line is ready, so `release` is then tried again for some time.
+A Procfile states no order, so there are three kinds of lines:
+
+- A known server, such as PostgreSQL or Redis, starts first and ends last.
+- The application, known by names such as `web` and `worker`, starts when `release` has completed.
+- Any other line may need the release, or the release may need it. Neither waits for the other, and whichever
+  fails is tried again for some time.
 """
 
 from __future__ import annotations
@@ -14,13 +17,22 @@ from forge.errors import UsageError
 from forge.spec.parser.text import lines_of
 
 PROCFILE = "Procfile"
-PROCFILES = (PROCFILE, "Procfile.dev")
+PROCFILES = ("Procfile.dev", PROCFILE)
 """What `config init` looks for, in this order."""
 ENV_FILE = ".env"
 DEFAULT_PORT = 5000
 _PORT_STEP = 100
 _RELEASE = "release"
-_APPLICATION = frozenset({"web", "worker", "clock"})
+_APPLICATION = frozenset({"web", "worker", "clock", "jobs", "sidekiq", "celery"})
+_SERVER_NAMES = frozenset(
+    {"db", "database", "pg", "postgres", "postgresql", "mysql", "mariadb", "mongo", "mongodb", "redis"}
+    | {"valkey", "memcached", "broker", "rabbitmq", "nats", "kafka", "etcd", "elasticsearch", "minio"}
+)
+_SERVER_PROGRAMS = frozenset(
+    {"postgres", "mysqld", "mysqld_safe", "mariadbd", "mongod", "redis-server", "valkey-server", "memcached"}
+    | {"rabbitmq-server", "nats-server", "beanstalkd", "etcd", "elasticsearch", "opensearch", "minio"}
+)
+_COMMAND_SEPARATOR = re.compile(r"[;&|(]")
 _RELEASE_RETRIES = 8
 """With the supervisor's back-off, they take 23 s."""
 _ENTRY = re.compile(r"([A-Za-z0-9_-]+)\s*:\s*(.+)")
@@ -35,7 +47,11 @@ def is_procfile_name(name: str) -> bool:
 def procfile_services(text: str, file: str, first_port: int, *, has_env_file: bool) -> list[dict[str, Any]]:
     """Return the entries for spec.services. *file* is for messages. Raises UsageError FG0104."""
     commands = _commands(text, file)
-    backing = [name for name in commands if name != _RELEASE and not _is_application(name)]
+    others = [name for name in commands if name != _RELEASE and not _is_application(name)]
+    servers = [name for name in others if _is_server(name, commands[name])]
+    retried = set()
+    if others and _RELEASE in commands:
+        retried = {_RELEASE, *others}.difference(servers)
     services = []
     for index, (name, line) in enumerate(commands.items()):
         port = first_port + index * _PORT_STEP
@@ -48,31 +64,45 @@ def procfile_services(text: str, file: str, first_port: int, *, has_env_file: bo
             service["ports"] = [f"127.0.0.1:{port}:{port}"]
         if _is_application(name) and _RELEASE in commands:
             service["dependsOn"] = [{"name": _RELEASE, "condition": "completed"}]
-        elif backing and name not in backing:
-            service["dependsOn"] = list(backing)
-        if backing and name == _RELEASE:
+        elif servers and name not in servers:
+            service["dependsOn"] = list(servers)
+        if name in retried:
             service |= {"restart": "on-failure", "maxRestarts": _RELEASE_RETRIES}
         services.append(service)
     return services
 
 
 def order_note(services: list[dict[str, Any]]) -> str:
-    """Say which lines start before `release` and how to change that, since the Procfile does not tell."""
-    for service in services:
-        if service["name"] == _RELEASE and "dependsOn" in service:
-            earlier = ", ".join(service["dependsOn"])
-            return (
-                f"these lines start before `release`, which may need them: {earlier}. "
-                f"While `release` fails, it runs up to {_RELEASE_RETRIES} more times. "
-                "If a line needs the release instead, take it out of release's dependsOn, "
-                "and give it `dependsOn: {release: {condition: completed}}`"
-            )
-    return ""
+    """Say which lines do not wait for `release` and how to change that, since the Procfile does not tell."""
+    retried = {service["name"]: service for service in services if "maxRestarts" in service}
+    release = retried.pop(_RELEASE, None)
+    if release is None:
+        return ""
+    sentences = [f"while `release` fails, it runs up to {_RELEASE_RETRIES} more times"]
+    if "dependsOn" in release:
+        sentences.append(f"These servers start before it: {', '.join(release['dependsOn'])}")
+    if retried:
+        sentences.append(f"These lines start beside it, and restart as often: {', '.join(retried)}")
+        sentences.append("If one needs the release, give it `dependsOn: {release: {condition: completed}}`")
+    return ". ".join(sentences)
 
 
 def _is_application(name: str) -> bool:
-    """Whether it is called like `web`, `web2` or `mail-worker`."""
-    return name.rstrip("0123456789-").rpartition("-")[2] in _APPLICATION
+    return _last_word(name) in _APPLICATION
+
+
+def _is_server(name: str, line: str) -> bool:
+    """Whether a line is called like a known server, or one of its commands runs one."""
+    for command in _COMMAND_SEPARATOR.split(line):
+        words = [word for word in command.split() if word not in ("exec", "env") and "=" not in word]
+        if words and words[0].rpartition("/")[2] in _SERVER_PROGRAMS:
+            return True
+    return _last_word(name) in _SERVER_NAMES
+
+
+def _last_word(name: str) -> str:
+    """Return `web` for `web2`, and `worker` for `mail-worker`."""
+    return name.rstrip("0123456789-").rpartition("-")[2]
 
 
 def _commands(text: str, file: str) -> dict[str, str]:

@@ -6,6 +6,7 @@ import sys
 import httpx
 import pytest
 
+from forge.api import open_lab
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.forge.kit.processes import is_gone
 from tests.forge.kit.runtime_labs import write_lab
@@ -58,17 +59,40 @@ def test_a_procfile_is_swept_and_its_folder_is_kept(forge, tmp_path):
     assert (forge.folder / "page").read_text() == "hello {{x}}\n"
 
 
-def test_each_process_gets_the_services_signal_and_no_more_than_its_grace_period(forge):
+POOL = """
+import os, signal, time
+stopping, stop = os.pipe()
+if os.fork() == 0:
+    os.read(stopping, 1)
+    time.sleep(0.3)
+    open("finished", "w")
+else:
+    signal.signal(signal.SIGTERM, lambda *_: os.write(stop, b"x"))
+    open("begun", "w")
+    os.wait()
+"""
+
+
+@pytest.mark.parametrize(
+    "command",
+    [["stop"], ["down"], pytest.param(["service", "stop", "db", "deaf", "pool"], marks=pytest.mark.long)],
+)
+def test_a_wrapped_server_saves_and_a_pool_finishes_and_a_kill_is_reported(forge, command):
     (forge.folder / "db").write_text(
         "trap 'sleep 0.2; touch saved; exit' USR1; touch ready; sleep 600 & wait"
     )
     (forge.folder / "deaf").write_text("trap '' TERM; echo $$ >pid; touch waits; exec sleep 600")
     db = {"name": "db", "command": "sh -c 'setsid sh db & wait'", "stopSignal": "SIGUSR1"}
     deaf = {"name": "deaf", "command": "sh -c 'sh deaf & wait'", "stopGracePeriod": "1s"}
-    write_lab(forge.folder, services=[db, deaf])
+    (forge.folder / "pool").write_text(POOL)
+    pool = {"name": "pool", "command": ["sh", "-c", f"trap : TERM; {sys.executable} -IS pool; exit"]}
+    write_lab(forge.folder, services=[db, deaf, pool])
     forge("up")
-    eventually(lambda: (forge.folder / "ready").exists() and (forge.folder / "waits").exists())
-    forge("stop")
+    eventually(lambda: all((forge.folder / name).exists() for name in ("ready", "waits", "begun")))
+    said = forge(*command).stderr
+    assert "service/deaf was killed with SIGKILL after 1 s" in said
+    assert said.count("stopGracePeriod") == 1
+    assert (forge.folder / "finished").exists()
     assert (forge.folder / "saved").exists()
     assert is_gone(int((forge.folder / "pid").read_text()))
 
@@ -101,6 +125,32 @@ def test_up_waits_for_a_published_port_and_prints_where_each_line_listens(forge)
     assert httpx.get(f"http://127.0.0.1:{published}").is_success
     assert f"db  127.0.0.1:{other} -> {other}" in said
     assert forge("service", "port", "db").stdout == f"127.0.0.1:{other}\n"
+
+
+def test_a_late_server_keeps_its_address_and_only_requests_to_that_count(forge):
+    with socket.create_server(("127.0.0.1", 0)) as outsider:
+        port = outsider.getsockname()[1]
+        line = f"until [ -e go ]; do sleep 0.1; done; {sys.executable} -m http.server $PORT"
+        write_lab(
+            forge.folder, services=[{"name": "web", "command": ["sh", "-c", line], "env": {"PORT": port}}]
+        )
+        forge("up")
+        lab = open_lab(forge.folder / "forge.yaml")
+        lab.assert_no_crashes()
+
+        def dial_the_outsider():
+            socket.create_connection(("127.0.0.1", port)).close()
+            with pytest.raises(AssertionError, match="outside the lab, and not to service web"):
+                lab.assert_no_crashes()
+
+        dial_the_outsider()
+        (forge.folder / "go").touch()
+        address = lab.address("web")
+        assert httpx.get(f"http://{address}", trust_env=False).is_success
+        lab.assert_no_crashes()
+        forge("fault", "kill", "web")
+        assert lab.address("web") == address
+        dial_the_outsider()
 
 
 def connect(port):

@@ -94,6 +94,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
         apply_links=links.apply,
         secrets=masking.secrets,
         is_live_update=prepared.restarts.is_live_update,
+        note=note,
     )
     executor = Executor(tools, journal, desired_state.resources, prepared.observed, cancel, timeout_s)
     events = TaskEvents(on_event, masking)

@@ -20,7 +20,7 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, LabAdapters, SequenceKind
 from forge.plan.live_update import STOP_GRACE_S
 from forge.plan.reports.run import UNCHANGED
-from forge.plan.shutdown import Dependencies
+from forge.plan.shutdown import Dependencies, report_forced_end
 from forge.plan.values import Action, Change, Desired, Key, Observed, Phase, Verb
 from forge.retry import Deadline, retry
 from forge.spec.redaction.origins import KnownValues
@@ -47,6 +47,7 @@ class ExecutorContext:
         apply_links: Does nothing in `down`, where links end with their clusters and services.
         secrets: Returns the values that must stay out of the output and the state.
         is_live_update: Whether a service's image has changed by a live update.
+        note: Prints a warning.
     """
 
     host: Host
@@ -61,6 +62,7 @@ class ExecutorContext:
     apply_links: Callable[[Collection[Key]], None] = lambda _: None
     secrets: Callable[[], KnownValues] = KnownValues
     is_live_update: Callable[[Desired], bool] = lambda _: False
+    note: Callable[[str], None] = lambda _: None
 
 
 class Executor:
@@ -167,8 +169,10 @@ class Executor:
         if may_stay or self._cancel.is_set():
             return
         self._journal.mark_stopped(key)
-        is_live_update = desired is not None and self._tools.is_live_update(desired)
-        self._host.stop_service(self._observed[key], STOP_GRACE_S if is_live_update else None)
+        if desired is not None and self._tools.is_live_update(desired):
+            self._host.stop_service(self._observed[key], STOP_GRACE_S)
+        else:
+            report_forced_end(key, self._host.stop_service(self._observed[key]), self._tools.note)
 
     def _prune_leftovers(self, last: Key, progress: Progress, cancel: Cancel) -> None:
         """At the end of a cluster's sequence, remove what its resources dropped and no later one adopted."""
@@ -260,6 +264,7 @@ class Executor:
             apply_links=self._tools.apply_links,
             deletions=self._tools.deletions,
             secrets=lambda: self._tools.secrets().texts(only_secret=True),
+            note=self._tools.note,
         )
 
 

@@ -99,8 +99,8 @@ def init(
         flags = replace(flags, config=config if config.parent != Path() else None)
     with session(replace(flags, config=config)) as (lab, console):
         compose_file = compose_file or find_compose_file(lab.root)
-        if compose_file is None:
-            procfile = procfile or find_procfile(lab)
+        if compose_file is None and template is None:
+            procfile = procfile or find_procfile(lab, console.note)
         name = name_from(lab.root.name)
         summary = f"wrote {lab.config}"
         if template is not None:

@@ -146,7 +146,7 @@ def port(
     ] = None,
 ) -> None:
     """Print the host address of a service's published ports."""
-    from forge.app.services import published_ports
+    from forge.app.service_ports import published_ports
 
     with session(flags, search=(name,)) as (lab, console):
         ports = published_ports(lab, name, target)

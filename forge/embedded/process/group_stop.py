@@ -1,11 +1,8 @@
-"""Stop all the processes of a run together, as honcho does.
+"""Stop all the processes of a run in the order of stop_order.py.
 
 The first process of `redis-server >>log` or `npm start` is a wrapper that the signal ends at once, while the
 server still saves its data. So the run lasts until its last process has ended.
-
-The run's process group gets the signal first. A process may have left that group to be spared, as the one
-that runs an RQ worker's job does. It gets the signal when no parent is left to end it, or shortly before
-SIGKILL. What a signal handler starts, such as a last backup, gets only the time.
+What a signal handler starts, such as a last backup, gets only the time.
 
 Meanwhile the supervisor adopts the orphans. Under Yama, as on Ubuntu, it may only serve the socket calls of
 its descendants, and a worker may need a new connection to hand its job back.
@@ -19,13 +16,19 @@ import os
 from typing import ClassVar
 
 from forge.embedded.process import linux, members, procfs
+from forge.embedded.process.stop_order import Member, Parent, Turn, turn_of
 
 _POLL_S = 0.05
 _LAST_CALL_S = 2.0
+_SHELLS = frozenset({"sh", "ash", "bash", "busybox", "dash", "ksh", "zsh"})
 
 
 class GroupStop:
-    """One such stop, which begins with sending the signal *number*. The caller must `close` it."""
+    """One such stop, which begins with sending the signal *number*. The caller must `close` it.
+
+    Attributes:
+        made_last_call: A process got the signal because time ran out, while its parent still waited for it.
+    """
 
     _under_way: ClassVar[set[GroupStop]] = set()
 
@@ -40,29 +43,49 @@ class GroupStop:
         self._number = number
         self._loop = asyncio.get_running_loop()
         self._last_call_at = self._loop.time() + max(grace_s - _LAST_CALL_S, grace_s / 2)
-        self._spared: dict[int, list[int]] = {}  # by process group, parents first
+        self.made_last_call = False
+        self._signalled: set[int] = set()
+        self._waiting: dict[int, int | None] = dict.fromkeys(living)  # each with its parent before the stop
         for pid in living:
-            with contextlib.suppress(ProcessLookupError):
-                self._spared.setdefault(os.getpgid(pid), []).append(pid)
-        self._spared.pop(leader, None)
-        with contextlib.suppress(ProcessLookupError, PermissionError):
-            os.killpg(leader, number)
-        self._timer = self._loop.call_later(_POLL_S, self._signal_spared)
+            self._waiting.update(dict.fromkeys(procfs.children(pid), pid))
+        self._timer: asyncio.TimerHandle | None = None
+        self._signal_due()
 
-    def _signal_spared(self) -> None:
-        if not self._spared:
-            return
+    def _signal_due(self) -> None:
         living = members.find(self._leader, self._ticks)
-        with_parent: set[int] = set()
-        for pid in living:
-            with_parent.update(procfs.children(pid))
+        self._seen.update(living)
         is_last_call = self._loop.time() >= self._last_call_at
-        for group, pids in tuple(self._spared.items()):
-            left = [pid for pid in pids if pid in living]
-            if is_last_call or not with_parent.issuperset(left):
-                del self._spared[group]
-                members.send(left, self._number)
-        self._timer = self._loop.call_later(_POLL_S, self._signal_spared)
+        for pid in living:
+            if pid not in self._waiting:
+                continue
+            turn = turn_of(self._describe(pid, living))
+            for child in set(procfs.children(pid)) - self._signalled:
+                self._waiting.setdefault(child, pid)
+            if turn is Turn.LAST_CALL and is_last_call:
+                self.made_last_call = True
+                self._signal(pid)
+            elif turn is Turn.NOW:
+                self._signal(pid)
+        if self._waiting:
+            self._timer = self._loop.call_later(_POLL_S, self._signal_due)
+
+    def _signal(self, pid: int) -> None:
+        del self._waiting[pid]
+        self._signalled.add(pid)
+        members.send([pid], self._number)
+
+    def _describe(self, pid: int, living: list[int]) -> Member:
+        parent = self._waiting[pid]
+        if parent is None or parent not in living:
+            return Member(Parent.ENDED)
+        if parent not in self._signalled:
+            return Member(Parent.NOT_SIGNALLED)
+        return Member(
+            Parent.SIGNALLED_SHELL if procfs.program(parent) in _SHELLS else Parent.SIGNALLED,
+            is_fork=procfs.is_fork(pid),
+            has_handler=procfs.catches(pid, self._number),
+            is_in_background=procfs.standard_input(pid) == os.devnull,  # POSIX gives that to `COMMAND &`
+        )
 
     def has_survivors(self) -> bool:
         living = members.find(self._leader, self._ticks)
@@ -71,7 +94,8 @@ class GroupStop:
 
     def close(self) -> None:
         """Reap the adopted processes."""
-        self._timer.cancel()
+        if self._timer is not None:
+            self._timer.cancel()
         self._under_way.discard(self)
         linux.adopt_orphans(is_on=bool(self._under_way))
         for pid in self._seen - self._own_children:

@@ -19,6 +19,7 @@ from forge.embedded.process import linux
 
 MARKER = "PRAXIS_FORGE_ID"
 
+_PF_FORKNOEXEC = 0x40
 _PROC = Path("/proc")
 _KILL_TIMEOUT_S = 5.0
 """How long to wait after SIGKILL. Only a process in uninterruptible sleep takes longer."""
@@ -57,6 +58,34 @@ def is_stopped(pid: int) -> bool:
         pending = read(f"/proc/{pid}/status").partition(b"\nShdPnd:")[2].partition(b"\n")[0]
         return bool(int(pending or b"0", 16) & 1 << (signal.SIGSTOP - 1))
     return state == [b"T"]
+
+
+def is_fork(pid: int) -> bool:
+    """Return whether a process has not called exec since it was forked."""
+    fields = _stat(pid)
+    return bool(fields) and bool(int(fields[6]) & _PF_FORKNOEXEC)
+
+
+def catches(pid: int, number: int) -> bool:
+    """Return whether a process has a handler for a signal."""
+    caught = read(f"/proc/{pid}/status").partition(b"\nSigCgt:")[2].partition(b"\n")[0]
+    return bool(int(caught or b"0", 16) & 1 << (number - 1))
+
+
+def program(pid: int) -> str:
+    """Return the name of a process's executable, which for a script is its interpreter."""
+    return _link(pid, "exe").name
+
+
+def standard_input(pid: int) -> str:
+    return str(_link(pid, "fd/0"))
+
+
+def _link(pid: int, name: str) -> Path:
+    try:
+        return (_PROC / str(pid) / name).readlink()
+    except OSError:
+        return Path()
 
 
 def with_descendants(pids: Iterable[int]) -> Iterator[int]:

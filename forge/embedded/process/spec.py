@@ -172,7 +172,7 @@ class Conduct:
     Attributes:
         stop_signal: The signal that asks it to end.
         grace_s: The time from that signal to SIGKILL.
-        signals_all: All of its processes get the signal and the time, and not only the first.
+        signals_all: All of its processes get the time, and the signal in their turn; see stop_order.py.
         keeps_stdin: Its standard input stays open and empty, instead of being at its end.
         max_restarts: How often its policy may restart it after one start.
     """

@@ -112,6 +112,7 @@ class SupervisedProcess:
         self._running_since = 0.0
         self._restarts_before_start = 0
         self._group_stop: GroupStop | None = None
+        self._forced_end = ""
 
     def command(self, argv: Sequence[str]) -> ResolvedCommand:
         """Resolve *argv* with this process's environment and mounts."""
@@ -156,7 +157,7 @@ class SupervisedProcess:
         self.was_stopped_while_running = True
         if grace_s > 0:
             self._ask_to_end(child, grace_s)
-        self._timer = self._loop.call_later(grace_s, child.kill_group)
+        self._timer = self._loop.call_later(grace_s, self._kill, child, grace_s)
         try:
             async with asyncio.timeout(grace_s + _KILL_TIMEOUT_S):
                 await self._ended.wait()
@@ -171,6 +172,21 @@ class SupervisedProcess:
             if self._group_stop is not None:
                 self._group_stop.close()
                 self._group_stop = None
+
+    def _kill(self, child: spawn.Child, grace_s: float) -> None:
+        if grace_s > 0 and self.spec.labels.get("kind") == "service":  # a pod reports only its exit code
+            self._forced_end = f"was killed with SIGKILL after {grace_s:g} s"
+        child.kill_group()
+
+    def _report_forced_end(self) -> str:
+        """Log how a stop has cut this run short, if it has, and return that."""
+        how = self._forced_end
+        self._forced_end = ""
+        if not how and self._group_stop is not None and self._group_stop.made_last_call:
+            how = "was about to get SIGKILL, so its child processes were told to end"
+        if how:
+            self._log.write(self.status.run, logs.STDERR, f"[{self.spec.name} {how}]\n".encode(), time.time())
+        return how
 
     def _ask_to_end(self, child: spawn.Child, grace_s: float) -> None:
         conduct = Conduct.of(self.spec.labels)
@@ -255,8 +271,9 @@ class SupervisedProcess:
         self._close_ports()
         for stream, fd in ((logs.STDOUT, child.stdout), (logs.STDERR, child.stderr)):
             self._drain(stream, fd)
+        forced_end = self._report_forced_end()
         self._log.end_run(self.status.run, time.time())
-        self._apply_policy(code, time.monotonic() - self._running_since, "")
+        self._apply_policy(code, time.monotonic() - self._running_since, forced_end)
 
     def _drain(self, stream: bytes, fd: int) -> None:
         for _ in range(_LAST_READS):

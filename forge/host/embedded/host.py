@@ -26,12 +26,12 @@ from forge import atomic
 from forge.embedded.process import environ, linux, nested_mounts, sessions
 from forge.embedded.process import follow as log_files
 from forge.embedded.process.client import SupervisorClient
-from forge.embedded.process.spec import Conduct, ProcessStatus
+from forge.embedded.process.spec import Conduct, ProcessPhase, ProcessStatus
 from forge.errors import ForgeError, OperationFailed, ToolMissing
 from forge.host import written_files
 from forge.host.embedded import commands, conflicts, processes, subnet_claims
 from forge.host.embedded.disks import EmbeddedDisks
-from forge.host.embedded.listeners import find_listeners
+from forge.host.embedded.listeners import expected_listeners, find_listeners, last_listeners
 from forge.host.system import cpu_waits, host_network, probe
 from forge.plan.interfaces.host import LogLine, NetworkUsage, ServiceCommand
 from forge.plan.interfaces.progress import Cancel, Progress
@@ -229,12 +229,21 @@ class EmbeddedHost:
         status = self._client.status(observed.key.name)
         return Conduct.of(status.labels if status else {}).grace_s
 
-    def stop_service(self, observed: Observed, grace_s: float | None = None) -> None:
+    def stop_service(self, observed: Observed, grace_s: float | None = None) -> str:
         if grace_s is None:
             grace_s = self._grace_s(observed)
         if grace_s > 0:
             self._resume(observed)
+        self.last_listeners(observed.key)
+        return self._stop(observed, grace_s)
+
+    def _stop(self, observed: Observed, grace_s: float) -> str:
+        before = self._client.status(observed.key.name)
         self._client.stop(observed.key.name, _scope(observed), grace_s)
+        after = self._client.status(observed.key.name)
+        if before is None or before.pid is None or after is None or after.phase is not ProcessPhase.STOPPED:
+            return ""
+        return after.detail
 
     def pause_service(self, observed: Observed) -> None:
         status = self._client.status(observed.key.name)
@@ -246,11 +255,16 @@ class EmbeddedHost:
         if observed.detail == PAUSED and (status := self._client.status(observed.key.name)) is not None:
             sessions.resume(status)
 
-    def remove_service(self, observed: Observed, grace_s: float | None = None) -> None:
+    def remove_service(self, observed: Observed, grace_s: float | None = None) -> str:
         if grace_s is None:
             grace_s = self._grace_s(observed)
         self._resume(observed)
+        status = self._client.status(observed.key.name)
+        forced_end = ""
+        if status is not None and status.id == observed.id and status.phase is ProcessPhase.RUNNING:
+            forced_end = self._stop(observed, grace_s)
         self._client.remove(observed.key.name, observed.id, _scope(observed), grace_s)
+        return forced_end
 
     def inspect_service(self, key: Key, container: str) -> Observed | None:  # noqa: ARG002 - the supervisor uses service names
         status = self._client.status(key.name)
@@ -258,6 +272,12 @@ class EmbeddedHost:
 
     def listeners(self, service: Key) -> Sequence[Listener] | None:
         return find_listeners(self._client, service.name)
+
+    def expected_listeners(self, service: Key, port: int) -> Sequence[Listener]:
+        return expected_listeners(self._client, service.name, port)
+
+    def last_listeners(self, service: Key) -> Sequence[Listener] | None:
+        return last_listeners(self._client, service.name)
 
     def cpu_wait_s(self, observed: Observed) -> float:
         return 0.0 if observed.pid is None else cpu_waits.cpu_wait_s(observed.pid)

@@ -6,11 +6,13 @@ knows what listens now, but not for whom. The socket's inode joins the two.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from forge import borrowed_ports
+from forge import atomic, borrowed_ports
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.listeners import loopback_of
 from forge.embedded.process.sockaddr import Address
@@ -32,6 +34,39 @@ def find_listeners(supervisor: SupervisorClient, name: str) -> list[Listener] | 
             entrance = min((tuple(one) for one in report["loans"] if one[1] == port), default=address)
             found.append(_with_outsider(Listener(port, address, entrance), listening, report))
     return sorted(set(found), key=lambda listener: (listener.port, listener.address))
+
+
+def expected_listeners(supervisor: SupervisorClient, name: str, port: int) -> list[Listener]:
+    """Return the listener that a service would have on a port, with whoever holds that port now."""
+    listening = listening_addresses()
+    report = supervisor.bindings(name)
+    status = supervisor.status(name)
+    if report is None or status is None or status.address is None:
+        return []
+    address = (status.address, port)
+    return [_with_outsider(Listener(port, address, address), listening, report)]
+
+
+def last_listeners(supervisor: SupervisorClient, name: str) -> list[Listener] | None:
+    """Return the listeners and remember them, or else return those that were remembered.
+
+    They are kept beside the service's logs, so a replacement forgets them.
+    """
+    found = find_listeners(supervisor, name)
+    status = supervisor.status(name)
+    if status is None:
+        return found
+    file = supervisor.log_folder(status.id) / "listeners.json"
+    remembered = []
+    with suppress(OSError, ValueError, TypeError):
+        for port, address, entrance in json.loads(file.read_bytes()):
+            remembered.append(Listener(port, tuple(address), tuple(entrance)))
+    if remembered and not found:
+        return remembered
+    if found and found != remembered:
+        with suppress(OSError):
+            atomic.write(file, json.dumps([(one.port, one.address, one.entrance) for one in found]).encode())
+    return found
 
 
 def _with_outsider(

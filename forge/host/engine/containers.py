@@ -29,6 +29,7 @@ from forge.plan.resources import Mount, RestartPolicy, ServiceResource
 from forge.plan.values import Key, Observed, Owner
 
 _REMOVE_S = 30.0
+_KILLED = 137
 _UPDATE_S = 3.0
 _POLL_S = 0.1
 _INIT_PROGRAMS = ("/sbin/docker-init", "/usr/sbin/docker-init")
@@ -135,18 +136,19 @@ def written_files(engine: Engine, observed: Observed, *, with_temporary: bool = 
     )
 
 
-def stop(engine: Engine, observed: Observed, grace_s: float | None) -> None:
+def stop(engine: Engine, observed: Observed, grace_s: float | None) -> str:
     """Stop a container and keep it stopped. Succeeds if it is gone or has already exited."""
     container = engine.container(observed.id)
     if container is None:
-        return
+        return ""
     try:
         if not engine.is_podman and RESTART_POLICY in container.labels and not is_marked_stopped(container):
             _set_policy(engine, container.id, stopped_policy(container.restart_policy))
-        _terminate(engine, container, grace_s)
+        return _terminate(engine, container, grace_s)
     except EngineError as error:
         if not error.not_found:
             raise errors.operation_failed(f"cannot stop {observed.key}", error) from error
+        return ""
 
 
 def pause(engine: Engine, observed: Observed) -> None:
@@ -166,19 +168,21 @@ def stopped_policy(policy: str) -> str:
     return "unless-stopped" if policy == RestartPolicy.NO else "no"
 
 
-def remove(engine: Engine, observed: Observed, grace_s: float | None) -> None:
+def remove(engine: Engine, observed: Observed, grace_s: float | None) -> str:
     """Stop and remove a container in any state. Succeeds if it is gone."""
     container = engine.container(observed.id)
     if container is None:
-        return
+        return ""
     volumes.keep_data(engine, container)
+    forced_end = ""
     try:
         with suppress(EngineError):  # the forced removal handles a container that cannot be stopped
             if grace_s != 0 and container.status != "exited":  # and it sends SIGKILL itself
-                _terminate(engine, container, grace_s)
+                forced_end = _terminate(engine, container, grace_s)
         force_remove(engine, container.id, with_volumes=False)
     except EngineError as error:
         raise errors.operation_failed(f"cannot remove {observed.key}", error) from error
+    return forced_end
 
 
 def force_remove(engine: Engine, container_id: str, *, with_volumes: bool = True) -> None:
@@ -195,7 +199,8 @@ def graceful_stop(engine: Engine, container_id: str, grace_s: float) -> None:
     engine.run("container", "stop", "-t", str(math.ceil(grace_s)), container_id, timeout_s=grace_s + 60.0)
 
 
-def _terminate(engine: Engine, container: ContainerInfo, grace_s: float | None) -> None:
+def _terminate(engine: Engine, container: ContainerInfo, grace_s: float | None) -> str:
+    """Stop a container, and return what happened if its grace period was too short."""
     if grace_s is None:
         grace_s = container.stop_timeout_s
     if grace_s <= 0:
@@ -203,7 +208,13 @@ def _terminate(engine: Engine, container: ContainerInfo, grace_s: float | None) 
             engine.run("container", "kill", container.id)
     elif container.status == "paused":  # it would never see SIGTERM
         engine.run("container", "unpause", container.id)
+    began = time.monotonic()
     graceful_stop(engine, container.id, grace_s)  # after a kill too, or the engine may restart it
+    if container.is_up and 0 < grace_s <= time.monotonic() - began:
+        ended = engine.container(container.id)
+        if ended is not None and ended.state.exit_code == _KILLED:
+            return f"was killed with SIGKILL after {grace_s:g} s"
+    return ""
 
 
 def _set_policy(engine: Engine, container_id: str, policy: str) -> None:

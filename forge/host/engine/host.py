@@ -169,14 +169,14 @@ class ContainerHost:
         written = containers.written_files(self._engine, observed, with_temporary=with_temporary)
         return [path for path in written if path not in copied]
 
-    def stop_service(self, observed: Observed, grace_s: float | None = None) -> None:
-        containers.stop(self._engine, observed, grace_s)
+    def stop_service(self, observed: Observed, grace_s: float | None = None) -> str:
+        return containers.stop(self._engine, observed, grace_s)
 
     def pause_service(self, observed: Observed) -> None:
         containers.pause(self._engine, observed)
 
-    def remove_service(self, observed: Observed, grace_s: float | None = None) -> None:
-        containers.remove(self._engine, observed, grace_s)
+    def remove_service(self, observed: Observed, grace_s: float | None = None) -> str:
+        return containers.remove(self._engine, observed, grace_s)
 
     def inspect_service(self, key: Key, container: str) -> Observed | None:
         found = self._engine.container(container)
@@ -192,6 +192,12 @@ class ContainerHost:
         return observe_service(key, container, network_ids, exits[-1][1] if exits else None)
 
     def listeners(self, service: Key) -> None:  # noqa: ARG002 - an engine does not know them
+        return None
+
+    def expected_listeners(self, service: Key, port: int) -> tuple[()]:  # noqa: ARG002 - likewise
+        return ()
+
+    def last_listeners(self, service: Key) -> None:  # noqa: ARG002 - an engine does not know them
         return None
 
     def cpu_wait_s(self, observed: Observed) -> float:

@@ -179,10 +179,11 @@ class Host(Protocol):
         """List the files that a service wrote outside its mounts, apart from logs and temporary ones."""
         ...
 
-    def stop_service(self, observed: Observed, grace_s: float | None = None) -> None:
+    def stop_service(self, observed: Observed, grace_s: float | None = None) -> str:
         """Send its stop signal, then SIGKILL after its grace period. Keeps logs; does not restart.
 
-        `grace_s` replaces that period, and 0 sends only SIGKILL.
+        `grace_s` replaces that period, and 0 sends only SIGKILL. If the period was too short, returns what
+        happened, such as "was killed with SIGKILL after 10 s".
         """
         ...
 
@@ -190,12 +191,20 @@ class Host(Protocol):
         """Freeze a running service. It is then observed as STOPPED, with the detail PAUSED."""
         ...
 
-    def remove_service(self, observed: Observed, grace_s: float | None = None) -> None:
-        """Stop and remove the service and its logs, but not its volumes. Succeeds if it is already gone."""
+    def remove_service(self, observed: Observed, grace_s: float | None = None) -> str:
+        """As `stop_service`, and remove it and its logs, but not its volumes. Succeeds if it is gone."""
         ...
 
     def inspect_service(self, key: Key, container: str) -> Observed | None:
         """Return the service's live state. Cheap enough to call four times a second."""
+        ...
+
+    def expected_listeners(self, service: Key, port: int) -> Sequence[Listener]:
+        """Return what `listeners` would, if the service listened on this port of all addresses."""
+        ...
+
+    def last_listeners(self, service: Key) -> Sequence[Listener] | None:
+        """As `listeners`, but while there are none, return those of the last call or before the last stop."""
         ...
 
     def listeners(self, service: Key) -> Sequence[Listener] | None:

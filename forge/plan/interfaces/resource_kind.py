@@ -104,6 +104,7 @@ class ApplyContext:
         deletions: Decides about deletions; the default lets no data be lost.
         is_live_update: A service is replaced for an edit, so its old process gets little time to end.
         secrets: Returns the values to mask in a command's output, before its lines are cut.
+        note: Prints a line that stays, unlike *progress*.
     """
 
     host: Host
@@ -123,6 +124,7 @@ class ApplyContext:
     deletions: DeletionPolicy = field(default_factory=DeletionPolicy)
     is_live_update: bool = False
     secrets: Callable[[], Collection[str]] = tuple
+    note: Callable[[str], None] = lambda _: None
 
     @property
     def clusters(self) -> Clusters:

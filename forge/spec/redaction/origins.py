@@ -27,6 +27,8 @@ _SETTING_NAME = re.compile(
     re.IGNORECASE,
 )
 _SETTING_VALUE = re.compile(r"[\w./-]+")
+_PORT_NAME = re.compile(r"(.*_|PG)?PORT", re.IGNORECASE)
+_PORT_NUMBER = re.compile(r"[0-9]{1,5}")
 _REFERENCES = ("FILE", "PATH", "DIR", "NAME", "NAMESPACE")
 """Endings of variables that only say where a secret is."""
 _URL_DELIMITER = re.compile(r"[@:/?#&%]")
@@ -47,9 +49,11 @@ class KnownValues:
     names: set[str] = field(default_factory=set)
 
     def add(self, name: str, value: str) -> None:
-        """Add a variable that is secret if its name suggests so, and otherwise unclassified."""
+        """Add a variable that is secret if its name suggests so, and otherwise unclassified or a port."""
         self.add_credentials(name, value)
-        self.unclassified.add(value)
+        is_port = _PORT_NAME.fullmatch(name) and _PORT_NUMBER.fullmatch(value)
+        if not is_port:
+            self.unclassified.add(value)
 
     def add_credentials(self, name: str, value: str) -> None:
         """Add only what is evidently secret: all of the value, or a part such as a URL's password."""

@@ -26,7 +26,7 @@ def test_each_entry_is_a_shell_line_with_its_own_port(tmp_path, encoding):
     assert [[need.name for need in one.depends_on] for one in services] == [
         ["release"],
         ["release"],
-        ["api"],
+        [],
         [],
     ]
     assert release.restart == "on-failure"
@@ -53,9 +53,42 @@ def test_init_never_overwrites_its_input(tmp_path, monkeypatch, file, flags):
 
 def test_init_names_the_lines_that_start_before_the_release(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    (tmp_path / "Procfile").write_text("release: a\nweb: b\ncelery: c\ndb: d\n")
+    (tmp_path / "Procfile").write_text("release: a\nweb: b\ncss: c\ndb: d\n")
     assert run(["config", "init"]) == 0
-    assert "before `release`, which may need them: celery, db." in capsys.readouterr().err
+    assert (
+        "start before it: db. These lines start beside it, and restart as often: css."
+        in capsys.readouterr().err
+    )
+
+
+@pytest.mark.parametrize(
+    ("line", "release_needs", "line_needs", "retried"),
+    [
+        ("db: ./start", ["db"], [], ["release"]),
+        ("store: cd x && A=b exec /bin/redis-server", ["store"], [], ["release"]),
+        ("store: ./start", [], [], ["release", "store"]),
+        ("css: psql -U postgres", [], [], ["release", "css"]),
+        ("jobs: bin/jobs", [], ["release"], []),
+    ],
+)
+def test_only_a_known_server_holds_up_the_release(tmp_path, line, release_needs, line_needs, retried):
+    services = load_text(written(tmp_path, f"release: a\n{line}")).environment.spec.services
+    assert [[need.name for need in one.depends_on] for one in services] == [release_needs, line_needs]
+    assert [one.name for one in services if one.restart == "on-failure"] == retried
+
+
+def test_without_a_release_every_line_ends_before_the_servers(tmp_path):
+    services = load_text(written(tmp_path, "web: a\ncss: b\nredis: c")).environment.spec.services
+    assert [[need.name for need in one.depends_on] for one in services] == [["redis"], ["redis"], []]
+
+
+def test_init_prefers_the_file_for_development(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "Procfile").write_text("web: a\n")
+    (tmp_path / "Procfile.dev").write_text("css: b\n")
+    assert run(["config", "init"]) == 0
+    assert "reading Procfile.dev, and not Procfile" in capsys.readouterr().err
+    assert "name: css" in (tmp_path / "forge.yaml").read_text()
 
 
 def test_only_the_port_is_copied_from_the_env_file(tmp_path):

@@ -229,7 +229,7 @@ class FakeHost:
         containers = list(self.machine.containers.values())
         return next((thing.written for thing in containers if thing.id == observed.id), ())
 
-    def stop_service(self, observed: Observed, grace_s: float | None = None) -> None:
+    def stop_service(self, observed: Observed, grace_s: float | None = None) -> str:
         grace_s = 10.0 if grace_s is None else grace_s
         with self._mutation(f"stop_service {observed.key.name}"):
             thing = self._container(observed)
@@ -238,10 +238,18 @@ class FakeHost:
             if stubborn:
                 threading.Event().wait(grace_s)
             thing.running, thing.stopped, thing.killed = False, True, stubborn or grace_s <= 0
+        return f"was killed with SIGKILL after {grace_s:g} s" if stubborn and grace_s > 0 else ""
 
-    def remove_service(self, observed: Observed, grace_s: float = 10.0) -> None:
+    def remove_service(self, observed: Observed, grace_s: float = 10.0) -> str:
         with self._mutation(f"remove_service {observed.key.name}"):
             self._drop(self.machine.containers, observed.id)
+        return ""
+
+    def expected_listeners(self, service, port):
+        return ()
+
+    def last_listeners(self, service):
+        return self.listeners(service)
 
     def inspect_service(self, key: Key, container: str) -> Observed | None:
         with self.machine.lock:

@@ -412,7 +412,7 @@ class HostContract:
         seen = lab.create(web)
         lab.says(seen, "ready")
         begun = time.monotonic()
-        lab.host.stop_service(seen, 0.3)
+        assert lab.host.stop_service(seen, 0.3) == "was killed with SIGKILL after 0.3 s"
         assert time.monotonic() - begun >= 0.3
         assert lab.look(web).phase is Phase.STOPPED
         assert lab.look(web).exit_code == 137
@@ -423,7 +423,7 @@ class HostContract:
         web = make_service("web", program.stay(), restart=RestartPolicy.ALWAYS)
         seen = lab.create(web)
         lab.says(seen, "ready")
-        lab.host.stop_service(seen, 0.0)
+        assert lab.host.stop_service(seen, 0.0) == ""
         ended = lab.look(web)
         assert (ended.phase, ended.exit_code, ended.restarts) == (Phase.STOPPED, 137, 0)
         lab.host.start_service(ended, web)

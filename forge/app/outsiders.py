@@ -1,0 +1,132 @@
+"""Notice when a test talks to another program in place of a service.
+
+On the embedded runtime a service can listen on a port that another program holds on this machine's localhost.
+That is sound for a Redis that the lab reaches by name. But a test of `localhost:PORT` would judge the other
+program, which no fault touches. Nothing is watched until such a program is found.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from contextlib import suppress
+from functools import cache, cached_property
+
+from forge.app.faults.entrances import SocketTable, read_socket_table
+from forge.app.lab import Lab, open_host
+from forge.errors import ForgeError
+from forge.plan.listeners import Listener, OutsiderUse, is_test_misled
+from forge.spec.services import Service
+from forge.threads import IMPORT_LOCK
+
+_LOCALHOST = ("127.0.0.1", "::1", "localhost", "0.0.0.0")  # noqa: S104 - compared, not bound
+
+
+class OutsiderWatch:
+    """Compares this machine's connections from one look to the next."""
+
+    def __init__(self, lab: Lab) -> None:
+        self._lab = lab
+        self._listeners: dict[str, list[Listener]] = {}  # a killed service keeps its last ones
+        self._used: set[str] = set()
+        self._table: SocketTable | None = None
+        self._looked_at = time.monotonic()
+
+    def look(self) -> dict[str, str]:
+        """Return each service in whose place another program was reached since the last look, and how."""
+        held = self._held_ports()
+        if not held:
+            self._table = None
+            return {}
+        since = self._looked_at
+        self._looked_at = time.monotonic()
+        dialled = _open_ports() | {port for port, at in _dial_times().copy().items() if at >= since}
+        table = read_socket_table()
+        if table is None:
+            return {}
+        closed = _closed_ports(self._table or table, table)
+        self._table = table
+        found = {}
+        for name, listener in held:
+            # A health check leaves only closed connections. Parallel copies of a lab may leave no others.
+            connections = table.open | table.closed if listener.is_outsider_a_lab else table.open
+            if any(listener.address in ends for ends in connections):
+                self._used.add(name)
+            use = OutsiderUse(
+                by_test=listener.port in dialled,
+                by_unknown_client=listener.port in closed,
+                is_service_used=name in self._used,
+            )
+            if is_test_misled(use):
+                found[name] = (
+                    f"localhost:{listener.port} led to {listener.outsider}, outside the lab, and not to "
+                    f"service {name} (end that program, or use `lab.address({name!r})`)"
+                )
+        return found
+
+    def _held_ports(self) -> list[tuple[str, Listener]]:
+        """Return the unpublished ports that other programs hold. A published one has its own address."""
+        state = self._lab.store.read()
+        if state is None or state.runtime != "embedded" or state.suspension:
+            return []
+        host = open_host(state.runtime, self._lab.state_dir)
+        held = []
+        for key in state.resources:
+            if key.kind != "service":
+                continue
+            listeners = host.listeners(key)
+            if listeners == [] and key.name == "web" and key.name in self._services:
+                # A Procfile's web server may take longer to listen than the test takes.
+                port = self._services[key.name].env.get("PORT", "")
+                listeners = host.expected_listeners(key, int(port)) if port.isdecimal() else []
+            if listeners:
+                self._listeners[key.name] = list(listeners)
+            for listener in self._listeners.get(key.name, ()):
+                if listener.outsider and not self._is_published(key.name, listener.port):
+                    held.append((key.name, listener))
+        return held
+
+    def _is_published(self, name: str, port: int) -> bool:
+        return name in self._services and any(one.container == port for one in self._services[name].ports)
+
+    @cached_property
+    def _services(self) -> dict[str, Service]:
+        try:
+            return {service.name: service for service in self._lab.load().environment.spec.services}
+        except ForgeError:
+            return {}
+
+
+@cache
+def _dial_times() -> dict[int, float]:
+    """From the first call on, record when Python code of this process last dialled each port of localhost."""
+    times: dict[int, float] = {}
+
+    def record(event: str, arguments: tuple[object, ...]) -> None:
+        if event == "socket.connect" and isinstance(arguments[1], tuple) and arguments[1][0] in _LOCALHOST:
+            times[arguments[1][1]] = time.monotonic()
+
+    sys.addaudithook(record)
+    return times
+
+
+def _open_ports() -> set[int]:
+    """Return the ports of localhost to which this process is connected, also by a library written in C."""
+    with IMPORT_LOCK:
+        import psutil
+
+    own = psutil.Process().pid
+    ports = set()
+    with suppress(psutil.Error, OSError):
+        for one in psutil.net_connections("tcp"):
+            if one.pid == own and one.raddr and one.raddr.ip in _LOCALHOST:
+                ports.add(one.raddr.port)
+    return ports
+
+
+def _closed_ports(before: SocketTable, now: SocketTable) -> set[int]:
+    """Return the ports of localhost whose connections came and went. The kernel no longer knows whose."""
+    ports: set[int] = set()
+    for ends in now.closed - before.closed - before.open:
+        ports.update(port for address, port in ends if address in _LOCALHOST)
+    return ports

@@ -1,0 +1,54 @@
+"""Decide when each process of a stopping service gets the signal. No I/O.
+
+Celery, gunicorn and PostgreSQL end their own children, and lose work if someone else does. A wrapper such as
+`npm start` or `redis-server >>log` may end without passing the signal on. So a process gets the signal once
+its parent has ended. The exceptions are for a wrapper that neither ends nor passes the signal on.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import Enum, auto
+
+
+class Parent(Enum):
+    ENDED = auto()
+    NOT_SIGNALLED = auto()
+    SIGNALLED = auto()
+    SIGNALLED_SHELL = auto()
+
+
+class Turn(Enum):
+    NOW = auto()
+    LAST_CALL = auto()
+    """Shortly before SIGKILL."""
+    AFTER_PARENT = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """A process that has not been signalled.
+
+    Attributes:
+        is_fork: It still runs its parent's program, as a member of a pool does.
+        has_handler: It catches the signal.
+        is_in_background: A shell has started it with `&`.
+    """
+
+    parent: Parent
+    is_fork: bool = False
+    has_handler: bool = False
+    is_in_background: bool = False
+
+
+def turn_of(member: Member) -> Turn:
+    if member.parent is Parent.ENDED:
+        return Turn.NOW
+    if member.parent is Parent.SIGNALLED_SHELL:
+        # A shell runs its trap only after the command in the foreground, so it cannot pass the signal on.
+        if member.has_handler and not member.is_in_background:
+            return Turn.NOW
+        return Turn.LAST_CALL
+    if member.parent is Parent.SIGNALLED and not member.is_fork:
+        return Turn.LAST_CALL
+    return Turn.AFTER_PARENT
