@@ -21,6 +21,7 @@ jobs:
       options: --privileged --cgroupns host --init --volume /tmp
     env:
       STAGE: ${{ inputs.stage }}
+      PRAXIS_TEST_REPEAT_PERCENT: ${{ github.event_name == 'schedule' && '100' || '10' }}
       PRAXIS_TEST_RETRY: ${{ github.ref_type == 'tag' && '0' || '1' }}
     steps:
       - uses: actions/checkout@v4

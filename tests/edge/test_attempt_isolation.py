@@ -15,6 +15,7 @@ from tests.edge.kit.in_process_gateway import edge
 from tests.kit.backends import OK, backend, closed_ports
 from tests.kit.certs import Authority, server_context
 from tests.kit.overlays import candidate, document, encoded
+from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.slow
 
@@ -92,7 +93,7 @@ def unreliable(kind, rng, executed):
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(24), *(pytest.param(n, marks=pytest.mark.long) for n in range(24, 300))]
+    "seed", [*range(24), *(pytest.param(n, marks=pytest.mark.long) for n in some_of(range(24, 300)))]
 )
 async def test_no_backend_sees_a_foreign_credential_or_a_request_twice(tmp_path, seed):
     rng, executed = random.Random(seed), Counter()

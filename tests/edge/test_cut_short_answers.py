@@ -15,6 +15,7 @@ from tests.edge.kit.short_form_gateway import Office, in_virtual_time
 from tests.edge.kit.two_hops import response
 from tests.edge.kit.vendor import PRICES, Vendor
 from tests.kit.backends import backend
+from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.slow
 
@@ -52,7 +53,9 @@ async def hang_up_after(seconds, office, **fields):
 
 
 @pytest.mark.parametrize("bills_whole", [False, True], ids=["stops at a hang-up", "bills the whole answer"])
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 20))])
+@pytest.mark.parametrize(
+    "seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in some_of(range(1, 20)))]
+)
 @in_virtual_time
 async def test_the_bill_keeps_to_the_cap_and_the_books_to_the_bill(tmp_path, seed, bills_whole):
     chance = random.Random(seed)

@@ -14,6 +14,7 @@ from tests.edge.kit.in_process_gateway import write
 from tests.edge.kit.vendor import DOCUMENT, PRICES, Vendor
 from tests.kit.backends import backend
 from tests.kit.ports import free_port
+from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.slow
 
@@ -56,7 +57,9 @@ async def first_refusal(chance, gpt, claude):
     return None
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 8))])
+@pytest.mark.parametrize(
+    "seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in some_of(range(1, 8)))]
+)
 async def test_the_books_match_the_bill_which_passes_the_cap_by_one_request_at_most(tmp_path, seed):
     chance = random.Random(seed)
     vendor = Vendor(chance, is_reseller=seed % 2 == 1)

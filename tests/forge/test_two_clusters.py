@@ -16,6 +16,7 @@ import pytest
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.forge.kit.praxis_forge import Forge, processes_left, processes_with
 from tests.forge.kit.two_clusters import CLUSTERS, copied, replaced, said
+from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.slow
 
@@ -209,9 +210,12 @@ def test_up_resumes_after_a_signal(empty: tuple[Forge, int], told: str, number: 
 
 
 def write_points() -> list[Any]:
-    """Select journal writes of `up` as kill points: a sample by default, all in the long tests."""
+    """Select journal writes of `up` as kill points: a sample by default, more in the long tests."""
     sampled = {7, 29}
-    return [pytest.param(n, marks=() if n in sampled else (pytest.mark.long,)) for n in range(1, 46)]
+    return [
+        pytest.param(n, marks=() if n in sampled else (pytest.mark.long,))
+        for n in sorted({*sampled, *some_of(range(1, 46))})
+    ]
 
 
 @pytest.mark.long

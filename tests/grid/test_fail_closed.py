@@ -28,6 +28,7 @@ from grid.scoring.signals import Signals
 from tests.edge.kit.filter_bench import FilterHarness
 from tests.grid.kit.observed_states import NOW, lab, provider_site, settle
 from tests.grid.kit.resources import gateway, network, provider, site
+from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.slow
 
@@ -218,7 +219,9 @@ def check_seed(seed):
     return len(before), len(after)
 
 
-@pytest.mark.parametrize("seeds", [range(60), pytest.param(range(60, 600), marks=pytest.mark.long)], ids=str)
+@pytest.mark.parametrize(
+    "seeds", [range(60), pytest.param(some_of(range(60, 600)), marks=pytest.mark.long)], ids=str
+)
 def test_no_fault_widens_who_may_be_served_where(seeds):
     before, after = zip(*map(check_seed, seeds), strict=True)
     assert min(sum(before), sum(after)) > 3 * len(seeds)  # a grid that serves nobody would pass too

@@ -25,6 +25,7 @@ from tests.grid.kit.resources import provider
 from tests.grid.kit.three_cluster_grid import CONTROL, EAST, EDGE, REGIONS, WEST, network_spec, pins, seal
 from tests.kit.certs import Authority
 from tests.kit.ports import free_port
+from tests.kit.repeats import some_of
 from tests.kit.virtual_time import VirtualTimeLoop
 
 SETTLE_S = 45
@@ -215,7 +216,7 @@ async def simulate(seed, share, folder, monkeypatch):
     ("seed", "share"),
     [
         pytest.param(0, slice(3), id="a sample"),
-        *(pytest.param(n, slice(None), id=str(n), marks=pytest.mark.long) for n in range(20)),
+        *(pytest.param(n, slice(None), id=str(n), marks=pytest.mark.long) for n in some_of(range(20))),
     ],
 )
 def test_healthy_providers_stay_open_and_edits_arrive(seed, share, tmp_path, monkeypatch):

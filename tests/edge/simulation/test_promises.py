@@ -6,6 +6,7 @@ import pytest
 
 from tests.edge.simulation.full_world import FullWorld
 from tests.edge.simulation.world import World, play
+from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.slow
 
@@ -35,7 +36,7 @@ def test_the_promises_hold_in_the_full_form(tmp_path_factory):
 
 @pytest.mark.long
 @pytest.mark.parametrize("kind", [World, FullWorld])
-@pytest.mark.parametrize("seed", range(12, 300))
+@pytest.mark.parametrize("seed", some_of(range(12, 300)))
 def test_the_promises_hold_for_many_seeds(seed, kind, tmp_path):
     assert play(seed, tmp_path, kind).broken == {}
 

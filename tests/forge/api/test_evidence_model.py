@@ -15,6 +15,7 @@ from forge.api import Request, TimelineEvent, verdicts
 from forge.api.evidence import Recording
 from forge.api.spans import spans_from_log
 from forge.state.activity import Activity
+from tests.kit.repeats import some_of
 
 TIMEOUT_S = 5.0
 SYSTEMS = ("unaffected", "fails over", "fails over", "refuses", "hangs", "alternates")
@@ -162,7 +163,9 @@ def check(seed, passed):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seeds", [range(1500), pytest.param(range(1500, 40_000), marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "seeds", [range(1500), pytest.param(some_of(range(1500, 40_000)), marks=pytest.mark.long)]
+)
 def test_no_assertion_passes_without_its_evidence(seeds):
     passed = Counter()
     for seed in seeds:

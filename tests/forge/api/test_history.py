@@ -25,6 +25,7 @@ from forge.api import (
 from forge.api.evidence import Recording, undisturbed, unobserved_fault
 from forge.api.schedule import KINDS, draw
 from tests.forge.api.register_histories import history
+from tests.kit.repeats import some_of
 from tests.plugins.skips import CORPUS
 
 
@@ -80,7 +81,9 @@ def is_possible(requests, held=None):
     return False
 
 
-@pytest.mark.parametrize("seeds", [range(1500), pytest.param(range(1500, 60_000), marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "seeds", [range(1500), pytest.param(some_of(range(1500, 60_000)), marks=pytest.mark.long)]
+)
 def test_the_checker_agrees_with_brute_force(seeds):
     verdicts = Counter()
     for seed in seeds:

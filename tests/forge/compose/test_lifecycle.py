@@ -13,6 +13,7 @@ from tests.forge.compose.lifecycle import Side, generate, needed_by
 from tests.forge.kit.compose import BOX, DockerLab, box_files, write_files
 from tests.forge.kit.released_forge import run_released
 from tests.kit.images import import_tree, tar
+from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.docker
 
@@ -78,7 +79,8 @@ class Day:
 
 
 @pytest.mark.parametrize(
-    ("seed", "length"), [(0, 3), *(pytest.param(seed, 6, marks=pytest.mark.long) for seed in range(1, 31))]
+    ("seed", "length"),
+    [(0, 3), *(pytest.param(seed, 6, marks=pytest.mark.long) for seed in some_of(range(1, 31)))],
 )
 def test_a_project_lives_as_it_does_under_compose(lab, seed, length):
     rng = random.Random(seed)

@@ -18,6 +18,7 @@ from tests.forge.kit.server_images import postgres_image, program_image, redis_i
 from tests.kind import fetch
 from tests.kit.docker_engine import USER
 from tests.kit.guides import blocks
+from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.long
 
@@ -39,7 +40,7 @@ def etcd():
 def runs():
     for template in IMAGES:
         for runtime in ("embedded", "docker"):
-            for run in range(5):
+            for run in some_of(range(5)):
                 is_core = run == 0 and (template, runtime) in CORE
                 marks = () if is_core else pytest.mark.long
                 yield pytest.param(template, runtime, marks=marks, id=f"{template}-{runtime}-{run}")

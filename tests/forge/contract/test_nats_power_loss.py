@@ -16,11 +16,12 @@ from tests.forge.kit.praxis_forge import Forge, processes_left
 from tests.kind import fetch
 from tests.kit.docker_engine import USER
 from tests.kit.images import import_tree, library_files, tar
+from tests.kit.repeats import some_of
 
 pytestmark = [pytest.mark.docker, pytest.mark.long]
 
 PARTIAL = "overwrites, renames and deletions survive"
-REPEATS = [pytest.param(number, marks=pytest.mark.long) for number in range(5)]
+REPEATS = [pytest.param(number, marks=pytest.mark.long) for number in some_of(range(5))]
 
 
 @pytest.fixture

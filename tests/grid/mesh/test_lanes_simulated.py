@@ -12,6 +12,7 @@ from grid.mesh.lanes import LaneStore, write_state
 from grid.swim.messages import FactReceived, Lane
 from grid.swim.tuning import tuned
 from tests.grid.kit.sim_network import NetworkConditions, SimHost, SimNetwork
+from tests.kit.repeats import some_of
 
 SEED_ADDRESS = "site-0000:7946"
 
@@ -46,7 +47,7 @@ def heard_of(host: SimHost) -> LaneStore:
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    "seed", [*range(4), *(pytest.param(n, marks=pytest.mark.long) for n in range(4, 40))]
+    "seed", [*range(4), *(pytest.param(n, marks=pytest.mark.long) for n in some_of(range(4, 40)))]
 )
 def test_all_sites_converge_on_every_origin_state(seed: int) -> None:
     chance = random.Random(seed)

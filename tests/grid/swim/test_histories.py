@@ -10,6 +10,7 @@ import pytest
 from grid.swim.messages import Lane, NameConflict
 from grid.swim.tuning import tuned
 from tests.grid.kit.sim_network import NetworkConditions, SimHost, SimNetwork
+from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.slow
 
@@ -79,7 +80,7 @@ class History:
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(3), *(pytest.param(n, marks=pytest.mark.long) for n in range(3, 100))]
+    "seed", [*range(3), *(pytest.param(n, marks=pytest.mark.long) for n in some_of(range(3, 100)))]
 )
 def test_any_failure_history_converges(seed: int) -> None:
     history = History(seed)

@@ -11,6 +11,7 @@ from typing import get_args
 import pytest
 
 from forge.spec.steps import STEP_TYPES
+from tests.kit.repeats import some_of
 from tests.real.convergence import model
 from tests.real.convergence.lab import ModelLab
 
@@ -28,7 +29,7 @@ def test_the_model_has_every_field_of_every_step_type():
 
 @pytest.mark.long
 @pytest.mark.apiserver
-@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("seed", some_of(range(60)))
 def test_up_converges(control_plane, web, tmp_path, seed):
     """Seed 0 starts with every step type, and is killed only at repeatable points. Odd seeds use helm 3."""
     rng, cluster = random.Random(seed), replace(control_plane, helm=4 - seed % 2)
