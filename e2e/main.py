@@ -161,7 +161,8 @@ def run(  # noqa: PLR0913 - one for each flag
     name: Name = None,
     inputs: Inputs = None,
     only: Annotated[
-        str | None, typer.Option(metavar="NAME,...", help="Run only these scenarios, in this order.")
+        list[str] | None,
+        typer.Option(metavar="NAME,...", help="Run only these scenarios, in this order. Repeatable."),
     ] = None,
     repeat: Annotated[int, typer.Option(min=1, max=1000, metavar="N", help="Run the scenarios N times.")] = 1,
     keep: Keep = False,
@@ -174,7 +175,7 @@ def run(  # noqa: PLR0913 - one for each flag
     A lab that is not up is created first and removed afterwards.
     """
     bounds = _bounds(bound or ())
-    chosen = () if only is None else _select_scenarios(only)
+    chosen = _select_scenarios(",".join(only)) if only else ()
 
     def scenarios(on_fleet: bool) -> Iterable[Scenario]:
         return (chosen or (FLEET_SCENARIOS if on_fleet else DEFAULT_SCENARIOS)) * repeat
@@ -217,7 +218,7 @@ def soak(  # noqa: PLR0913 - one for each flag
 def bench(  # noqa: PLR0913 - one for each flag
     *,
     only: Annotated[
-        str | None,
+        list[str] | None,
         typer.Option(metavar="NAME,...", help=f"Run only these of: {', '.join(w.name for w in WORKLOADS)}."),
     ] = None,
     seeds: Annotated[str, typer.Option(metavar="N,...", help="Up to five seeds, run at once.")] = "1,2,3",
@@ -247,7 +248,8 @@ def bench(  # noqa: PLR0913 - one for each flag
 
     lab = GridLab(config.absolute(), runtime, name, tuple(inputs or ()))
     router_command = command.read_router(router)
-    batches = command.choose(only, seeds, trace, has_router=bool(router_command))
+    names = ",".join(only) if only else None
+    batches = command.choose(names, seeds, trace, has_router=bool(router_command))
     job = partial(command.run, lab, batches, out, keep=keep, verbose=verbose, router_command=router_command)
     execute(lab, out, job)
 

@@ -69,6 +69,7 @@ def test_the_plan_s_seventeen_steps_and_six_assertions_are_all_there() -> None:
         pytest.param(["run", "-c", "nowhere/forge.yaml"], NO_LAB, "cannot open", id="no file"),
         pytest.param(["run", "-c", str(ROOT / "environments/minimal/forge.yaml")], NO_LAB, "not a grid-edge lab", id="another lab"),
         pytest.param(["run", "--only", "nothing"], USAGE, "unknown scenario nothing", id="no such scenario"),
+        pytest.param(["run", "--only=a", "--only=b"], USAGE, "unknown scenario a, b", id="each --only counts"),
         pytest.param(["run", "--only", " , "], USAGE, "names no scenario", id="no scenario at all"),
         pytest.param(["run", "--bound", "speed=1"], USAGE, "unknown bound 'speed'; choose from request,", id="no such bound"),
         *(pytest.param(["run", "--bound", f"drain{value}"], USAGE, "positive number of seconds", id=f"drain{value}") for value in ("", "=0", "=-1", "=3x", "=nan", "=inf")),

@@ -21,6 +21,7 @@ from tests.forge.kit.fake_lab import HEAD
     ("words", "code", "why"),
     [
         (["--only", "even"], USAGE, "unknown workload 'even'"),
+        (["--only", "even", "--only", "trace"], USAGE, "unknown workload 'even'"),
         (["--only", "trace"], USAGE, "need each other"),
         (["--seeds", "1-3"], USAGE, "up to five numbers"),
         (["--trace", "missing"], USAGE, "missing: No such file"),
