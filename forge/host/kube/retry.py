@@ -18,6 +18,8 @@ WRITE_BUDGET_S = 120.0
 _SCHEMA_ERRORS = ("typed patch object", "field not declared in schema", "failed to create manager")
 _ADMIN_REFUSED = 'User "kubernetes-admin" cannot'
 """kubeadm's admin may do anything, but a restarted API server refuses it until it has read the roles."""
+_NO_DEFAULT_ACCOUNT = 'serviceaccount "default" not found'
+"""A controller makes this account a moment after its namespace."""
 _FIRST_DELAY_S = 0.1
 _MAX_DELAY_S = 5.0
 MIN_ATTEMPTS = 4
@@ -52,7 +54,8 @@ class ApiFailure:
             return not any(text in self.message for text in _SCHEMA_ERRORS)
         if self.status == 409:  # a concurrent write, unless a delete's precondition failed
             return self.reason in ("Conflict", "AlreadyExists") and "Precondition" not in self.message
-        return self.status == 403 and ("being terminated" in self.message or _ADMIN_REFUSED in self.message)
+        passing = ("being terminated", _ADMIN_REFUSED, _NO_DEFAULT_ACCOUNT)
+        return self.status == 403 and any(text in self.message for text in passing)
 
 
 class RetryBudget:

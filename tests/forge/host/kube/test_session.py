@@ -262,6 +262,8 @@ def test_a_blocked_deletion_waits_until_cancelled() -> None:
         (500, "InternalError", WEBHOOK, True),
         (409, "Conflict", "Precondition failed: UID", False),
         (404, "NotFound", "x", False),
+        (403, "Forbidden", 'pods "a" is forbidden: serviceaccount "default" not found', True),
+        (403, "Forbidden", 'pods "a" is forbidden: serviceaccount "mistyped" not found', False),
         (504, "", "x", True),
         (422, "Invalid", "x", False),
     ],
