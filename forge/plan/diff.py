@@ -16,7 +16,18 @@ from forge.plan.kinds import TRAITS
 from forge.plan.lifetimes import EXITED
 from forge.plan.resources import ServiceResource
 from forge.plan.restarts import RestartTrigger, with_causes, with_restarts
-from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase, Verb
+from forge.plan.values import (
+    UNREACHABLE,
+    Change,
+    Desired,
+    Key,
+    Observed,
+    Owner,
+    Phase,
+    Recorded,
+    RecordPhase,
+    Verb,
+)
 
 _KIND_ORDER = tuple(TRAITS)
 
@@ -229,6 +240,8 @@ def _running(desired: Desired, found: Observed, recorded: Recorded | None) -> Ch
             return Change(Verb.KEEP, key, EXITED if found.detail == EXITED else "completed")
         case Phase.STOPPED | Phase.FAILED if not desired.start:
             return Change(Verb.KEEP, key, "does not start by itself (autoStart: false)")
+        case Phase.STOPPED if found.detail.startswith(UNREACHABLE):
+            return Change(Verb.START, key, UNREACHABLE)
         case Phase.STOPPED:
             return Change(Verb.START, key, "it is stopped")
         case Phase.FAILED:

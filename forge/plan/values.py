@@ -141,6 +141,8 @@ class Desired:
 
 PENDING = "an earlier run left it unfinished"
 """The `detail` of a step that must run again, although it has not changed."""
+UNREACHABLE = "its API is unreachable"
+"""Begins the detail of a cluster that counts as stopped although its nodes run."""
 PAUSED = "paused"
 """The `detail` of a STOPPED service whose processes are frozen."""
 

@@ -234,6 +234,7 @@ def test_an_operator_that_starts_late_gets_time_to_act(lab):
 def test_the_guides_script_cleans_up_after_a_job_that(lab, ending, code):
     (script,) = blocks("docs/guides/forge/clusters.md#a-test-job-in-any-language", "bash")
     lab.write({"type": "configmap", "name": "app", "data": {"a": "b"}})
+    (lab.folder / "lab-logs/of-an-earlier-run").mkdir(parents=True)
     argv = ["bash", "-c", script, "with-lab.sh", "sh", "-c", f"kubectl get configmap/app && {{ {ending}; }}"]
     env = os.environ | lab.env | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
     done = subprocess.run(argv, cwd=lab.folder, env=env, capture_output=True, timeout=120, check=False)

@@ -119,6 +119,8 @@ def _collect(lab: Lab, tail: int) -> LogBundle:
     recorded = bundle.files["state.json"] = to_json(state)
     for record in recorded["resources"].values():  # any captured value may be confidential
         record.pop("captures", None)
+    for log in lab.state_dir.glob("logs/*.failed.log"):  # masked when they were written
+        bundle.files[f"logs/{log.name}"] = log.read_text(encoding="utf-8", errors="replace").rstrip("\n")
     with bundle.part("all logs, because their secrets are unknown"):
         loaded = lab.load()
         bundle.known = local_secrets(loaded, state, adapters)
@@ -141,7 +143,7 @@ def _collect_cluster(bundle: LogBundle, adapters: Adapters, state: State, cluste
     """Add the nodes' logs and the status of the applied objects.
 
     A kubelet may quote a pod's variables, so its log needs the cluster's secrets. A node's console does not,
-    and a cluster whose creation was interrupted has none.
+    and a cluster whose creation did not finish has none.
     """
     logs = {}
     if adapters.clusters.driver(cluster) is Driver.KIND:

@@ -13,7 +13,7 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Final
 
-from forge.errors import ForgeError, OperationFailed
+from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.host import command
 from forge.host.clusters import owner_marker, readiness, restart, targets
 from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
@@ -34,6 +34,9 @@ from forge.plan.resources import ClusterResource, ImageResource
 from forge.plan.values import Key, Observed, Owner, Phase
 
 _PROBE_TIMEOUT_S: Final = 2.0
+_NODES_KEPT: Final = (
+    "`praxis-forge export logs DIR` saves the logs of its nodes, which the next `up` or `down` removes"
+)
 MAX_PARALLEL_CREATIONS: Final = 3
 """A creation is idle a third of the time, so three fill two cores. More would risk timeouts."""
 
@@ -102,10 +105,29 @@ class KindClusters:
                 kind_started = True
                 config = self._create_nodes(program, wanted, progress, cancel)
                 return self._finish(wanted, folder, metadata, config, progress, cancel)
-        except (ForgeError, EngineError):
-            if not kind_started or self._clear(wanted.full_name):
+        except (ForgeError, EngineError) as error:
+            if isinstance(error, OperationFailed | Unhealthy) and self._has_own_nodes(key, wanted, owner):
+                error.hint = _NODES_KEPT
+                error.changed = True
+            elif not kind_started or self._clear(wanted.full_name):
                 folder.remove()
             raise
+
+    def _has_own_nodes(self, key: Key, wanted: ClusterResource, owner: Owner) -> bool:
+        """Whether a failed creation has left nodes that the next command will recognize, and so remove."""
+        try:
+            present = nodes.find(self._engine, wanted.full_name).get(wanted.full_name, ())
+            if not present:
+                return False
+            return self._observe_one(owner, self._recorded_target(key, wanted), present).owner == owner
+        except (EngineError, ForgeError):
+            return False
+
+    def _recorded_target(self, key: Key, wanted: ClusterResource) -> ClusterTarget:
+        folder = ClusterDirectory(self._state_dir, wanted.name)
+        return ClusterTarget(
+            key, wanted.full_name, wanted.driver, folder, folder.read_metadata(), is_recorded=True
+        )
 
     def _clear(self, full_name: str) -> bool:
         """Remove the nodes of a failed creation. On False, keep the directory so the next run finds them."""
@@ -117,17 +139,14 @@ class KindClusters:
 
     def _remove_leftovers(self, key: Key, wanted: ClusterResource, owner: Owner) -> None:
         """Remove this environment's earlier cluster of that name. Raises NotOurs for a foreign one."""
-        folder = ClusterDirectory(self._state_dir, wanted.name)
-        target = ClusterTarget(
-            key, wanted.full_name, wanted.driver, folder, folder.read_metadata(), is_recorded=True
-        )
+        target = self._recorded_target(key, wanted)
         present = nodes.find(self._engine, wanted.full_name).get(wanted.full_name, ())
         if present:
             observation = self._observe_one(owner, target, present)
             if observation.owner != owner:
                 raise _not_ours("cannot create the cluster", wanted.full_name, observation.owner)
             self._remove_nodes(target, present)
-        folder.remove()
+        target.folder.remove()
 
     def _remove_nodes(self, target: ClusterTarget, present: Sequence[Node]) -> None:
         nodes.remove(self._engine, present)
@@ -179,7 +198,7 @@ class KindClusters:
             file, access = folder / "kind.yaml", folder / "kubeconfig"
             file.write_text(kind_cli.configuration(wanted), encoding="utf-8")
             argv = [program, "create", "cluster", "--name", wanted.full_name]
-            argv += ["--config", str(file), "--kubeconfig", str(access)]
+            argv += ["--config", str(file), "--kubeconfig", str(access), "--retain"]
             argv += ["--image", wanted.node_image] if wanted.node_image else []
             env = kind_cli.environment(os.environ, self._engine, wanted.network)
             env["KUBECONFIG"] = str(access)
@@ -226,7 +245,7 @@ class KindClusters:
         if not all(node.running for node in present):
             progress("starting its nodes")
             power.start(self._engine, present, target.folder)
-        elif before.wait(
+        elif before.wait_for_api(
             wanted.name, partial(_pending_api, ClusterApi(self._refresh_kubeconfig(target))), progress, cancel
         ):
             progress("restarting its nodes")
@@ -316,7 +335,7 @@ def _pending_api(api: ClusterApi) -> str:
     with suppress(ApiUnreachable, WrongCluster):
         if api.get("/readyz", _PROBE_TIMEOUT_S)[0] == 200:
             return ""
-    return "its nodes to boot"
+    return "its API to answer"
 
 
 def _write_marker(api: ClusterApi, metadata: ClusterMetadata) -> str:

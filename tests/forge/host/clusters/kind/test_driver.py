@@ -131,8 +131,9 @@ class TestKindClusters(ClustersContract):
         assert not (tmp_path / "state" / "clusters" / "east").exists()
 
     @pytest.mark.long
-    def test_a_failed_creation_is_reported_and_leaves_nothing(
+    def test_a_failed_creation_keeps_its_nodes_until_it_is_removed(
         self,
+        clusters: Clusters,
         create: Any,
         look: Any,
         make: Make,
@@ -142,9 +143,7 @@ class TestKindClusters(ClustersContract):
         monkeypatch: Any,
     ) -> None:
         failing = tmp_path / "kind"
-        failing.write_text(
-            f'#!/bin/sh\n{kind_binary} "$@" --retain\necho "ERROR: failed to join node" >&2\nexit 1\n'
-        )
+        failing.write_text(f'#!/bin/sh\n{kind_binary} "$@"\necho "ERROR: failed to join node" >&2\nexit 1\n')
         failing.chmod(0o755)
         monkeypatch.setenv("FORGE_KIND", str(failing))
         with pytest.raises(OperationFailed) as failed:
@@ -153,6 +152,10 @@ class TestKindClusters(ClustersContract):
         assert failed.value.detail[0].startswith(
             f"$ {failing} create cluster --name {make('east').full_name}"
         )
+        found = look(make("east"))[EAST]
+        assert found.phase is Phase.BROKEN
+        assert clusters.node_logs("east", 10)[f"{make('east').full_name}-control-plane/kubelet.log"]
+        clusters.remove(found, make("east").full_name, threading.Event())
         assert look(make("east")) == {}
         assert docker.get("/containers/json", {"all": True}) == []
 
