@@ -2,27 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from forge.app import up as use_case
-from forge.app.lab import Lab, require_running
+from forge.app.cluster_survey import ClusterSurvey
+from forge.app.lab import Lab, now, require_running
+from forge.app.readiness.builds import NodeBuilds
+from forge.app.readiness.single_look import Look, faults_ended_at
 from forge.app.reconcile.desired import Note, load_desired_state
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
-from forge.errors import UsageError
-from forge.plan.interfaces.kube import Kube
+from forge.errors import ForgeError, UsageError
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import LabAdapters
-from forge.plan.objects import Object, ObjectRef
-from forge.plan.readiness import judge
+from forge.plan.objects import ObjectRef
+from forge.plan.readiness import Verdict, judge
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Owner, Plan, Recorded
-from forge.stack.conditions import current_pods
 from forge.stack.deleted_jobs import deleted_job_program
-from forge.stack.readiness import ObjectStatus, Readiness, has_pods, readiness, readiness_of
-from forge.stack.workloads import pod_selector
+from forge.stack.readiness import (
+    FINISHED_AND_DELETED,
+    ObjectStatus,
+    Readiness,
+    readiness,
+    readiness_of,
+)
+from forge.threads import parallel_map
 
 _MAX_WORKERS = 8
 
@@ -108,19 +115,31 @@ def status(
 ) -> tuple[ObjectStatus, ...]:
     """Return the readiness of each object that the selected stacks applied. Needs no forge.yaml.
 
+    A workload that they own is listed too, if it is not ready or has a remark.
     Raises UsageError FG0401 if the lab is not up, or OperationFailed if a cluster is unreachable.
     """
     state = lab.state()
-    adapters = request.factories(lab, state.owner).adapters(state.runtime)
-    keys = select_steps(tuple(state.resources), cluster, stack)
-    records: dict[str, dict[Key, Recorded]] = {}
-    for key in keys:
+    factories = request.factories(lab, state.owner)
+    adapters = factories.adapters(state.runtime)
+    records: dict[str, list[Recorded]] = {}
+    for key in sorted(select_steps(tuple(state.resources), cluster, stack)):
         require_running(state, key.cluster)
-        records.setdefault(str(key.cluster), {})[key] = state.resources[key]
-    with ThreadPoolExecutor(_MAX_WORKERS) as pool:
-        results = pool.map(lambda name: tuple(_object_statuses(adapters, records[name])), records)
-        held = {fault.uid: f"by {fault}" for fault in state.faults if fault.uid}
-        return tuple(_mark_faulted(line, held) for lines in results for line in lines)
+        records.setdefault(str(key.cluster), []).append(state.resources[key])
+    desired_state = None
+    with suppress(ForgeError):
+        desired_state, _ = load_desired_state(lab, state, factories, lambda _: None)
+    desired = desired_state.resources if desired_state else {}
+    clusters = desired_state.clusters if desired_state else {}
+    look = Look(now(), faults_ended_at(state))
+
+    def of_cluster(name: str) -> list[ObjectStatus]:
+        builds = NodeBuilds(adapters, name, clusters.get(Key("cluster", name)), desired, state.resources)
+        survey = ClusterSurvey(adapters, lab.state_dir, name, desired, builds)
+        return _object_statuses(survey, records[name], look)
+
+    results = parallel_map(of_cluster, list(records), _MAX_WORKERS)
+    held = {fault.uid: f"by {fault}" for fault in state.faults if fault.uid}
+    return tuple(_mark_faulted(line, held) for lines in results for line in lines)
 
 
 def _mark_faulted(line: ObjectStatus, held: Mapping[str, str]) -> ObjectStatus:
@@ -131,28 +150,29 @@ def _mark_faulted(line: ObjectStatus, held: Mapping[str, str]) -> ObjectStatus:
     return replace(line, readiness=Readiness.FAULTED, reason=reason)
 
 
-def _object_statuses(lab: LabAdapters, records: Mapping[Key, Recorded]) -> Iterator[ObjectStatus]:
-    refs = [(key, ref) for key in sorted(records) for ref in records[key].objects]
-    with ThreadPoolExecutor(_MAX_WORKERS) as pool:
-        yield from pool.map(lambda pair: _object_status(lab, *pair), refs)
+def _object_statuses(survey: ClusterSurvey, steps: Sequence[Recorded], look: Look) -> list[ObjectStatus]:
+    judged = survey.verdicts(steps, look)
+    verdicts = {ref.identity: verdict for _, ref, verdict in judged}
+    applied = []
+    for step in steps:
+        applied += [(step.key, ref, verdicts.get(ref.identity)) for ref in step.objects]
+    lines = list(parallel_map(lambda one: _object_status(survey.lab, *one), applied, _MAX_WORKERS))
+    listed = {line.ref.identity for line in lines}
+    for key, ref, verdict in judged:
+        if ref.identity not in listed and (verdict.reason or verdict.remark):
+            lines.append(ObjectStatus(key, ref, *readiness_of(verdict)))
+    return sorted(lines, key=lambda line: line.step)
 
 
-def _object_status(lab: LabAdapters, key: Key, ref: ObjectRef) -> ObjectStatus:
+def _object_status(lab: LabAdapters, key: Key, ref: ObjectRef, verdict: Verdict | None) -> ObjectStatus:
+    """Use the verdict of `status`, except where this command also requires presence, or an address."""
     kube = lab.kube(str(key.cluster))
-    instance = kube.get(ref.api_version, ref.kind, ref.namespace, ref.name)
+    instance = kube.get(*ref.address)
     if instance is None and ref.is_self_deleting:
         program = deleted_job_program(kube, lab.job_history(str(key.cluster)), ref, key)
         state, reason = readiness_of(judge(program))
-        return ObjectStatus(key, ref, state, reason or "deleted after finishing")
-    found = readiness(instance)
-    if instance is not None and not found[0].is_ok and has_pods(ref):
-        found = readiness(instance, _pods(kube, ref.namespace, instance))
-    return ObjectStatus(key, ref, *found)
-
-
-def _pods(kube: Kube, namespace: str, instance: Object) -> tuple[Object, ...]:
-    selector = pod_selector(instance)
-    if not selector:
-        return ()
-    sets, pods = (kube.find(what, namespace, selector=selector) for what in ("replicasets", "pods"))
-    return current_pods(instance, sets, pods)
+        return ObjectStatus(key, ref, state, reason or FINISHED_AND_DELETED)
+    state, reason = readiness(instance)
+    if verdict is not None and instance is not None and (state.is_ok or verdict.reason):
+        state, reason = readiness_of(verdict)
+    return ObjectStatus(key, ref, state, reason)

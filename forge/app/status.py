@@ -9,7 +9,7 @@ from dataclasses import replace
 from forge.app.lab import Lab, now
 from forge.app.observed import ObservedState, begin_observing, observe_lab
 from forge.app.readiness.services import service_health
-from forge.app.readiness.waits import configured_uptime_s
+from forge.app.readiness.single_look import Look, faults_ended_at
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
 from forge.app.restarts.tracker import RestartTracker
 from forge.app.run_options import DEFAULTS, RunOptions
@@ -17,12 +17,10 @@ from forge.errors import ForgeError
 from forge.plan.faults import faulted_uids
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.resource_kind import LabAdapters
-from forge.plan.readiness import Program, judge
-from forge.plan.readiness import State as Readiness
-from forge.plan.reports.status import LabStatus, ResourceStatus, resource_status
-from forge.plan.resources import ClusterResource, ForwardResource
+from forge.plan.readiness import Verdict
+from forge.plan.reports.status import HealthReport, LabStatus, ResourceStatus, resource_status
+from forge.plan.resources import ForwardResource
 from forge.plan.restarts import RestartTrigger
-from forge.plan.step_traits import awaits_readiness
 from forge.plan.values import Desired, Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
 from forge.state.model import State
@@ -35,6 +33,7 @@ def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS
     """Observe the lab, probe services and check rollouts. Takes no lock and changes nothing."""
     state = lab.store.read()
     factories = request.factories(lab, state.owner if state is not None else Owner("", ""))
+    asked_at = now()
     early = begin_observing(state, factories.host)
     desired_state, host, config_error = _try_load(lab, state, note, factories)
     if host is None or state is None:
@@ -62,9 +61,10 @@ def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS
     )
     observed = observe_lab(live_state, desired, clusters, early=early)
     live = {k: o for k, o in observed.items() if o.owner in (state.owner, None) or k in desired}
-    probes = _judge_services(host, desired, live)
-    probes |= _judge_workloads(lab, live_state, desired, clusters, live, note)
-    probes |= _probe_forwards(adapters, desired, live)
+    look = Look(asked_at, faults_ended_at(state))
+    probes = _judge_services(host, desired, live, look)
+    probes |= _judge_workloads(lab, live_state, desired_state, live, look, note)
+    probes |= {key: HealthReport(probe) for key, probe in _probe_forwards(adapters, desired, live).items()}
     keys = dict.fromkeys([*desired, *state.resources, *live])
     rows = tuple(
         resource_status(
@@ -131,66 +131,44 @@ def _with_changed_inputs(resource: ResourceStatus, triggers: list[RestartTrigger
     return replace(resource, drift=(*resource.drift, *drift))
 
 
-def _health(programs: Mapping[str, Program]) -> ProbeResult:
-    """Judge programs, by name. At a single look, only one that has exited before must have stayed up."""
-    problems = []
-    for name, program in programs.items():
-        has_exited = any(container.restarts for container in program.containers)
-        verdict = judge(program, now(), configured_uptime_s() if has_exited else 0.0)
-        if verdict.state is not Readiness.READY:
-            problems.append(f"{name}: {verdict.reason}" if name else verdict.reason)
-    return ProbeResult(not problems, "; ".join(problems))
-
-
 def _judge_workloads(
     lab: Lab,
     live_state: ObservedState,
-    desired: Mapping[Key, Desired],
-    clusters: Mapping[Key, ClusterResource],
+    desired_state: DesiredState | None,
     live: Mapping[Key, Observed],
+    look: Look,
     note: Callable[[str], None],
-) -> dict[Key, ProbeResult]:
+) -> dict[Key, HealthReport]:
     """The health of each step with workloads or custom resources, ignoring those stopped by a fault."""
     running = [key for key in live if key.kind == "cluster" and live[key].phase is Phase.RUNNING]
     if not running:
         return {}
     with IMPORT_LOCK:
+        from forge.app.cluster_survey import ClusterSurvey
         from forge.app.readiness.builds import NodeBuilds
-        from forge.app.readiness.owned import OwnedWorkloads
-        from forge.app.readiness.resources import ResourceTarget, resources_of
-        from forge.app.readiness.workloads import WorkloadTarget
-        from forge.app.restarts.made_workloads import MadeWorkloads
-        from forge.app.workloads import programs_of
-        from forge.host.clusters.input_digests import InputDigests
 
     adapters, records = live_state.lab, live_state.recorded
-    exempt = {key for key in desired if not awaits_readiness(desired[key])}
-    targets: list[WorkloadTarget | ResourceTarget] = []
-    for cluster in running:
+    desired = desired_state.resources if desired_state else {}
+    clusters = desired_state.clusters if desired_state else {}
+    verdicts: dict[Key, dict[str, Verdict]] = {}
+
+    def judge_cluster(cluster: Key) -> list[str]:
         builds = NodeBuilds(adapters, cluster.name, clusters.get(cluster), desired, records)
-        made = MadeWorkloads(InputDigests(lab.state_dir, cluster.name))
         steps = [
             r
             for key, r in records.items()
             if (key.kind, key.cluster) == ("step", cluster.name) and key in live
         ]
-        for step in steps:
-            for ref in (*programs_of(adapters.kube(cluster.name), step), *made.of(step.key)):
-                if not (ref.is_self_deleting and step.key in exempt):
-                    targets.append(WorkloadTarget(adapters, step.key, ref, builds))
-            if step.key not in exempt:
-                targets += [ResourceTarget(adapters, step.key, ref) for ref in resources_of(step)]
-        for owned in OwnedWorkloads(adapters, cluster.name, steps).find():
-            if owned.step not in exempt:
-                targets.append(WorkloadTarget(adapters, owned.step, owned.ref, root=owned.root))
-        for warning in builds.earlier_builds(records):
+        survey = ClusterSurvey(adapters, lab.state_dir, cluster.name, desired, builds)
+        for step, ref, verdict in survey.verdicts(steps, look):
+            if ref.uid not in live_state.held:
+                verdicts.setdefault(step, {})[str(ref)] = verdict
+        return list(builds.earlier_builds(records))
+
+    for warnings in parallel_map(judge_cluster, running, _WORKERS):
+        for warning in warnings:
             note(f"warning: {warning}")
-    targets = [target for target in targets if target.ref.uid not in live_state.held]
-    observed = parallel_map(lambda target: target.observe(), targets, _WORKERS)
-    programs: dict[Key, dict[str, Program]] = {}
-    for target, program in zip(targets, observed, strict=True):
-        programs.setdefault(target.owner, {})[str(target.ref)] = program
-    return {key: _health(named) for key, named in programs.items()}
+    return {step: HealthReport.of_objects(named) for step, named in verdicts.items()}
 
 
 def _probe_forwards(
@@ -214,13 +192,12 @@ def _probe_forwards(
 
 
 def _judge_services(
-    host: Host, desired: Mapping[Key, Desired], live: Mapping[Key, Observed]
-) -> dict[Key, ProbeResult]:
-    """The health of each running service that has a health check or is not ready."""
+    host: Host, desired: Mapping[Key, Desired], live: Mapping[Key, Observed], look: Look
+) -> dict[Key, HealthReport]:
+    """The health of each running service."""
 
-    def health(key: Key) -> ProbeResult | None:
-        return service_health(host, desired[key], live[key])
+    def health(key: Key) -> HealthReport:
+        return service_health(host, desired[key], live[key], look)
 
     running = [k for k in desired if k.kind == "service" and k in live and live[k].phase is Phase.RUNNING]
-    results = zip(running, parallel_map(health, running, _WORKERS), strict=True)
-    return {key: result for key, result in results if result is not None}
+    return dict(zip(running, parallel_map(health, running, _WORKERS), strict=True))

@@ -87,7 +87,7 @@ def _decide_down(verdict: Verdict, expected: Expectation, clock: Clock) -> Decis
     has_tried_again = is_start_unknown or verdict.started_at >= clock.quiet_at
     # A kubelet's back-off grows to five minutes, which only a program that the run has changed is worth.
     is_overdue = expected.patience_s < PATIENCE_S and clock.now > clock.quiet_at + PATIENCE_S
-    if verdict.cause is Cause.KEEPS_EXITING and (has_tried_again or is_overdue):
+    if verdict.cause is Cause.KEEPS_EXITING and (has_tried_again or (is_overdue and not verdict.is_at_work)):
         return Decision.FAIL_UNLESS_OTHERS_START
     return Decision.WAIT
 

@@ -1,16 +1,19 @@
 """Judge whether a service or workload is ready, from what was observed of its containers.
 
 This is the only place that decides it. A program is ready only on evidence: whatever is not known to have
-failed, and has not been seen to work, is not ready.
+failed, and has not been seen to work, is not ready. Where no wait could bring that evidence, it is not
+judged, which fails nothing.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, IntEnum, StrEnum, auto
 
-from forge.plan.values import Observed, Phase
+from forge.plan.crash_loops import SLOW_START_S, crash_period_s, survival_s
+from forge.plan.values import EndedRun, Observed, Phase
 
 MIN_UPTIME_S = 4.0
 """Enough for an interpreter to import an application, and for a kubelet to report its exit."""
@@ -20,12 +23,15 @@ _MAX_LOST_UPTIMES = 7
 """Limits the wait for a program that is always busy on an overloaded machine."""
 MAX_RESTARTS = 3
 """Restarts after which a service that is down again keeps exiting."""
+_RECENT_S = 600.0
+"""How long repeated restarts are named. A kubelet forgets them after as long."""
 
 
 class State(StrEnum):
-    """The readiness of a program, in the three words that users see."""
+    """The readiness of a program, in the words that users see."""
 
     READY = "ready"
+    NOT_JUDGED = "not judged"
     NOT_READY = "not ready"
     FAILED = "failed"
 
@@ -65,6 +71,7 @@ class ContainerState:
         restarts: Those that followed an exit of its own.
         builds: The image ids that it may run, if the lab builds its image.
         cpu_wait_s: How long it has waited for a free CPU, which does not count as staying up.
+        ended_runs: The last runs before its restarts, oldest first, as far as its runtime remembers them.
     """
 
     phase: Phase
@@ -79,6 +86,7 @@ class ContainerState:
     image_id: str = ""
     builds: Collection[str] = ()
     cpu_wait_s: float = 0.0
+    ended_runs: Sequence[EndedRun] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,17 +95,23 @@ class Verdict:
 
     Attributes:
         pod, started_at: Those of the container that the reason is about.
+        remark: What the user should know, although it fails nothing.
+        is_judged: False if nothing shows whether it works. Its cause is then NONE.
+        is_at_work: It runs, so its outcome is still open: after a crash, or as a Job that is not awaited.
     """
 
     cause: Cause = Cause.NONE
     reason: str = ""
     pod: str = ""
     started_at: float = 0.0
+    remark: str = ""
+    is_judged: bool = True
+    is_at_work: bool = False
 
     @property
     def state(self) -> State:
         if self.cause is Cause.NONE:
-            return State.READY
+            return State.READY if self.is_judged else State.NOT_JUDGED
         return State.FAILED if self.cause >= Cause.KEEPS_EXITING else State.NOT_READY
 
     @property
@@ -120,17 +134,76 @@ class Program:
     reloaded_at: float = 0.0
 
 
-def judge(program: Program, now: float = 0.0, min_uptime_s: float = 0.0) -> Verdict:
-    """Return the worst that holds of the program or one of its containers."""
+def not_judged(remark: str = "") -> Verdict:
+    return Verdict(remark=remark, is_judged=False)
+
+
+def are_judged(verdicts: Collection[Verdict]) -> bool:
+    """Whether some part of a whole is judged, and no other is named as a doubt."""
+    has_doubt = any(verdict.remark and not verdict.is_judged for verdict in verdicts)
+    return not has_doubt and any(verdict.is_judged for verdict in verdicts)
+
+
+def judge(
+    program: Program, now: float = 0.0, min_uptime_s: float = 0.0, crashes_since: float = math.inf
+) -> Verdict:
+    """Return the worst that holds of the program or one of its containers.
+
+    Args:
+        crashes_since: The runs that began after this Unix time count against a container that runs again.
+    """
     verdicts = []
     for container in program.containers:
         lost_s = min(container.cpu_wait_s, _MAX_LOST_UPTIMES * min_uptime_s)
         uptime_s = now - max(container.started_at + lost_s, program.reloaded_at)
         cause, reason = _judge_container(container, uptime_s, min_uptime_s)
-        if reason and container.pod:
-            reason = f"pod {container.pod}: {reason}"
-        verdicts.append(Verdict(cause, reason, container.pod, container.started_at))
-    return max((*verdicts, program.controller), key=lambda verdict: verdict.cause)
+        verdict = Verdict(cause, reason, started_at=container.started_at)
+        if container.phase is Phase.RUNNING and not verdict.is_down:
+            since = max(crashes_since, program.reloaded_at)
+            by_history = _judge_restarts(container, uptime_s, min_uptime_s, since)
+            verdict = max(verdict, by_history, key=_severity)
+        verdicts.append(_of_pod(verdict, container.pod))
+    return max((*verdicts, program.controller), key=_severity)
+
+
+def _severity(verdict: Verdict) -> tuple[Cause, bool, bool]:
+    return verdict.cause, not verdict.is_judged, bool(verdict.remark)
+
+
+def _of_pod(verdict: Verdict, pod: str) -> Verdict:
+    if not pod:
+        return verdict
+    reason = verdict.reason and f"pod {pod}: {verdict.reason}"
+    remark = verdict.remark and f"pod {pod}: {verdict.remark}"
+    return replace(verdict, pod=pod, reason=reason, remark=remark)
+
+
+def _judge_restarts(container: ContainerState, uptime_s: float, min_uptime_s: float, since: float) -> Verdict:
+    """A running container that has crashed repeatedly must outlast its earlier runs.
+
+    An exit with 0 is no crash here, since many workers end after some time to be started afresh.
+    """
+    if container.restarts < 2 or container.exit_code == 0 or container.started_at < since:
+        return Verdict()
+    restarted = f"restarted {container.restarts} times"
+    runs = [run for run in container.ended_runs if run.started_at >= since]
+    period_s = crash_period_s(runs, is_only_last_known=bool(container.pod))
+    needed_s = survival_s(period_s, min_uptime_s)
+    if needed_s > min_uptime_s and uptime_s < needed_s:
+        reason = (
+            f"keeps exiting after about {period_s:.0f} s, {restarted}; it must stay up for {needed_s:.0f} s"
+        )
+        cause = Cause.KEEPS_EXITING if container.restarts > container.max_restarts else Cause.CRASHED
+        if period_s > SLOW_START_S:  # a run would wait too long for its next exit
+            cause = Cause.STARTING
+        return Verdict(cause, reason, started_at=runs[-1].started_at, is_at_work=True)
+    if runs and uptime_s < runs[-1].seconds:
+        return not_judged(
+            f"not judged: it was {restarted}, and has yet to outlast its last run of {runs[-1].seconds:.0f} s"
+        )
+    if uptime_s < _RECENT_S:
+        return Verdict(remark=f"it has exited and was {restarted}")
+    return Verdict()
 
 
 def _judge_container(container: ContainerState, uptime_s: float, min_uptime_s: float) -> tuple[Cause, str]:
@@ -186,4 +259,5 @@ def service_state(live: Observed) -> ContainerState:
         restarts=live.restarts,
         exit_code=live.exit_code,
         image_id=live.image_id,
+        ended_runs=live.ended_runs,
     )

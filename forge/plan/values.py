@@ -160,6 +160,14 @@ class Phase(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class EndedRun:
+    """A run of a program that has exited, from its start in Unix seconds."""
+
+    started_at: float
+    seconds: float
+
+
+@dataclass(frozen=True, slots=True)
 class Observed:
     """The live state of one resource.
 
@@ -177,6 +185,7 @@ class Observed:
             cluster whose kubeconfig a step writes.
         unpaused: The processes of a paused service that run nevertheless.
         size: A named volume's size in bytes; 0 if it has none, and None if this host could not give it one.
+        ended_runs: The last runs of a service that its restart policy has started again, oldest first.
     """
 
     key: Key
@@ -196,6 +205,7 @@ class Observed:
     needs_lab: bool = False
     unpaused: int = 0
     size: int | None = None
+    ended_runs: tuple[EndedRun, ...] = ()
 
     @property
     def is_active(self) -> bool:

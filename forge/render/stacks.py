@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from forge.render.status import table
 from forge.render.style import Style
-from forge.stack.readiness import ObjectStatus, Readiness
+from forge.stack.readiness import FINISHED_AND_DELETED, ObjectStatus, Readiness
 
 _COLOURS: Final = {
     Readiness.READY: "green",
@@ -28,8 +28,12 @@ def objects_lines(lines: Sequence[ObjectStatus], style: Style) -> tuple[str, ...
     painted = [_colour_state(text, line, style) for text, line in zip(body[1:], lines, strict=True)]
     wrong = [line for line in lines if not line.readiness.is_ok]
     reasons = [f"! {_step_name(line)}: {_name(line)}: {line.reason}" for line in wrong]
-    last = f"{len(lines) - len(wrong)} of {len(lines)} objects are ready."
-    return (body[0], *painted, *reasons, last)
+    named = [line for line in lines if line.readiness.is_ok and line.reason not in ("", FINISHED_AND_DELETED)]
+    remarks = [f"? {_step_name(line)}: {_name(line)}: {line.reason}" for line in named]
+    unjudged = sum(line.readiness is Readiness.PRESENT for line in named)
+    last = f"{len(lines) - len(wrong) - unjudged} of {len(lines)} objects are ready"
+    last += f", {unjudged} not judged." if unjudged else "."
+    return (body[0], *painted, *remarks, *reasons, last)
 
 
 def _colour_state(text: str, line: ObjectStatus, style: Style) -> str:

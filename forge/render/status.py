@@ -95,7 +95,16 @@ def status_lines(status: LabStatus, now: float, style: Style, width: int) -> tup
         if status.is_up and status.ok and not drift
         else ""
     )
-    return (head, *_status_tables(status.rows, now, style, width), *drift, *([verdict] if verdict else []))
+    remarks = []
+    for row in status.rows:
+        remarks += [f"{style.paint('?', 'yellow')} {row.key}: {text}" for text in row.remarks]
+    return (
+        head,
+        *_status_tables(status.rows, now, style, width),
+        *remarks,
+        *drift,
+        *([verdict] if verdict else []),
+    )
 
 
 def _status_tables(rows: Sequence[ResourceStatus], now: float, style: Style, width: int) -> tuple[str, ...]:
@@ -111,10 +120,11 @@ def _status_tables(rows: Sequence[ResourceStatus], now: float, style: Style, wid
 
 
 def _drop_columns(cells: Sequence[Sequence[str]], width: int) -> list[tuple[str, ...]]:
-    """Add the heading, then drop optional columns, empty ones first, until the rows fit."""
+    """Add the heading, then drop optional columns, empty ones first, until the rows fit. Restarts stay."""
     columns = {column[0]: column for column in zip(_HEADING, *cells, strict=True)}
     for name in sorted(_DROP_ORDER, key=lambda name: set(columns[name][1:]) != {"-"}):
-        if not _fits(list(zip(*columns.values(), strict=True)), width):
+        shows_restarts = name == "RESTARTS" and not set(columns[name][1:]) <= {"-", "0"}
+        if not shows_restarts and not _fits(list(zip(*columns.values(), strict=True)), width):
             del columns[name]
     return list(zip(*columns.values(), strict=True))
 
@@ -174,6 +184,7 @@ def status_json(status: LabStatus) -> dict[str, Any]:
                 "health": row.health.value,
                 "healthDetail": row.health_detail,
                 "drift": list(row.drift),
+                "remarks": list(row.remarks),
                 "ok": row.ok,
             }
             for row in status.rows

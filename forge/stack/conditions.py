@@ -21,6 +21,7 @@ from forge.plan.objects import Object
 from forge.plan.readiness import Cause, Program, State, judge
 from forge.stack import in_place, rollout
 from forge.stack.pod_states import pod_states
+from forge.stack.status_conditions import NOT_OBSERVED, find_condition, is_status_stale, status_of
 from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
@@ -138,9 +139,9 @@ def _check_object(condition: WaitCondition, obj: Object) -> WaitResult:
     verdict = _check_status(condition, obj)
     if verdict.state is WaitState.MET and condition.is_workload and (reason := rollout.pending(obj)):
         verdict = WaitResult(WaitState.WAITING, f"{_title(obj)}: {reason}")
-    refusal = _condition(_mapping(obj.get("status")), "replicafailure")
-    if verdict.state is not WaitState.MET and refusal is not None and refusal.get("status") == "True":
-        return WaitResult(verdict.state, f"{_title(obj)}: {refusal.get('reason')}: {refusal.get('message')}")
+    refusal = find_condition(obj, "replicafailure")
+    if verdict.state is not WaitState.MET and refusal is not None and refusal.status == "True":
+        return WaitResult(verdict.state, f"{_title(obj)}: {refusal.reason}: {refusal.message}")
     return verdict
 
 
@@ -151,22 +152,14 @@ def _check_status(condition: WaitCondition, obj: Object) -> WaitResult:
     if lost:
         return WaitResult(WaitState.FAILED, lost)
     name = _title(obj)
-    status = _mapping(obj.get("status"))
-    generation = _mapping(obj.get("metadata")).get("generation")
-    if _is_behind(status, generation):
-        return WaitResult(WaitState.WAITING, f"{name}: the controller has not observed its latest generation")
-    found = _condition(status, condition.type)
+    if is_status_stale(obj):
+        return WaitResult(WaitState.WAITING, f"{name}: {NOT_OBSERVED}")
+    found = find_condition(obj, condition.type)
     if found is None:
-        return _check_replicas(condition, obj, status)
-    if _is_behind(found, generation):
-        return WaitResult(WaitState.WAITING, f"{name}: {found['type']} refers to an older generation")
-    if str(found.get("status", "")).lower() == condition.value:
+        return _check_replicas(condition, obj, status_of(obj))
+    if found.says(str(condition.value)):
         return WaitResult(WaitState.MET)
-    because = ": ".join(str(found[key]) for key in ("reason", "message") if found.get(key))
-    return WaitResult(
-        WaitState.WAITING,
-        f"{name}: {found['type']} is {found.get('status')}" + (f" ({because})" if because else ""),
-    )
+    return WaitResult(WaitState.WAITING, f"{name}: {found}")
 
 
 def _check_value(path: JsonPath, value: str | None, obj: Object) -> WaitResult:
@@ -197,13 +190,13 @@ def _failure_reason(condition: WaitCondition, obj: Object) -> str:
     """Return why the object can never meet the condition, or an empty string."""
     if not condition.is_workload:
         return ""
-    status, kind = _mapping(obj.get("status")), obj.get("kind")
-    if kind == "Deployment" and not _is_behind(status, _mapping(obj.get("metadata")).get("generation")):
-        found = _condition(status, "progressing")
-        if found is not None and found.get("reason") == "ProgressDeadlineExceeded":
-            return f"{_title(obj)}: ProgressDeadlineExceeded: {found.get('message', '')}".rstrip(": ")
-    if kind == "Job" and (found := _condition(status, "failed")) and found.get("status") == "True":
-        return f"{_title(obj)} has failed: {found.get('reason', '')} {found.get('message', '')}".rstrip(": ")
+    kind = obj.get("kind")
+    if kind == "Deployment" and not is_status_stale(obj):
+        found = find_condition(obj, "progressing")
+        if found is not None and found.reason == "ProgressDeadlineExceeded":
+            return f"{_title(obj)}: ProgressDeadlineExceeded: {found.message}".rstrip(": ")
+    if kind == "Job" and (found := find_condition(obj, "failed")) and found.says("true"):
+        return f"{_title(obj)} has failed: {found.reason} {found.message}".rstrip(": ")
     if kind == "Pod":
         return _check_pod(obj).reason if _check_pod(obj).state is WaitState.FAILED else ""
     return ""
@@ -242,7 +235,7 @@ def current_pods(
     """
     kind = workload.get("kind")
     meta = _mapping(workload.get("metadata"))
-    if _is_behind(_mapping(workload.get("status")), meta.get("generation")):
+    if is_status_stale(workload):
         return ()  # the revision that it names is still the previous one
     label, wanted = "", ""
     if kind == "Deployment":
@@ -277,19 +270,6 @@ _REVISION = "deployment.kubernetes.io/revision"
 
 def _owned_by(meta: Mapping[str, Any], owner: Mapping[str, Any]) -> bool:
     return any(_mapping(ref).get("uid") == owner.get("uid") for ref in _list(meta.get("ownerReferences")))
-
-
-def _is_behind(status: Mapping[str, Any], generation: object) -> bool:
-    seen = status.get("observedGeneration")
-    return isinstance(seen, int) and isinstance(generation, int) and seen < generation
-
-
-def _condition(status: Mapping[str, Any], type_: str) -> Mapping[str, Any] | None:
-    for one in _list(status.get("conditions")):
-        found = _mapping(one)
-        if str(found.get("type", "")).lower() == type_:
-            return found
-    return None
 
 
 def _title(obj: Object) -> str:

@@ -31,7 +31,7 @@ def job_program(job: Object, pods: Iterable[Object]) -> Program:
     if result.state is WaitState.MET:
         return Program()
     if result.state is WaitState.FAILED:
-        reason = result.reason.removeprefix(f"{ObjectRef.of(job)}: ")
+        reason = result.reason.replace(str(ObjectRef.of(job)), "it", 1)
         return Program(controller=Verdict(Cause.ENDED, reason))
 
     failures: list[ContainerState] = []

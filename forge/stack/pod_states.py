@@ -9,7 +9,7 @@ from datetime import datetime
 
 from forge.plan.objects import Object
 from forge.plan.readiness import ContainerState, Probe
-from forge.plan.values import Phase
+from forge.plan.values import EndedRun, Phase
 from forge.stack import in_place
 
 _BLOCKED = "CreateContainerConfigError"
@@ -75,6 +75,7 @@ def _container_state(pod: Object, container: Object, reported: Object, policy: s
         max_restarts=_MAX_RESTARTS,
         exit_code=ended.get("exitCode"),
         image_id=reported.get("imageID", ""),
+        ended_runs=_last_run(ended),
     )
     if "running" in state:
         if not reported.get("ready"):
@@ -95,6 +96,12 @@ def _container_state(pod: Object, container: Object, reported: Object, policy: s
     if policy != "Always" and common.exit_code == 0:
         return replace(common, phase=Phase.COMPLETED)
     return replace(common, phase=Phase.FAILED if policy == "Never" else Phase.STARTING)
+
+
+def _last_run(terminated: Object) -> tuple[EndedRun, ...]:
+    started_at = _seconds(terminated.get("startedAt"))
+    finished_at = _seconds(terminated.get("finishedAt"))
+    return (EndedRun(started_at, finished_at - started_at),) if started_at and finished_at else ()
 
 
 def _without_containers(name: str, status: Object) -> ContainerState:

@@ -11,14 +11,14 @@ from forge.plan.objects import Object, ObjectRef
 from forge.plan.readiness import Cause, Program, State, Verdict, judge
 from forge.plan.values import Key
 from forge.stack.conditions import WaitState, evaluate_condition, parse_condition
-from forge.stack.custom_resources import is_custom, judge_resource, says_ready
+from forge.stack.custom_resources import is_custom, judge_resource
 from forge.stack.jobs import job_program
 from forge.stack.old_pods import why_pods_stay
 from forge.stack.pod_states import pod_states
 
 
 class Readiness(StrEnum):
-    """An object's readiness. PRESENT: its kind has no readiness signal. FAULTED: stopped by a fault."""
+    """An object's readiness. PRESENT: nothing shows whether it works. FAULTED: stopped by a fault."""
 
     READY = "ready"
     PRESENT = "there"
@@ -34,7 +34,7 @@ class Readiness(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ObjectStatus:
-    """The readiness of one of a step's objects. `reason` is empty when it is fine."""
+    """The readiness of one of a step's objects. If that is fine, `reason` is a remark or empty."""
 
     step: Key
     ref: ObjectRef
@@ -42,6 +42,7 @@ class ObjectStatus:
     reason: str = ""
 
 
+FINISHED_AND_DELETED: Final = "deleted after finishing"
 _WITH_PODS: Final = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job")
 _READY_CONDITIONS: Final = {
     "Deployment": "available",
@@ -67,8 +68,7 @@ def readiness(obj: Object | None, pods: Iterable[Object] = ()) -> tuple[Readines
         return Readiness.WAITING, "it is being deleted"
     kind = str(obj.get("kind"))
     if is_custom(obj.get("apiVersion", "")):
-        verdict = judge_resource(obj)
-        return readiness_of(verdict) if verdict.reason or says_ready(obj) else (Readiness.PRESENT, "")
+        return readiness_of(judge_resource(obj))
     if kind in ("Pod", *_WITH_PODS):
         return readiness_of(judge(program_of(obj, pods)))
     if kind in _READY_CONDITIONS:
@@ -81,9 +81,11 @@ def readiness(obj: Object | None, pods: Iterable[Object] = ()) -> tuple[Readines
 
 
 def readiness_of(verdict: Verdict) -> tuple[Readiness, str]:
+    if verdict.cause is Cause.NONE:
+        return Readiness.READY if verdict.is_judged else Readiness.PRESENT, verdict.remark
     if verdict.state is State.FAILED or verdict.cause is Cause.BLOCKED:
         return Readiness.FAILED, verdict.reason
-    return Readiness.READY if verdict.state is State.READY else Readiness.WAITING, verdict.reason
+    return Readiness.WAITING, verdict.reason
 
 
 def program_of(

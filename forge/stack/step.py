@@ -191,6 +191,10 @@ class StepType(BaseStep):
         """The JSON Pointers of the fields of one of its objects that others may change."""
         return ()
 
+    def awaited_condition(self) -> tuple[str, str] | None:
+        """The resource and the condition that it waits for, which say what ready means for that resource."""
+        return None
+
     def waits_for_workloads(self) -> bool:
         """Whether later steps can count on its workloads being available."""
         return False

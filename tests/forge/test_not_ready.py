@@ -13,6 +13,7 @@ import pytest
 from tests.forge.kit import operands
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.kit.docker_engine import new_name
+from tests.kit.eventually import eventually
 from tests.kit.guides import blocks
 
 pytestmark = pytest.mark.slow
@@ -104,6 +105,17 @@ def test_a_crash_that_ends_once_a_dependency_is_up_is_no_failure(lab):
     done = lab("up")
     assert "keeps exiting" in done.stderr
     assert "not ready" not in done.stdout
+
+
+def test_a_program_that_crashes_slowly_is_not_ready_until_it_stops_doing_so(lab):
+    script = f"test -e mended && {STAY}; sleep 2; echo BOOT FAILED; exit 1"
+    lab.write(services=[lab.service("web", script, restart="always")])
+    lab("up", check=None)  # its first run may look sound
+    eventually(lambda: lab("status", check=None).stdout, lambda text: "keeps exiting after" in text)
+    assert "BOOT FAILED" in lab("up", check=6).stderr
+    (lab.folder / "mended").touch()
+    lab("up", "--wait")
+    assert "was restarted" in lab("status").stdout
 
 
 def test_a_step_can_opt_out_and_a_second_up_does_not_pass_what_the_first_failed(lab):

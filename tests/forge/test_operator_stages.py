@@ -25,8 +25,8 @@ def test_a_resource_is_unsettled_only_if_its_job_completed_during_the_wait(statu
         job_history=lambda _: None,
     )
     waits = Waits(threading.Event())
-    operands = Operands(lab, {"dev": [step]}, lambda _: Expectation(), changed=(), held=())
-    [resource] = operands.resources(waits, reaction_s=600, timeout_s=600)
+    operands = Operands(lab, {"dev": [step]}, lambda _: Expectation(), changed=(), held=(), once_ready=None)
+    [resource] = operands.resources(waits, {}, reaction_s=600, timeout_s=600)
     looks = iter([Program(controller=Verdict(at_first))])
     job = SimpleNamespace(owner=key, observe=lambda: next(looks, Program()))
     resource.parts.append(Awaited(job, Expectation(), is_changed=False))

@@ -71,13 +71,14 @@ def test_an_operator_may_retry_a_failure_and_roll_its_own_pods(lab, uid):
     job = operands.job("migrate-1", "false", activeDeadlineSeconds=1)
     create(job)
     lab.run("kubectl wait --for=condition=Failed job/migrate-1 --timeout=90s")
-    report(database, phase="Succeeded", conditions=[{"type": "Ready", "status": "True"}])
+    report(database, phase="Succeeded")
     failure = lab.forge("up", "--timeout=1", check=6).stderr
 
     create(operands.job("migrate-2", "true", completions=0))
     create({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "try-1"}, **job["spec"]["template"]})
     report("pod/try-1 --subresource=status", phase="Failed")
-    lab.forge("up", "--wait")
+    lab.run("kubectl wait --for=condition=Complete job/migrate-2 --timeout=90s")
+    assert "migrate-1 in east: it has failed" in lab.forge("up", "--wait").stderr
     assert "delete job/migrate-1" in failure
 
     labels = {"app": "db"}

@@ -6,7 +6,7 @@ Secrets are read after the text that may quote them. In an `existing` cluster, o
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
@@ -14,18 +14,21 @@ from functools import partial
 from forge.app.adapters import namespaces
 from forge.app.logs.pod_logs import stored_lines
 from forge.app.masker import Masker
-from forge.app.monitor.operands import unready_objects
+from forge.app.monitor.operands import other_verdicts
 from forge.app.monitor.views import Details, ItemEvent, ItemHealth, LogTail
+from forge.app.readiness.single_look import Look, faults_ended_at
 from forge.app.secrets import add_cluster_secrets, add_pod_values
 from forge.app.workloads import unless_refused
 from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object, ObjectRef
+from forge.plan.readiness import Verdict
 from forge.plan.resources import Driver
+from forge.plan.values import Desired, Key
 from forge.spec.redaction.origins import KnownValues
 from forge.stack.pod_containers import containers_of, is_selected, workload_of
-from forge.stack.readiness import Readiness, readiness
+from forge.stack.readiness import Readiness, program_of, readiness, readiness_of
 from forge.stack.workloads import pod_selector
 from forge.state.model import State
 from forge.threads import parallel_map
@@ -69,7 +72,8 @@ class ClusterReader:
         self._secrets_read: tuple[object, float] = (None, 0.0)
         self._last_log: object = None
 
-    def workloads(self, state: State) -> tuple[Workload, ...]:
+    def workloads(self, state: State, desired: Mapping[Key, Desired]) -> tuple[Workload, ...]:
+        look = Look(time.time(), faults_ended_at(state))
         kube, driver = self._adapters.kube(self._name), self._adapters.clusters.driver(self._name)
         spaces = self._namespaces(state)
         applied = {ref.kind for ref in recorded_workloads(state, self._name)}
@@ -85,19 +89,24 @@ class ClusterReader:
             for one in _list(kube, resource, spaces)
             if kind not in _USUALLY_OWNED or not one["metadata"].get("ownerReferences")
         ]
-        are_ready = all(readiness(one)[0].is_ok for one in objects)
-        pods = _by_owner(() if are_ready else _list(kube, "pods", spaces))
+        pods = _by_owner(_list(kube, "pods", spaces))
         with self._masker.learning() as known:
             for one in objects:
                 add_pod_values(known, one["spec"].get("template", one))
-        found = tuple(
-            _workload(one, pods.get(ObjectRef.of(one).identity[1:], ()), time.time()) for one in objects
-        )
-        others = unready_objects(self._adapters, state, self._name, {one.ref for one in found})
-        is_new = state.last_operation is not None and time.time() - state.last_operation.at < _STARTING_S
+        others = other_verdicts(self._adapters, state, self._name, desired, look)
+        found: tuple[Workload, ...] = ()
+        for one in objects:
+            ref = ObjectRef.of(one)
+            its_pods = pods.get(ref.identity[1:], ())
+            verdict = others.pop(ref, None) or look.judge(program_of(one, its_pods))
+            found += (_workload(one, its_pods, verdict, look.at),)
+        is_new = state.last_operation is not None and look.at - state.last_operation.at < _STARTING_S
         for ref, verdict in others.items():
-            health = ItemHealth.STARTING if is_new and not verdict.is_down else ItemHealth.FAILING
-            found += (Workload(ref, health, verdict.state.value, verdict.reason),)
+            if verdict.reason:
+                health = ItemHealth.STARTING if is_new and not verdict.is_down else ItemHealth.FAILING
+                found += (Workload(ref, health, verdict.state.value, verdict.reason),)
+            elif verdict.remark and not verdict.is_judged:
+                found += (Workload(ref, ItemHealth.UNKNOWN, verdict.state.value, verdict.remark),)
         seen, (before, at) = (state.generation, {one.reason for one in found}), self._secrets_read
         if seen != before or time.monotonic() - at > _SECRETS_EVERY_S:
             if not unless_refused(lambda: self._learn_secrets(kube, spaces)):
@@ -235,17 +244,21 @@ def _by_owner(pods: Iterable[Object]) -> dict[tuple[str, ...], list[Object]]:
     return groups
 
 
-def _workload(one: Object, pods: Sequence[Object], now: float) -> Workload:
+def _workload(one: Object, pods: Sequence[Object], verdict: Verdict, now: float) -> Workload:
     ref, status = ObjectRef.of(one), one.get("status") or {}
-    state, reason = readiness(one, pods)
+    state, reason = readiness(one) if one["metadata"].get("deletionTimestamp") else readiness_of(verdict)
     wanted = status.get("desiredNumberScheduled", one["spec"].get("replicas", 1))
     summary = f"{status.get('numberReady', status.get('readyReplicas', 0))}/{wanted}"
     if ref.kind == "Job":
-        summary = {Readiness.READY: "complete", Readiness.FAILED: "failed"}.get(state, "running")
+        summary = {Readiness.READY: "complete", Readiness.FAILED: "failed"}.get(
+            readiness(one, pods)[0], "running"
+        )
     elif ref.kind == "Pod":
         summary = status.get("phase", "Pending").lower()
+    if state is Readiness.PRESENT:
+        return Workload(ref, ItemHealth.UNKNOWN, summary, reason)
     if state.is_ok or summary == "succeeded":
-        return Workload(ref, ItemHealth.HEALTHY if wanted else ItemHealth.STOPPED, summary)
+        return Workload(ref, ItemHealth.HEALTHY if wanted else ItemHealth.STOPPED, summary, reason)
     is_new = ref.kind == "Job" or now - max(map(_created, (one, *pods))) < _STARTING_S
     health = ItemHealth.STARTING if is_new and state is Readiness.WAITING else ItemHealth.FAILING
     return Workload(ref, health, summary, reason)

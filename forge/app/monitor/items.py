@@ -214,7 +214,11 @@ def _service(found: LabObservations, key: Key) -> Verdict:
     if live.detail == EXITED:
         return ItemHealth.FAILING if service.why_down else ItemHealth.UNKNOWN, "exited with 0", EXITED
     if not service.why_down:
-        return ItemHealth.HEALTHY, live.phase.value, ""
+        return (
+            ItemHealth.HEALTHY if service.is_judged else ItemHealth.UNKNOWN,
+            live.phase.value,
+            service.remark,
+        )
     summaries = {Phase.STARTING: "restarting", Phase.FAILED: f"exited with {live.exit_code}"}
     summary = summaries.get(live.phase, live.phase.value)
     return ItemHealth.FAILING, summary, live.detail if service.why_down == summary else service.why_down

@@ -267,7 +267,7 @@ class Monitor:
         }
         pause_s = max(_HEALTH_EVERY_S, len(names) * _PAUSE_PER_CLUSTER_S)
         for reader, reading in session.clusters.values():
-            reading.refresh(partial(reader.workloads, state), stamp, pause_s)
+            reading.refresh(partial(reader.workloads, state, session.desired), stamp, pause_s)
         for one in (*session.readings(), session.drift):
             one.wait(wait_s)
         return session

@@ -2,25 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 
 from forge.app.readiness.owned import OwnedWorkloads
-from forge.app.readiness.resources import resources_of
+from forge.app.readiness.resources import awaited_conditions, resources_of, unprovided
+from forge.app.readiness.single_look import Look
 from forge.app.readiness.workloads import WorkloadTarget
 from forge.app.workloads import unless_refused
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
-from forge.plan.objects import ObjectRef
-from forge.plan.readiness import Verdict, judge
+from forge.plan.objects import Object, ObjectRef
+from forge.plan.readiness import Verdict
+from forge.plan.values import Desired, Key
 from forge.stack.custom_resources import judge_resource
+from forge.stack.owned_runs import has_succeeded
 from forge.state.model import State
 
 
-def unready_objects(
-    lab: LabAdapters, state: State, cluster: str, listed: Collection[ObjectRef]
+def other_verdicts(
+    lab: LabAdapters, state: State, cluster: str, desired: Mapping[Key, Desired], look: Look
 ) -> dict[ObjectRef, Verdict]:
-    """Return the custom resources, their pods and the deleted Jobs that are neither ready nor listed."""
+    """Judge the custom resources, their Jobs and pods, the deleted Jobs, load balancers and claims."""
+    kube = lab.kube(cluster)
     steps = [r for key, r in state.resources.items() if (key.kind, key.cluster) == ("step", cluster)]
     resources: list[ObjectRef] = []
     targets = []
@@ -28,20 +32,26 @@ def unready_objects(
         resources += resources_of(step)
         targets += [WorkloadTarget(lab, step.key, ref) for ref in step.objects if ref.is_self_deleting]
     if resources:
-        for owned in OwnedWorkloads(lab, cluster, steps).find(only=("replicasets.apps", "pods")):
-            targets.append(WorkloadTarget(lab, owned.step, owned.ref, root=owned.root))
-    verdicts = dict(_judge_resources(lab.kube(cluster), resources))
+        for owned in OwnedWorkloads(lab, cluster, steps).find(
+            only=("replicasets.apps", "pods", "jobs.batch")
+        ):
+            if not has_succeeded(owned.live):
+                targets.append(WorkloadTarget.of_owned(lab, owned))
+    verdicts = {ObjectRef(*ref.address): verdict for _, ref, verdict in unprovided(kube, steps)}
+    for live in _read_resources(kube, resources):
+        verdicts[ObjectRef.of(live)] = judge_resource(
+            live, partial(awaited_conditions, kube, cluster, desired)
+        )
     for target in targets:
-        ref = ObjectRef(*target.ref.address)
-        if ref not in listed and (program := unless_refused(target.observe)):
-            verdicts[ref] = judge(program)
-    return {ref: verdict for ref, verdict in verdicts.items() if verdict.reason}
+        if program := unless_refused(target.observe):
+            verdicts[ObjectRef(*target.ref.address)] = look.judge(program)
+    return verdicts
 
 
-def _judge_resources(kube: Kube, refs: Collection[ObjectRef]) -> Iterator[tuple[ObjectRef, Verdict]]:
+def _read_resources(kube: Kube, refs: Collection[ObjectRef]) -> Iterator[Object]:
     """Make one request for each kind and namespace, since the page asks every few seconds."""
     identities = {ref.identity for ref in refs}
     for group, kind, namespace in {identity[:3] for identity in identities}:
         for live in unless_refused(partial(kube.select, f"{kind}.{group}", namespace)) or ():
             if ObjectRef.of(live).identity in identities:
-                yield ObjectRef.of(live), judge_resource(live)
+                yield live

@@ -11,6 +11,7 @@ from forge.app.masker import Masker
 from forge.app.monitor.clusters import LOG_LINES
 from forge.app.monitor.views import LogTail
 from forge.app.readiness.services import service_health
+from forge.app.readiness.single_look import Look, faults_ended_at
 from forge.app.secrets import add_service_values
 from forge.plan.fingerprint import keyed
 from forge.plan.interfaces.host import Host, LogLine
@@ -31,11 +32,14 @@ class LiveService:
         live: What the runtime reports.
         probe: Its health. None if it does not run, or is ready and has no health check.
         why_down: Why it does not run although it should.
+        remark, is_judged: As in `Verdict`.
     """
 
     live: Observed
     probe: ProbeResult | None = None
     why_down: str = ""
+    remark: str = ""
+    is_judged: bool = True
 
     @property
     def facts(self) -> tuple[tuple[str, str], ...]:
@@ -63,6 +67,7 @@ class ServiceReader:
     def services(self, state: State, desired: Mapping[Key, Desired]) -> dict[Key, LiveService]:
         """Observe the recorded services, and probe those that are desired."""
         names = {key: record.name for key, record in state.resources.items() if key.kind == "service"}
+        look = Look(time.time(), faults_ended_at(state))
         observed = self._host.observe(state.owner, names) if names else {}
         own = [keyed(o, state.key) for key, o in observed.items() if key in names and o.owner == state.owner]
 
@@ -70,7 +75,10 @@ class ServiceReader:
             wanted = desired.get(live.key)
             record = state.resources[live.key]
             if live.phase is Phase.RUNNING:
-                return LiveService(live, service_health(self._host, wanted, live))
+                report = service_health(self._host, wanted, live, look)
+                return LiveService(
+                    live, report.probe, remark="; ".join(report.remarks), is_judged=report.is_judged
+                )
             if wanted is not None:
                 live = with_exit_judged(live, wanted.lifetime, record)
             return LiveService(live, why_down=why_down(live, wanted, record))

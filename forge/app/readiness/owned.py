@@ -7,7 +7,7 @@ of each upwards until they reach an object of the lab. The owners on the way may
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import product
 
@@ -19,6 +19,7 @@ from forge.plan.values import Key, Recorded
 from forge.stack.conditions import WaitState
 from forge.stack.custom_resources import is_custom
 from forge.stack.jobs import outcome
+from forge.stack.owned_runs import created_at, has_succeeded
 from forge.threads import parallel_map
 
 _ON_EMBEDDED = ("deployments.apps", "replicasets.apps", "pods")
@@ -43,11 +44,15 @@ class OwnedWorkload:
         ref: The workload.
         root: The lab's object that owns it, directly or not.
         step: The step that applied that object.
+        live: The workload as it was listed.
+        last_success: When the newest Job or pod of the same root that has succeeded was created.
     """
 
     ref: ObjectRef
     root: ObjectRef
     step: Key
+    live: Object = field(repr=False)
+    last_success: str = ""
 
 
 class OwnedWorkloads:
@@ -71,24 +76,32 @@ class OwnedWorkloads:
             return []
         owners: dict[str, Object | None] = {}
         found = {}
-        # The failure of a deleted Job counts until its step runs again.
+        deleted = []
         for seen in self._history.all():
-            if outcome(seen.job).state is not WaitState.FAILED:
+            state = outcome(seen.job).state
+            if state is WaitState.WAITING or (owned := self._trace(seen.job, owners)) is None:
                 continue
-            owned = self._trace(seen.job, owners)
-            if owned and (seen.is_new or seen.seen_at >= self._applied[owned.root.uid][1].at):
+            deleted.append(owned)
+            # The failure of a deleted Job counts until its step runs again.
+            is_recent = seen.is_new or seen.seen_at >= self._applied[owned.root.uid][1].at
+            if state is WaitState.FAILED and is_recent:
                 found[owned.ref.identity] = owned
         for live in self._list(only):
             if owned := self._trace(live, owners):
                 found[owned.ref.identity] = owned
-        return list(found.values())
+        successes: dict[str, str] = {}
+        for one in (*deleted, *found.values()):
+            if has_succeeded(one.live):
+                successes[one.root.uid] = max(successes.get(one.root.uid, ""), created_at(one.live))
+        return [replace(one, last_success=successes.get(one.root.uid, "")) for one in found.values()]
 
     def _list(self, only: Sequence[str]) -> Iterator[Object]:
         def select(query: tuple[str, str]) -> tuple[Object, ...]:
             return unless_refused(partial(self._kube.select, *query)) or ()
 
         resources = _ON_EMBEDDED if self._driver is Driver.EMBEDDED else _RESOURCES
-        for objects in parallel_map(select, list(product(only or resources, self._namespaces())), 4):
+        chosen = [one for one in resources if not only or one in only]
+        for objects in parallel_map(select, list(product(chosen, self._namespaces())), 4):
             yield from objects
 
     def _namespaces(self) -> set[str]:
@@ -113,7 +126,7 @@ class OwnedWorkloads:
             visited.add(uid)
             if uid in self._applied:
                 root, step = self._applied[uid]
-                return OwnedWorkload(ref, root, step.key)
+                return OwnedWorkload(ref, root, step.key, workload)
             if uid not in owners:
                 owners[uid] = unless_refused(
                     partial(self._kube.get, *_kind(owner), ref.namespace, owner["name"])

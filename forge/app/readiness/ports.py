@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Collection
 
 from forge.errors import Unhealthy
 from forge.plan.interfaces.host import Host
-from forge.plan.listeners import mix_up, unserved
+from forge.plan.listeners import Listener, mix_up, unserved
 from forge.plan.readiness import Cause, Program, Verdict
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Key
@@ -33,7 +34,9 @@ class PortsTarget:
         return str(self.owner)
 
     def observe(self) -> Program:
-        listeners = self._host.listeners(self.owner)
+        return self.describe(self._host.listeners(self.owner))
+
+    def describe(self, listeners: Collection[Listener] | None) -> Program:
         if listeners is None:
             return Program()
         if why := mix_up(listeners):

@@ -8,7 +8,9 @@ from concurrent.futures import Future, wait
 from dataclasses import replace
 from functools import partial
 
-from forge.app.readiness.waits import Awaited, Waits, configured_uptime_s, is_uptime_configured
+from forge.app.readiness.ports import PortsTarget
+from forge.app.readiness.single_look import Look
+from forge.app.readiness.waits import Awaited, Waits, is_uptime_configured
 from forge.errors import ForgeError, Unhealthy
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Progress
@@ -23,9 +25,9 @@ from forge.plan.readiness import (
     Probe,
     Program,
     Verdict,
-    judge,
     service_state,
 )
+from forge.plan.reports.status import HealthReport
 from forge.plan.resources import HealthCheck, ProbeType, ServiceResource
 from forge.plan.values import Condition, Desired, Key, Observed, Phase
 from forge.probes.result import ProbeResult
@@ -224,21 +226,28 @@ def _state_of(live: Observed, host: Host) -> ContainerState:
     return replace(service_state(live), cpu_wait_s=0.0 if is_uptime_configured() else host.cpu_wait_s(live))
 
 
-def service_health(host: Host, desired: Desired | None, live: Observed) -> ProbeResult | None:
-    """Judge a running service at a single look, for `status` and the page.
+def service_health(host: Host, desired: Desired | None, live: Observed, look: Look) -> HealthReport:
+    """Judge a running service and its ports, for `status` and the page.
 
-    Returns None if it is ready and has no health check. Only one that has exited before must have stayed up.
+    The report has no probe if the service is ready and has no health check.
     """
-    if why := mix_up(host.listeners(live.key) or ()):
-        return ProbeResult(ok=False, detail=why)
+    listeners = host.listeners(live.key)
+    if why := mix_up(listeners or ()):
+        return HealthReport(ProbeResult(ok=False, detail=why))
     state = _state_of(live, host)
     result = None
+    ports = Program()
     resource = desired.resource if desired is not None else None
-    if isinstance(resource, ServiceResource) and resource.health is not None:
-        result = host.probe(live, resource, resource.health)
-        state = replace(state, probe=Probe.PASSED if result.ok else Probe.PENDING, detail=result.detail)
-    verdict = judge(Program([state]), time.time(), configured_uptime_s() if live.restarts else 0.0)
-    return result if verdict.cause is Cause.NONE else ProbeResult(ok=False, detail=verdict.reason)
+    if isinstance(resource, ServiceResource):
+        ports = PortsTarget(host, live.key, resource, patience_s=0.0).describe(listeners)
+        if resource.health is not None:
+            result = host.probe(live, resource, resource.health)
+            state = replace(state, probe=Probe.PASSED if result.ok else Probe.PENDING, detail=result.detail)
+    verdict = look.judge(Program([state], ports.controller))
+    if verdict.cause is not Cause.NONE:
+        return HealthReport(ProbeResult(ok=False, detail=verdict.reason))
+    remarks = (verdict.remark,) if verdict.remark else ()
+    return HealthReport(result if verdict.is_judged else None, remarks, verdict.is_judged)
 
 
 def await_service(target: ServiceTarget, waits: Waits, timeout_s: float, progress: Progress) -> None:

@@ -21,7 +21,7 @@ from typing import Protocol
 from forge.durations import duration_in
 from forge.errors import ForgeError, Interrupted, OperationFailed, UsageError
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.patience import Clock, Decision, Expectation, decide, may_still_start
+from forge.plan.patience import PATIENCE_S, Clock, Decision, Expectation, decide, may_still_start
 from forge.plan.readiness import MIN_UPTIME_S, Cause, Probe, Program, Verdict, judge
 from forge.plan.values import Key, Phase
 from forge.retry import poll_until
@@ -110,24 +110,31 @@ class Waits:
         min_uptime_s: float,
         on_poll: Callable[[], None],
         search: Search = lambda _: (),
+        crashes_since: float = math.inf,
     ) -> None:
         """Update each verdict and decision, until one fails or none is worth a wait. Raises Interrupted.
 
-        What *search* finds is appended to *awaited*.
+        What *search* finds is appended to *awaited*. *crashes_since* is as in `judge`.
         """
         began = time.time()
         token = object()
 
         def poll(some: Sequence[Awaited]) -> None:
+            asked_at = time.time()  # the wait for a slow answer is no uptime
             programs = parallel_map(_observe, some, _WORKERS)
-            for one, program in zip(some, programs, strict=True):
-                self._judge(one, program, min_uptime_s)
+            for one, observed in zip(some, programs, strict=True):
+                program = _on_our_clock(one, observed)
+                self._record(one, program, judge(program, asked_at, min_uptime_s, crashes_since))
+                if one.verdict.cause is Cause.NONE and one.verdict.is_at_work:
+                    # A Job that is not awaited may never end, but may also be what a crashing program lacks.
+                    one.progressed_at = 0.0
+                    self._note_progress(min(asked_at, began + PATIENCE_S))
             clock = Clock(time.time(), began, began + timeout_s, self._quiet_at, self._installed_at)
             for one in awaited:
                 one.decision = decide(one.verdict, one.expected, clock)
 
         def pending() -> str:
-            unready = [one for one in awaited if one.decision is not Decision.DONE]
+            unready = [one for one in awaited if one.decision is not Decision.DONE or one.verdict.is_at_work]
             poll(unready)
             may_be_stale = len(unready) < len(awaited) or any(one.parts for one in awaited)
             if may_be_stale and not _is_open(awaited):
@@ -159,16 +166,13 @@ class Waits:
                     one.verdict, reason=f"not ready within {timeout_s:g} s (--timeout): {one.verdict.reason}"
                 )
 
-    def _judge(self, one: Awaited, program: Program, min_uptime_s: float) -> None:
+    def _record(self, one: Awaited, program: Program, verdict: Verdict) -> None:
+        """Keep a new verdict, and note the progress that it shows."""
         now = time.time()
         was_waiting = one.verdict is not _UNSEEN and one.verdict.cause is not Cause.NONE
         was_at_work = was_waiting and one.verdict.cause > Cause.TOO_NEW and one.target.owner.kind == "step"
-        containers = []
-        for container in program.containers:
-            # The clock of a node or an engine may be ahead of ours.
-            first = one.first_seen.setdefault((container.pod, container.started_at), now)
-            containers.append(replace(container, started_at=min(container.started_at, first)))
-        one.verdict = judge(replace(program, containers=containers), now, min_uptime_s)
+        containers = program.containers
+        one.verdict = verdict
         if one.verdict.cause is not Cause.NONE:
             return
         if was_waiting:
@@ -209,6 +213,15 @@ def _observe(one: Awaited) -> Program:
         if not error.may_pass:
             raise
         return Program(controller=Verdict(Cause.STARTING, error.why or error.what))
+
+
+def _on_our_clock(one: Awaited, program: Program) -> Program:
+    """Let no container start after we first saw it run. The clock of a node or an engine may be ahead."""
+    containers = []
+    for container in program.containers:
+        first = one.first_seen.setdefault((container.pod, container.started_at), time.time())
+        containers.append(replace(container, started_at=min(container.started_at, first)))
+    return replace(program, containers=containers)
 
 
 def _is_open(awaited: Sequence[Awaited]) -> bool:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from forge.app.readiness.builds import PULL_POLICY_HINT, NodeBuilds
+from forge.app.readiness.owned import OwnedWorkload
 from forge.app.workloads import unless_refused
 from forge.errors import Unhealthy
 from forge.plan.interfaces.kube import Kube
@@ -18,10 +19,9 @@ from forge.plan.resources import ForwardResource
 from forge.plan.values import Key
 from forge.stack.custom_resources import is_custom
 from forge.stack.deleted_jobs import deleted_job_program, finished_job
-from forge.stack.jobs import has_finished
+from forge.stack.owned_runs import is_run, judge_run
 from forge.stack.pod_status import creation_refusal, diagnostics, pods_of
 from forge.stack.readiness import program_of
-from forge.stack.retries import is_job_replaced, judge_failed_pod
 from forge.stack.rollout import KINDS
 
 _EVENT_DELAY_S = 2.0
@@ -37,6 +37,7 @@ class WorkloadTarget:
         builds: The images that it must run. None if Forge does not restart it for a new build.
         reloaded_at: When the run changed it, in Unix seconds.
         root: The step's object that owns it, if the step did not apply it.
+        last_success: As in `OwnedWorkload`.
     """
 
     lab: LabAdapters
@@ -45,10 +46,15 @@ class WorkloadTarget:
     builds: NodeBuilds | None = None
     reloaded_at: float = 0.0
     root: ObjectRef | None = None
+    last_success: str = ""
     _objects: Sequence[Object] = field(default=(), repr=False)
     _pods: Sequence[Object] = field(default=(), repr=False)
     _missed_at: float = 0.0
     _is_gone: bool = False
+
+    @classmethod
+    def of_owned(cls, lab: LabAdapters, owned: OwnedWorkload) -> WorkloadTarget:
+        return cls(lab, owned.step, owned.ref, root=owned.root, last_success=owned.last_success)
 
     def __str__(self) -> str:
         return f"{self.ref} in {self.owner.cluster}"
@@ -76,28 +82,25 @@ class WorkloadTarget:
         return replace(program, containers=containers, reloaded_at=self.reloaded_at)
 
     def _as_operand(self, kube: Kube, live: Object, program: Program) -> Program:
-        """Allow for what an operator does itself: it replaces old pods, and retries what has failed."""
+        """Allow for what an operator does itself: it replaces old pods, and has runs of its own."""
         if program.controller.cause is Cause.HELD:
             reason = f"its operator has yet to replace its pods: {program.controller.reason}"
             return replace(program, controller=Verdict(Cause.STARTING, reason))
         verdict = judge(program)
-        if verdict.cause is not Cause.ENDED or (owner := self._owning_resource(kube, live)) is None:
+        if verdict.cause is Cause.NONE or not is_run(live):
             return program
-        if self.ref.kind == "Pod":
-            return Program(controller=judge_failed_pod(verdict, owner))
-        if self.ref.is_job and has_finished(live):
-            jobs = [seen.job for seen in self.lab.job_history(str(self.owner.cluster)).all()]
-            jobs += unless_refused(partial(kube.select, "jobs.batch", self.ref.namespace)) or ()
-            if is_job_replaced(live, owner, jobs):
-                return Program()
-        return program
+        for_lab = judge_run(live, verdict, self._owning_resources(kube, live), self.last_success)
+        return program if for_lab == verdict else Program(controller=for_lab)
 
-    def _owning_resource(self, kube: Kube, live: Object) -> Object | None:
+    def _owning_resources(self, kube: Kube, live: Object) -> list[Object]:
+        """Read the custom resources among its direct owners and its root."""
+        addresses = {}
         for one in live["metadata"].get("ownerReferences") or ():
-            if is_custom(one["apiVersion"]):
-                read = partial(kube.get, one["apiVersion"], one["kind"], self.ref.namespace, one["name"])
-                return unless_refused(read)
-        return None
+            addresses[one["uid"]] = (one["apiVersion"], one["kind"], self.ref.namespace, one["name"])
+        if self.root is not None:
+            addresses[self.root.uid] = self.root.address
+        owners = [unless_refused(partial(kube.get, *one)) for one in addresses.values() if is_custom(one[0])]
+        return [owner for owner in owners if owner is not None]
 
     def _deleted_job(self, kube: Kube) -> Program:
         history = self.lab.job_history(str(self.owner.cluster))
@@ -144,7 +147,9 @@ class WorkloadTarget:
         kubectl = f"praxis-forge cluster kubectl {self.owner.cluster} -- -n {self.ref.namespace}"
         if self.root is not None and self.ref.kind in ("Job", "Pod") and verdict.cause is Cause.ENDED:
             if self._is_gone:
-                return f"the Job is gone; its failure counts until a retry completes or you edit {self.root}"
+                return (
+                    f"the Job is gone; its failure counts until a later one completes or you edit {self.root}"
+                )
             name = f"{self.ref.kind.lower()}/{self.ref.name}"
             return f"if this failure no longer matters: {kubectl} delete {name}"
         return f"run: {kubectl} get pods"

@@ -112,6 +112,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
     for desired in desired_state.resources.values():
         journal.update_dependencies(desired)
     prepared.restarts.begin(plan.actions, cancel)
+    awaiting.note_ready_operands()
 
     run = Dispatcher(journal, executor, links, prepared.restarts, awaiting, on_applied)
     work = masking.around(SchedulerCallbacks(run.act, run.await_gate, events.forward, time.monotonic))
@@ -119,7 +120,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
         outcome = apply(plan.schedule, desired_state.resources, work, parallel=parallel, cancel=cancel)
     outcome = awaiting.services.conclude(events.without_tasks(outcome), note)
     _clear_restored_faults(journal, prepared, outcome)
-    warnings = [*prepared.restarts.outdated(journal.state.resources)]
+    warnings = [*prepared.restarts.outdated(journal.state.resources), *map(masking.text, awaiting.remarks)]
     if outcome.is_complete:
         warnings += awaiting.earlier_builds()
     for warning in warnings:

@@ -2,31 +2,36 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from forge.app.journal import Journal
 from forge.app.readiness.builds import NodeBuilds
 from forge.app.readiness.job_watches import JobWatches
+from forge.app.readiness.owned import OwnedWorkloads
+from forge.app.readiness.resources import resources_of, unprovided
 from forge.app.readiness.services import await_service
+from forge.app.readiness.single_look import faults_ended_at
 from forge.app.readiness.waits import Awaited, Search, Waits
 from forge.app.readiness.workloads import ForwardTarget, WorkloadTarget
 from forge.app.reconcile.events import TaskEvents
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.reconcile.service_waits import ServiceWaits
 from forge.app.workloads import programs_of
-from forge.errors import ForgeError, Unhealthy
+from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.plan.faults import faulted_uids
 from forge.plan.interfaces.progress import Progress
 from forge.plan.objects import ObjectRef
 from forge.plan.patience import SHORT_PATIENCE_S, Decision, Expectation
-from forge.plan.readiness import Cause
+from forge.plan.readiness import Cause, are_judged
 from forge.plan.reports.run import ActionEventType
 from forge.plan.resources import ForwardResource
 from forge.plan.schedule import Task
 from forge.plan.step_traits import awaits_readiness, has_passed, runs_a_command
-from forge.plan.values import Condition, Desired, Key, Recorded
+from forge.plan.values import Condition, Desired, Key, Phase, Recorded
 from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
@@ -66,9 +71,22 @@ class RunWaits:
         self._require_all = require_all and not prepared.partial
         self._planned = {action.change.key for action in prepared.plan.actions}
         self.services = ServiceWaits(prepared, journal, desired)
+        self._faults_ended_at = faults_ended_at(journal.state)
+        self.remarks: list[str] = []
+        """What the last wait has seen that fails nothing. Not masked."""
         self._earlier_uids: set[str] = set()
         for record in journal.state.resources.values():
             self._earlier_uids.update(ref.uid for ref in record.objects)
+
+    def note_ready_operands(self) -> None:
+        """Note which workloads of operators are ready, before the run's edits reach them."""
+        for cluster, steps in self._steps_by_cluster(self._desired).items():
+            live = self._prepared.observed.get(Key("cluster", cluster))
+            is_edited = any(step.key in self._planned for step in steps)
+            if is_edited and live and live.phase is Phase.RUNNING and any(map(resources_of, steps)):
+                with suppress(OperationFailed):  # the steps will report a cluster that does not answer
+                    found = OwnedWorkloads(self._lab, cluster, steps).find()
+                    self._restarts.cluster_of(steps[0].key).once_ready.note(one.live for one in found)
 
     def await_gate(self, key: Key, condition: Condition, progress: Progress) -> None:
         """Wait until the dependents of a service may start."""
@@ -127,7 +145,7 @@ class RunWaits:
             if all(one.verdict.cause <= Cause.TOO_NEW for one in awaited if one.is_changed):
                 start_once()
 
-        self._wait(awaited, self._timeout_s, self._stay_up_s, on_poll, search)
+        self._wait(awaited, self._timeout_s, self._stay_up_s, on_poll, search, self._faults_ended_at)
         for one in awaited:
             if one.decision is Decision.GIVE_UP and self._require_all and one.expected.may_fail:
                 one.decision = Decision.FAIL
@@ -135,9 +153,29 @@ class RunWaits:
                 self._events.give_up(str(one.target), one.verdict.reason)
             elif one.decision is Decision.DONE and isinstance(one.target, WorkloadTarget):
                 self._restarts.cluster_of(one.target.owner).mark_ready(one.target.ref.uid)
+        self.remarks = [
+            f"{one.target}: {one.verdict.remark}"
+            for one in awaited
+            if one.verdict.remark and one.expected.may_fail
+        ]
         self._raise_failures(awaited)
         start_once()
         self._restarts.await_endpoints()
+        self.remarks += self._unprovided(keys)
+
+    def _unprovided(self, keys: Collection[Key]) -> Iterator[str]:
+        awaited = [key for key in keys if awaits_readiness(self._desired[key])]
+        for cluster, steps in self._steps_by_cluster(awaited).items():
+            for _, ref, verdict in unprovided(self._lab.kube(cluster), steps):
+                yield f"{ref} in {cluster}: {verdict.remark}"
+
+    def _steps_by_cluster(self, keys: Collection[Key]) -> dict[str, list[Recorded]]:
+        records = self._journal.state.resources
+        steps: dict[str, list[Recorded]] = {}
+        for key in keys:
+            if key.kind == "step" and key in records:
+                steps.setdefault(str(key.cluster), []).append(records[key])
+        return steps
 
     def earlier_builds(self) -> Iterator[str]:
         """Name the pods of operators and commands that run an earlier build."""
@@ -155,6 +193,7 @@ class RunWaits:
         min_uptime_s: float,
         on_poll: Callable[[], None] = lambda: None,
         search: Search = lambda _: (),
+        crashes_since: float = math.inf,
     ) -> None:
         """Wait, and report under each owner why its first program is awaited."""
         reported: dict[Key, str] = {}
@@ -167,7 +206,8 @@ class RunWaits:
                     name = f"{ref}: " if ref else ""
                     reasons.setdefault(one.target.owner, name + one.verdict.reason)
             for owner in reported.keys() - reasons.keys():
-                self._events.emit(owner, ActionEventType.DONE, "")
+                verdicts = [one.verdict for one in awaited if one.target.owner == owner]
+                self._events.emit(owner, ActionEventType.DONE, "" if are_judged(verdicts) else "not judged")
             for owner, reason in reasons.items():
                 if reason != reported.get(owner):
                     self._events.emit(owner, ActionEventType.GATE, reason)
@@ -175,7 +215,7 @@ class RunWaits:
             reported.update(reasons)
             on_poll()
 
-        self.waits.wait(awaited, timeout_s, min_uptime_s, report, search)
+        self.waits.wait(awaited, timeout_s, min_uptime_s, report, search, crashes_since)
         failing = {one.target.owner for one in awaited if one.decision is Decision.FAIL}
         for owner in reported.keys() - failing:
             self._events.emit(owner, ActionEventType.DONE, f"not ready: {reported[owner]}")
@@ -229,11 +269,7 @@ class RunWaits:
 
     def _add_operands(self, keys: Collection[Key], awaited: list[Awaited]) -> Search:
         """Add the steps' custom resources to *awaited*, and return the search for what their objects own."""
-        records = self._journal.state.resources
-        steps: dict[str, list[Recorded]] = {}
-        for key in keys:
-            if key.kind == "step" and key in records:
-                steps.setdefault(str(key.cluster), []).append(records[key])
+        steps = self._steps_by_cluster(keys)
         if not steps:
             return lambda _: ()
         with IMPORT_LOCK:
@@ -247,9 +283,16 @@ class RunWaits:
         for cluster in steps:
             self.jobs.follow(cluster)
         operands = Operands(
-            self._lab, steps, expected, self._planned, faulted_uids(self._journal.state.faults)
+            self._lab,
+            steps,
+            expected,
+            self._planned,
+            faulted_uids(self._journal.state.faults),
+            lambda step: self._restarts.cluster_of(step).once_ready,
         )
-        awaited += operands.resources(self.waits, reaction_s=self._stay_up_s, timeout_s=self._timeout_s)
+        awaited += operands.resources(
+            self.waits, self._desired, reaction_s=self._stay_up_s, timeout_s=self._timeout_s
+        )
         return operands.new_workloads
 
     def _made_by(self, step: Key, restarts: WorkloadRestarts) -> Collection[ObjectRef]:

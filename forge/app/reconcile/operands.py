@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 
-from forge.app.readiness.owned import OwnedWorkloads
+from forge.app.readiness.owned import OwnedWorkload, OwnedWorkloads
 from forge.app.readiness.resources import ResourceTarget, resources_of
 from forge.app.readiness.waits import Awaited, Waits
 from forge.app.readiness.workloads import WorkloadTarget
+from forge.app.restarts.once_ready import OnceReady
 from forge.errors import OperationFailed
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
 from forge.plan.patience import Expectation
-from forge.plan.values import Key, Recorded
+from forge.plan.values import Desired, Key, Recorded
 from forge.threads import parallel_map
 
 _SEARCH_EVERY_S = 2.0
@@ -29,6 +31,7 @@ class Operands:
         expected: Returns what the run expects of a step's objects.
         changed: The steps that the run has planned.
         held: The UIDs of the workloads that a fault has stopped.
+        once_ready: Returns what is remembered of the workloads in a step's cluster.
     """
 
     def __init__(
@@ -38,18 +41,22 @@ class Operands:
         expected: Callable[[Key], Expectation],
         changed: Collection[Key],
         held: Collection[str],
+        once_ready: Callable[[Key], OnceReady],
     ) -> None:
         self._lab = lab
         self._steps = steps
         self._expected = expected
         self._changed = changed
         self._held = held
+        self._once_ready = once_ready
         self._searches = [OwnedWorkloads(lab, cluster, records) for cluster, records in steps.items()]
         self._resources: dict[str, Awaited] = {}
-        self._workloads: dict[tuple[Key, tuple[str, ...]], WorkloadTarget] = {}
+        self._workloads: dict[tuple[Key, tuple[str, ...]], tuple[WorkloadTarget, Awaited]] = {}
         self._next_search_at = 0.0
 
-    def resources(self, waits: Waits, reaction_s: float, timeout_s: float) -> Iterator[Awaited]:
+    def resources(
+        self, waits: Waits, desired: Mapping[Key, Desired], reaction_s: float, timeout_s: float
+    ) -> Iterator[Awaited]:
         """Yield the applied custom resources.
 
         An operator gets *reaction_s* to act after a write, and again after a changed workload has come up,
@@ -73,7 +80,9 @@ class Operands:
             for record in records:
                 last_writer |= dict.fromkeys(resources_of(record), record)
             for ref, record in last_writer.items():
-                target = ResourceTarget(self._lab, record.key, ref, has_parts=partial(has_parts, ref))
+                target = ResourceTarget(
+                    self._lab, record.key, ref, desired, has_parts=partial(has_parts, ref)
+                )
                 expected = self._expected(record.key)
                 if expected.may_fail:
                     target.settled_at = partial(settled_at, ref, record)
@@ -95,14 +104,27 @@ class Operands:
         new = []
         for found in by_cluster:
             for owned in found:
-                name = owned.step, owned.ref.identity
-                if name in self._workloads:
-                    self._workloads[name].ref = owned.ref  # its operator may have made it anew
-                elif owned.ref.uid not in self._held:
-                    self._workloads[name] = WorkloadTarget(self._lab, owned.step, owned.ref, root=owned.root)
-                    awaited = Awaited(self._workloads[name], self._expected(owned.step), is_changed=False)
-                    awaited.progressed_at = appeared_at
-                    new.append(awaited)
-                    if owned.root.uid in self._resources:
-                        self._resources[owned.root.uid].parts.append(awaited)
+                if owned.ref.uid in self._held:
+                    continue
+                if (owned.step, owned.ref.identity) not in self._workloads:
+                    new.append(self._add(owned, appeared_at))
+                self._update(owned)
         return new
+
+    def _add(self, owned: OwnedWorkload, appeared_at: float) -> Awaited:
+        target = WorkloadTarget.of_owned(self._lab, owned)
+        awaited = Awaited(target, self._expected(owned.step), is_changed=False, progressed_at=appeared_at)
+        self._workloads[owned.step, owned.ref.identity] = target, awaited
+        if owned.root.uid in self._resources:
+            self._resources[owned.root.uid].parts.append(awaited)
+        return awaited
+
+    def _update(self, owned: OwnedWorkload) -> None:
+        target, awaited = self._workloads[owned.step, owned.ref.identity]
+        target.ref = owned.ref  # its operator may have made it anew
+        target.last_success = owned.last_success
+        once_ready = self._once_ready(owned.step)
+        once_ready.note([owned.live])
+        awaited.expected = self._expected(owned.step)
+        if once_ready.must_become_ready(owned.live):
+            awaited.expected = replace(awaited.expected, is_required=True)

@@ -14,6 +14,7 @@ from forge.app.lab import now
 from forge.app.restarts.live_updates import LiveUpdates
 from forge.app.restarts.made_workloads import MadeWorkloads
 from forge.app.restarts.observed_workload import ObservedWorkload, as_user, save_digests
+from forge.app.restarts.once_ready import OnceReady
 from forge.app.restarts.pod_updates import PodUpdates
 from forge.app.restarts.reloads import ReloadTarget
 from forge.app.restarts.unrestarted import UnrestartedObjects
@@ -64,6 +65,7 @@ class WorkloadRestarts:
         self._unprobed_builds: set[str] = set()
         self.changed_at: dict[str, float] = {}
         self.made = MadeWorkloads(store)
+        self.once_ready = OnceReady(store)
         self._with_new_image: list[ObservedWorkload] = []
         self.has_restarted_in_place = False
         self.updated: dict[str, str] = {}

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import signal
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from enum import StrEnum
 from typing import Any
 
@@ -155,6 +155,15 @@ class ProcessStatus:
     exit_code: int | None = None
     detail: str = ""
     ports: tuple[tuple[str, int], ...] = ()
+
+    @property
+    def ended_runs(self) -> list[tuple[float, float]]:
+        """The start and the seconds of the last runs that a restart by policy has followed."""
+        return [(start, seconds) for start, seconds in json.loads(self.labels.get("ended-runs", "[]"))]
+
+    def with_ended_runs(self, runs: list[tuple[float, float]]) -> ProcessStatus:
+        """Keep the last three in a label, because an older Forge refuses an unknown field."""
+        return replace(self, labels={**self.labels, "ended-runs": json.dumps(runs[-3:])})
 
     @classmethod
     def parse(cls, raw: Mapping[str, Any]) -> ProcessStatus:

@@ -130,6 +130,8 @@ class SupervisedProcess:
         self.was_stopped_while_running = False
         self._quick_exits = 0
         self._restarts_before_start = self.status.restarts
+        if self.status.ended_runs:
+            self.status = self.status.with_ended_runs([])
         self._port_error = ""
         mounts.materialise(self.spec.root, self.spec.mounts)
         if self.spec.cwd and not posixpath.isabs(self.spec.cwd):
@@ -296,6 +298,7 @@ class SupervisedProcess:
         elif not restarts:
             self._set(phase=restart.final_phase(code), **over)
         else:
+            self.status = self.status.with_ended_runs([*self.status.ended_runs, (time.time() - ran_s, ran_s)])
             self._quick_exits = restart.count_quick_exits(self._quick_exits, ran_s, self.spec.backoff)
             wait_s = restart.delay_s(self._quick_exits, self.spec.backoff)
             message = detail or f"exited with {code}"

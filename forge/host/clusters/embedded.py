@@ -39,7 +39,7 @@ from forge.host.kube import kubeconfig
 from forge.plan.allocate import BlockLayout, block_layout
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ClusterResource
-from forge.plan.values import Key, Observed, Owner, Phase
+from forge.plan.values import UNREACHABLE, Key, Observed, Owner, Phase
 
 PORT = 6443
 _GRACE_S = 10.0
@@ -190,6 +190,8 @@ class EmbeddedClusters:
         metadata = target.metadata
         if metadata is None:
             raise _did_not_start(target.key.name, "its state directory is missing", ())
+        if _answers_after_silence(target, progress, cancel):
+            return
         if wanted.images:  # a restore without forge.yaml knows none, and keeps the last ones
             _write_images(target.folder, wanted)
         _admin_kubeconfig(target.folder).unlink(missing_ok=True)
@@ -320,7 +322,7 @@ def _observe_one(target: ClusterTarget, status: ProcessStatus | None) -> Observe
     try:
         found = _read_marker(ClusterApi(kubeconfig.read(target.folder.kubeconfig)), status)
     except (ApiUnreachable, WrongCluster, kubeconfig.InvalidKubeconfig) as error:
-        return target.as_stopped(metadata.owner, f"its API is unreachable: {error}")
+        return target.as_stopped(metadata.owner, f"{UNREACHABLE}: {error}")
     if found is None:
         detail = "its ConfigMap forge-owner is missing"
         return replace(target.observation(metadata.owner, Phase.RUNNING, detail), pid=status.pid)
@@ -335,6 +337,24 @@ def _observe_one(target: ClusterTarget, status: ProcessStatus | None) -> Observe
         restarts=status.restarts,
         address=status.address,
     )
+
+
+def _answers_after_silence(target: ClusterTarget, progress: Progress, cancel: Cancel) -> bool:
+    """Wait for a daemon that is only busy. One that has stopped refuses the connection at once."""
+
+    def silence() -> str:
+        try:
+            owner_marker.read(ClusterApi(kubeconfig.read(target.folder.kubeconfig)), _PROBE_TIMEOUT_S)
+        except ApiUnreachable as error:
+            if not error.timed_out:
+                raise
+            return "its API to answer"
+        return ""
+
+    try:
+        return not readiness.await_cluster(target.key.name, silence, readiness.SILENCE_S, progress, cancel)
+    except (ApiUnreachable, WrongCluster, kubeconfig.InvalidKubeconfig):
+        return False
 
 
 def _read_marker(api: ClusterApi, status: ProcessStatus) -> owner_marker.OwnerMarker | None:

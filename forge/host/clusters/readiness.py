@@ -18,6 +18,8 @@ from forge.retry import Deadline, poll_until
 _NO_RESPONSE = "its API to answer"
 _FIRST_INTERVAL_S = 0.01
 _MAX_INTERVAL_S = 0.25
+SILENCE_S = 60.0
+"""How long the API of a running cluster may be silent, as on an overloaded machine, before a restart."""
 TIMEOUT_S = 300.0
 """A KIND cluster of several nodes takes one to two minutes on a small machine."""
 

@@ -18,7 +18,7 @@ from forge.embedded.process.spec import (
 from forge.errors import OperationFailed, UsageError
 from forge.plan.no_proxy import exemptions
 from forge.plan.resources import NetworkMode, PortBinding, ServiceResource
-from forge.plan.values import Key, Observed, Owner, Phase
+from forge.plan.values import EndedRun, Key, Observed, Owner, Phase
 
 HOST_ADDRESS = "127.0.0.1"
 GRACE_S = 10.0
@@ -131,6 +131,7 @@ def observe_service(status: ProcessStatus) -> Observed:
         exit_code=status.exit_code,
         address=status.address,
         detail=status.detail or ports,
+        ended_runs=tuple(EndedRun(*run) for run in status.ended_runs),
     )
 
 

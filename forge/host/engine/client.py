@@ -29,7 +29,7 @@ from forge.host import command
 from forge.host.command import CommandOutput
 from forge.host.engine import errors
 from forge.host.engine.errors import EngineError
-from forge.host.engine.models import ContainerInfo, NetworkInfo, normalize_image_id
+from forge.host.engine.models import ContainerExit, ContainerInfo, NetworkInfo, normalize_image_id
 from forge.plan.interfaces.progress import Cancel
 from forge.spec.images import DEFAULT_PLATFORM_VARIABLE
 from forge.threads import IMPORT_LOCK, BatchedCalls, in_background
@@ -317,22 +317,36 @@ class Engine:
         text = self.query(f"inspect {kind}s", kind, "inspect", "--", *references, skip_missing=True)
         return json.loads(text.strip() or "[]") or []
 
-    def exits(self, container_id: str) -> list[tuple[int, int]]:
-        """Return (Unix nanoseconds, exit code) of a container's past exits, oldest first.
+    def exits(self, container_id: str) -> list[ContainerExit]:
+        """Return a container's past exits, oldest first.
 
         Only events keep these across restarts. Docker remembers its last 256 events in all.
         """
         exits = []
-        for event in self._exit_events_together(container_id):
-            if self.is_podman and event["ID"] == container_id:
-                exits.append((event.get("timeNano", 0), event.get("ContainerExitCode", 0)))
-            elif not self.is_podman and event["Actor"]["ID"] == container_id:
-                exits.append((event["timeNano"], int(event["Actor"]["Attributes"]["exitCode"])))
-        return sorted(exits)
+        started_ns = 0
+        events = self._exit_events_together(container_id)
+        for event in sorted(events, key=lambda one: one.get("timeNano", 0)):
+            if (event if self.is_podman else event["Actor"])["ID"] != container_id:
+                continue
+            at_ns = event.get("timeNano", 0)
+            if event.get("Status" if self.is_podman else "Action") == "start":
+                started_ns = at_ns
+                continue
+            if self.is_podman:
+                code = event.get("ContainerExitCode", 0)
+            else:
+                code = int(event["Actor"]["Attributes"]["exitCode"])
+            exits.append(ContainerExit(at_ns, code, started_ns))
+            started_ns = 0
+        return exits
 
     def _exit_events(self, container_ids: Sequence[str]) -> list[dict[str, Any]]:
         bounds = ["--stream=false"] if self.is_podman else ["--since=0", f"--until={time.time():.6f}"]
-        filters = ["--filter=event=die", *(f"--filter=container={one}" for one in container_ids)]
+        filters = [
+            "--filter=event=die",
+            "--filter=event=start",
+            *(f"--filter=container={one}" for one in container_ids),
+        ]
         listed = self.query("read events", "events", "--format={{json .}}", *bounds, *filters)
         return [json.loads(line) for line in listed.splitlines()]
 

@@ -18,7 +18,13 @@ from forge.host.engine.client import Engine
 from forge.host.engine.create_args import HostUser
 from forge.host.engine.disks import EngineDisks
 from forge.host.engine.models import ContainerInfo
-from forge.host.engine.observed import infer_podman_status, match_keys, observe_network, observe_service
+from forge.host.engine.observed import (
+    ended_runs,
+    infer_podman_status,
+    match_keys,
+    observe_network,
+    observe_service,
+)
 from forge.host.engine.ports import find_holders
 from forge.host.images import pull
 from forge.host.system import cpu_waits
@@ -189,7 +195,8 @@ class ContainerHost:
         if self._engine.is_podman:
             container = infer_podman_status(container, time.time())
         exits = self._engine.exits(container.id) if container.is_up and container.restarts else []
-        return observe_service(key, container, network_ids, exits[-1][1] if exits else None)
+        observed = observe_service(key, container, network_ids, exits[-1].code if exits else None)
+        return replace(observed, ended_runs=ended_runs(container, exits))
 
     def listeners(self, service: Key) -> None:  # noqa: ARG002 - an engine does not know them
         return None

@@ -145,7 +145,7 @@ def _nanoseconds(timestamp: re.Match[bytes]) -> int:
 
 def _label_runs(engine: Engine, observed: Observed, entries: Iterable[LogEntry]) -> Iterator[LogLine]:
     """Tag each line with its run, identified by the container and its last exit before the line."""
-    exits = [time_ns for time_ns, _ in engine.exits(observed.id)]
+    exits = [one.at_ns for one in engine.exits(observed.id)]
     for entry in entries:
         count = bisect_right(exits, entry.time_ns)
         run = f"{observed.id[:12]}+{exits[count - 1]}" if count else observed.id[:12]

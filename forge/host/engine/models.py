@@ -137,6 +137,15 @@ class ContainerInfo:
 
 
 @dataclass(frozen=True, slots=True)
+class ContainerExit:
+    """The end of a run, in Unix nanoseconds. started_ns: 0 if the engine has forgotten the start."""
+
+    at_ns: int
+    code: int
+    started_ns: int
+
+
+@dataclass(frozen=True, slots=True)
 class NetworkInfo:
     """One `network inspect` result. From Docker only: endpoints (container id -> name) and options."""
 

@@ -10,13 +10,13 @@ dead, removing     BROKEN
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
 from forge.host.engine.labels import RESTART_POLICY, SPEC_HASH, key_of, owner_of
-from forge.host.engine.models import ContainerInfo, NetworkInfo
-from forge.plan.values import PAUSED, Key, Observed, Owner, Phase
+from forge.host.engine.models import ContainerExit, ContainerInfo, NetworkInfo
+from forge.plan.values import PAUSED, EndedRun, Key, Observed, Owner, Phase
 
 T = TypeVar("T", ContainerInfo, NetworkInfo)
 
@@ -45,6 +45,12 @@ def observe_service(
         image_id=container.image_id,
         volumes=container.volumes,
     )
+
+
+def ended_runs(container: ContainerInfo, exits: Sequence[ContainerExit]) -> tuple[EndedRun, ...]:
+    """Return the runs that the restart policy has followed with another. A start by hand resets the count."""
+    known = [one for one in exits[-container.restarts :] if one.started_ns]
+    return tuple(EndedRun(one.started_ns / 1e9, (one.at_ns - one.started_ns) / 1e9) for one in known)
 
 
 def observe_network(key: Key, network: NetworkInfo) -> Observed:

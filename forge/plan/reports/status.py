@@ -2,24 +2,49 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
 from forge.errors import ForgeError
 from forge.plan.faults import Fault
 from forge.plan.lifetimes import EXITED, IF_A_JOB, starts_again
-from forge.plan.readiness import Program, judge, service_state
+from forge.plan.readiness import Cause, Program, Verdict, are_judged, judge, service_state
 from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded
 from forge.probes.result import ProbeResult
 from forge.spec.lifetime import Lifetime
 
 
 class Health(StrEnum):
-    """The current health check result. NONE: the resource has no check or is not running."""
+    """The current health check result. NONE: the resource has no check, is not running or is not judged."""
 
     HEALTHY = "healthy"
     UNHEALTHY = "unhealthy"
     NONE = "none"
+
+
+@dataclass(frozen=True, slots=True)
+class HealthReport:
+    """What one look has shown of a resource.
+
+    Attributes:
+        probe: Its health, or None without evidence.
+        remarks: What the user should know, although it fails nothing.
+        is_judged: As in `Verdict`.
+    """
+
+    probe: ProbeResult | None = None
+    remarks: tuple[str, ...] = ()
+    is_judged: bool = True
+
+    @classmethod
+    def of_objects(cls, verdicts: Mapping[str, Verdict]) -> HealthReport:
+        """Sum up the verdicts on a step's objects, which are given by name."""
+        remarks = tuple(f"{name}: {one.remark}" for name, one in verdicts.items() if one.remark)
+        problems = [f"{name}: {one.reason}" for name, one in verdicts.items() if one.cause is not Cause.NONE]
+        if problems or are_judged(verdicts.values()):
+            return cls(ProbeResult(not problems, "; ".join(problems)), remarks)
+        return cls(None, remarks, is_judged=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +58,7 @@ class ResourceStatus:
     health: Health
     health_detail: str
     drift: tuple[str, ...]
+    remarks: tuple[str, ...] = ()
 
     @property
     def ok(self) -> bool:
@@ -73,7 +99,7 @@ def resource_status(
     desired: Desired | None,
     recorded: Recorded | None,
     live: Observed | None,
-    probe: ProbeResult | None,
+    report: HealthReport | None,
     owner: Owner | None = None,
     *,
     judged: bool = True,
@@ -85,10 +111,11 @@ def resource_status(
         judged: Whether forge.yaml loaded, so that a missing `desired` means the resource was removed from it.
     """
     health, detail = Health.NONE, ""
-    if probe is not None:
+    report = report or HealthReport()
+    if (probe := report.probe) is not None:
         health, detail = (Health.HEALTHY if probe.ok else Health.UNHEALTHY), probe.detail
     drift = _drift(desired, recorded, live, owner, judged=judged) if owner is not None else ()
-    return ResourceStatus(key, desired, recorded, live, health, detail, drift)
+    return ResourceStatus(key, desired, recorded, live, health, detail, drift, report.remarks)
 
 
 def _drift(

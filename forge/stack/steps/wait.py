@@ -54,6 +54,9 @@ class WaitStep(WaitingStep):
     def inputs(self) -> Iterable[StepInput]:
         return ()
 
+    def awaited_condition(self) -> tuple[str, str]:
+        return self.resource, self.condition
+
     def run(self, task: StepTask) -> StepResult:
         """Wait for a condition. Raises Unhealthy FG0736 on timeout, FG0737 on a permanent failure."""
         try:

@@ -6,7 +6,7 @@ import pytest
 
 from forge.plan.patience import PATIENCE_S, SHORT_PATIENCE_S, Clock, Decision, Expectation, decide
 from forge.plan.readiness import Cause, ContainerState, Probe, Program, Verdict, judge
-from forge.plan.values import Phase
+from forge.plan.values import EndedRun, Phase
 
 NOW = 100.0
 OLD = ContainerState(Phase.RUNNING, started_at=NOW - 4)
@@ -41,6 +41,52 @@ def test_verdicts(program, state, reason):
     assert verdict.state == state
     assert reason in verdict.reason
     assert (verdict.reason == "") == (state == "ready")
+
+
+def after_runs(*lengths, **fields):
+    runs = [EndedRun(sum(lengths[:index]), seconds) for index, seconds in enumerate(lengths)]
+    running = ContainerState(
+        Phase.RUNNING, started_at=sum(lengths), restarts=len(runs), exit_code=1, ended_runs=runs
+    )
+    return replace(running, **fields)
+
+
+@pytest.mark.parametrize(
+    ("container", "uptime_s", "state"),
+    [
+        pytest.param(after_runs(7, 8), 9, "not ready", id="crashes while it loads"),
+        pytest.param(after_runs(7, 8, probe=Probe.PASSED), 6, "not ready", id="crashes after its probe"),
+        pytest.param(after_runs(7, 8, 7, 8), 9, "failed", id="keeps doing so"),
+        pytest.param(after_runs(8, pod="p", restarts=4), 6, "failed", id="a pod does"),
+        pytest.param(after_runs(300, 310, 305), 200, "not ready", id="crashes every five minutes"),
+        pytest.param(after_runs(7, 8, 7, 8), 15, "ready", id="crashed slowly until its database was up"),
+        pytest.param(after_runs(*[1] * 11), 4, "ready", id="crashed at once until then"),
+        pytest.param(after_runs(3600, 1, 1), 4, "ready", id="its database was restarted"),
+        pytest.param(after_runs(30), 4, "ready", id="crashed once"),
+        pytest.param(after_runs(1, 1, 3600), 4, "not judged", id="crashed again after an hour"),
+        pytest.param(after_runs(200, 900, 400), 4, "not judged", id="crashes now and then"),
+        pytest.param(after_runs(30, 30, 30, exit_code=0), 4, "ready", id="a worker with a time limit"),
+    ],
+)
+def test_a_program_that_runs_again(container, uptime_s, state):
+    now = container.started_at + uptime_s
+    assert judge(Program([container]), now, 4.0, crashes_since=0.0).state == state
+    after_a_fault = judge(Program([container]), now, 4.0, crashes_since=container.started_at)
+    assert after_a_fault.state == "ready"
+
+
+def test_repeated_restarts_are_named_while_they_are_recent():
+    program = Program([after_runs(restarts=9)])
+    assert "restarted 9 times" in judge(program, 5.0, 4.0, 0.0).remark
+    assert judge(program, 900.0, 4.0, 0.0).remark == ""
+
+
+@pytest.mark.parametrize(
+    ("quiet_at", "decision"), [(140, Decision.FAIL_UNLESS_OTHERS_START), (160, Decision.WAIT)]
+)
+def test_a_slow_crash_fails_only_if_its_run_began_after_all_else_was_up(quiet_at, decision):
+    verdict = judge(Program([after_runs(50, 50, 50, 50)]), 240, 4.0, 0.0)
+    assert decide(verdict, Expectation(SHORT_PATIENCE_S), Clock(240, 0, 600, quiet_at)) is decision
 
 
 CHANGED, REQUIRED = Expectation(), Expectation(is_required=True)

@@ -34,3 +34,11 @@ def test_the_table_fits(width: int, tables: int) -> None:
         assert any(
             {str(live.key), live.phase.value, live.address or "-"} <= set(line.split()) for line in lines
         )
+
+
+def test_a_long_name_does_not_hide_restarts():
+    live = Observed(Key("service", "a" * 70), None, None, Phase.RUNNING, restarts=11, address="10.0.0.1")
+    rows = (resource_status(live.key, None, None, live, None),)
+    assert (
+        "11" in " ".join(status_lines(LabStatus("lab", "docker", True, "", rows), 0.0, Style(), 80)).split()
+    )

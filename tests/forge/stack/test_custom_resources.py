@@ -1,22 +1,33 @@
-"""A custom resource is judged as kstatus would judge it."""
+"""A custom resource is judged by the conventions of kstatus, and is ready only on evidence."""
 
 import pytest
+import yaml
 
 from forge.plan.patience import Clock, Decision, Expectation, decide
+from forge.stack.conditions import parse_condition
 from forge.stack.custom_resources import is_custom, judge_resource
+from tests.forge.kit.operands import database
 
 
 def having(**conditions):
     return {"conditions": [{"type": name, "status": status} for name, status in conditions.items()]}
 
 
+def true_at(**generations):
+    return {
+        "conditions": [
+            {"type": name, "status": "True", "observedGeneration": seen} for name, seen in generations.items()
+        ]
+    }
+
+
 @pytest.mark.parametrize(
     ("status", "state"),
     [
-        (None, "ready"),
-        ("a text", "ready"),
-        ({"phase": "Failed", "conditions": {"Ready": "False"}}, "ready"),
-        (having(Available="False"), "ready"),
+        (None, "not judged"),
+        ("a text", "not judged"),
+        ({"phase": "Failed", "conditions": {"Ready": "False"}}, "not judged"),
+        (having(Available="False"), "not judged"),
         (having(Ready="True", Stalled="False", Reconciling="False"), "ready"),
         (having(Ready="False"), "not ready"),
         (having(Ready="Unknown"), "not ready"),
@@ -25,7 +36,13 @@ def having(**conditions):
         (having(Ready="True") | {"observedGeneration": 2}, "ready"),
         (having(Ready="True") | {"observedGeneration": 1}, "not ready"),
         (having(Stalled="True") | {"observedGeneration": 1}, "not ready"),
-        ({"observedGeneration": "a hash"}, "ready"),
+        ({"observedGeneration": "a hash"}, "not judged"),
+        (having(Available="True"), "not judged"),
+        (true_at(Ready=2), "ready"),
+        (true_at(Ready=1), "not ready"),
+        (true_at(Ready=1) | {"observedGeneration": 2}, "not ready"),
+        (true_at(Stalled=1), "not ready"),
+        (true_at(Ready=2, Stalled=1, Reconciling=1), "ready"),
     ],
     ids=str,
 )
@@ -38,7 +55,7 @@ def test_a_group_below_k8s_io_may_be_a_custom_one():
     assert list(map(is_custom, versions)) == [False, False, False, True, True]
 
 
-@pytest.mark.parametrize(("kind", "state"), [("GridSite", "ready"), ("GridNetwork", "not ready")])
+@pytest.mark.parametrize(("kind", "state"), [("GridSite", "not judged"), ("GridNetwork", "not ready")])
 def test_a_site_that_is_not_probed_does_not_hold_up_a_grid_lab(kind, state):
     head = {"apiVersion": "grid.praxis-proxy.io/v1alpha1", "kind": kind, "metadata": {}}
     assert judge_resource(head | {"status": having(Ready="False")}).state == state
@@ -51,3 +68,30 @@ def test_an_operator_that_has_just_come_up_gets_time_to_mend_a_failure(now, deci
     stalled = judge_resource({"metadata": {}, "status": having(Stalled="True")})
     clock = Clock(now, began=0, timeout_at=600, quiet_at=10)
     assert decide(stalled, Expectation(repair_s=4), clock) is decision
+
+
+@pytest.mark.parametrize(
+    "place", [lambda status: status, lambda status: {"parents": [status]}], ids=["its own", "by parent"]
+)
+def test_the_suggested_step_judges_the_conditions(place):
+    refused = database("db") | {"status": place(having(Accepted="True", Programmed="False"))}
+    working = database("db") | {"status": place(having(Accepted="True", Programmed="True"))}
+    remark = judge_resource(refused).remark
+    assert "Programmed is False" in remark
+    step = yaml.safe_load(remark.partition("such as ")[2])
+    assert step["resource"] == "database.example.test/db"
+    states = [
+        judge_resource(one, lambda _: [parse_condition(step["condition"])]).state
+        for one in (refused, working)
+    ]
+    assert states == ["not judged", "ready"]
+
+
+@pytest.mark.parametrize(
+    ("reason", "state"),
+    [("ReconcileError", "not judged"), ("ScalerNotActive", "ready"), ("NoError", "ready")],
+)
+def test_a_false_condition_beside_ready(reason, state):
+    status = having(Ready="True", Other="False")
+    status["conditions"][1]["reason"] = reason
+    assert judge_resource({"metadata": {}, "status": status}).state == state

@@ -4,8 +4,8 @@ import pytest
 
 from forge.plan.readiness import Cause, Verdict, judge
 from forge.stack.jobs import job_program
-from forge.stack.retries import is_job_replaced, judge_failed_pod
-from tests.forge.kit.operands import job, owned
+from forge.stack.owned_runs import judge_run
+from tests.forge.kit.operands import job
 
 
 def pod(phase, state, policy="Never", restarts=0):
@@ -53,33 +53,42 @@ def test_a_job_that_completes_is_forgiven_its_failures():
         ({"conditions": [{"type": "Succeeded", "status": "True"}]}, Cause.NONE),
         ({"conditions": [{"type": "Succeeded", "status": "Unknown"}]}, Cause.STARTING),
         ({"conditions": [{"type": "Succeeded", "status": "False"}]}, Cause.ENDED),
-        ({"conditions": [{"type": "Ready", "status": "True"}]}, Cause.ENDED),
+        ({"conditions": [{"type": "Ready", "status": "True"}]}, Cause.NONE),
         (None, Cause.ENDED),
     ],
     ids=str,
 )
 def test_a_failed_pod_of_a_workflow(status, cause):
-    assert judge_failed_pod(Verdict(Cause.ENDED), {"kind": "Workflow", "status": status}).cause is cause
+    owner = {"kind": "Workflow", "metadata": {}, "status": status}
+    assert judge_run({"kind": "Pod", "metadata": {}}, Verdict(Cause.ENDED), [owner]).cause is cause
 
 
-def ended(name="migrate-2", how="Complete", minute=3, owner="db"):
-    made = owned(job(name, ""), owner, owner)
-    made["metadata"]["creationTimestamp"] = f"2026-01-01T00:0{minute}:00Z"
-    condition = {"type": how, "status": "True", "lastTransitionTime": f"2026-01-01T00:0{minute}:30Z"}
-    return made | {"status": {"conditions": [condition]}}
+def saying(ready, generation=2):
+    return {"status": {"conditions": [{"type": "Ready", "status": ready, "observedGeneration": generation}]}}
 
 
 @pytest.mark.parametrize(
-    ("other", "ready", "is_replaced"),
+    ("cause", "owner", "success", "state", "is_named"),
     [
-        (ended(), "True", True),
-        (ended(), "False", False),
-        (ended(how="Failed"), "True", False),
-        (ended(name="seed-1"), "True", False),
-        (ended(minute=1), "True", False),
-        (ended(owner="cache"), "True", False),
+        pytest.param(Cause.STARTING, saying("True"), "", "not judged", False, id="an idle worker"),
+        pytest.param(Cause.ENDED, saying("True"), "", "not judged", True, id="a failed worker"),
+        pytest.param(Cause.ENDED, saying("True", 1), "", "failed", False, id="Ready from before the edit"),
+        pytest.param(Cause.STARTING, {}, "", "not ready", False, id="a migration that runs"),
+        pytest.param(Cause.ENDED, {}, "", "failed", False, id="a failed migration"),
+        pytest.param(Cause.ENDED, {}, "00:02", "failed", False, id="another succeeded beside it"),
+        pytest.param(Cause.ENDED, {}, "00:04", "not judged", True, id="a later run succeeded"),
+        pytest.param(Cause.ENDED, saying("False"), "00:04", "failed", False, id="but its owner is not ready"),
+        pytest.param(Cause.ENDED, {"status": {"phase": "Failed"}}, "00:04", "failed", False, id="only a clean-up did"),
+        pytest.param(Cause.ENDED, {"spec": {"schedule": "@daily"}}, "", "not judged", True, id="a scheduled run"),
     ],
-)
-def test_only_a_completed_retry_replaces_the_failed_job_of_an_operator(other, ready, is_replaced):
-    owner = {"metadata": {"uid": "db"}, "status": {"conditions": [{"type": "Ready", "status": ready}]}}
-    assert is_job_replaced(ended("migrate-1", "Failed", minute=1), owner, [other]) is is_replaced
+)  # fmt: skip
+def test_a_job_of_an_operator(cause, owner, success, state, is_named):
+    run = {
+        "kind": "Job",
+        "metadata": {"creationTimestamp": "00:01"},
+        "status": {"conditions": [{"lastTransitionTime": "00:03"}]},
+    }
+    verdict = judge_run(
+        run, Verdict(cause), [{"kind": "Database", "metadata": {"generation": 2}, **owner}], success
+    )
+    assert (verdict.state, bool(verdict.remark)) == (state, is_named)

@@ -19,8 +19,6 @@ from forge.plan.interfaces.progress import Cancel, Progress
 
 BOOT_S: Final = 180.0
 """How long after its start a node counts as booting. Three nodes on two busy cores need about 90 s."""
-_SILENCE_S: Final = 90.0
-"""How long the API of running nodes may be silent, as on an overloaded machine, before a restart."""
 
 _FILE: Final = "node-starts.json"
 _LEASE: Final = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager"
@@ -60,7 +58,7 @@ class NodeBoot:
         self, cluster: str, pending: Callable[[], str], progress: Progress, cancel: Cancel
     ) -> str:
         """As `wait`, but nodes that booted long ago get time too."""
-        timeout_s = max(self.seconds_left, _SILENCE_S)
+        timeout_s = max(self.seconds_left, readiness.SILENCE_S)
         return readiness.await_cluster(cluster, pending, timeout_s, progress, cancel, pause_s=1.0)
 
     def pending_workloads(self, api: ClusterApi, probe: AddressProbe) -> str:

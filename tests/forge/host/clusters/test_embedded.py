@@ -112,10 +112,18 @@ class TestEmbeddedClusters(ClustersContract):
         clusters.start(look(make("east"))[EAST], make("east"), silent, threading.Event())
         assert look(make("east"))[EAST].id == identity
 
+    def test_a_daemon_that_answers_again_is_not_restarted(self, create, look, make, clusters):
+        create(make("east"))
+        found = look(make("east"))[EAST]
+        os.kill(found.pid, signal.SIGSTOP)
+        clusters.start(found, make("east"), lambda _: os.kill(found.pid, signal.SIGCONT), threading.Event())
+        assert look(make("east"))[EAST].pid == found.pid
+
     @pytest.mark.long
     def test_a_hung_daemon_counts_as_stopped_and_is_restarted(
-        self, create: Any, look: Any, make: Make, clusters: Clusters
+        self, create: Any, look: Any, make: Make, clusters: Clusters, monkeypatch: Any
     ) -> None:
+        monkeypatch.setattr("forge.host.clusters.readiness.SILENCE_S", 1.0)
         identity = create(make("east"))
         pid = look(make("east"))[EAST].pid
         os.kill(pid, signal.SIGSTOP)

@@ -1,0 +1,38 @@
+"""Judge a program from one observation, as `status`, `stack status` and the page do."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+from pathlib import Path
+
+from forge.app.readiness.waits import configured_uptime_s
+from forge.plan.readiness import Program, Verdict, judge
+from forge.state.activity import ActivityLog
+from forge.state.model import State
+
+
+@dataclass(frozen=True, slots=True)
+class Look:
+    """One look at a lab.
+
+    Attributes:
+        at: The Unix time before it was observed, so that a slow answer does not count as uptime.
+        crashes_since: As in `judge`.
+    """
+
+    at: float
+    crashes_since: float
+
+    def judge(self, program: Program) -> Verdict:
+        """Only a program that has exited before must have stayed up."""
+        has_exited = any(container.restarts for container in program.containers)
+        return judge(program, self.at, configured_uptime_s() if has_exited else 0.0, self.crashes_since)
+
+
+def faults_ended_at(state: State) -> float:
+    """Return when the lab's last fault ended. A crash until then may be the fault's doing."""
+    if state.faults:
+        return math.inf
+    entries = ActivityLog(Path(state.home)).read() if state.home else ()
+    return max((entry.at for entry in entries if entry.type == "restore"), default=0.0)

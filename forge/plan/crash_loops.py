@@ -1,0 +1,39 @@
+"""Tell a slow crash loop from unrelated exits, by how long a program's last runs took. No I/O.
+
+A framework may load for many seconds before it crashes, so most looks find it running. A sound program exits
+too: until its database is up, and whenever that restarts. Only a length of run that repeats is a pattern.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from forge.plan.values import EndedRun
+
+SLOW_START_S = 60.0
+"""A program that exits within this time has most likely failed to start."""
+_REGULAR_RUNS = 3
+_REGULAR_SPREAD = 1.25
+_MARGIN = 1.5
+
+
+def crash_period_s(runs: Sequence[EndedRun], *, is_only_last_known: bool) -> float:
+    """Return after how long the program usually crashes, or 0 if its runs show no pattern.
+
+    Args:
+        runs: Oldest first.
+        is_only_last_known: As in a pod's status. That run then stands for those before it.
+    """
+    lengths = [run.seconds for run in runs[-_REGULAR_RUNS:]]
+    if len(lengths) < (1 if is_only_last_known else 2):
+        return 0.0
+    reached_twice_s = min(lengths[-2:])
+    is_regular = len(lengths) == _REGULAR_RUNS and max(lengths) <= _REGULAR_SPREAD * min(lengths)
+    return reached_twice_s if reached_twice_s <= SLOW_START_S or is_regular else 0.0
+
+
+def survival_s(period_s: float, min_uptime_s: float) -> float:
+    """Return the uptime which shows that a crash loop has ended."""
+    if 2 * period_s <= min_uptime_s:
+        return min_uptime_s
+    return _MARGIN * period_s + min_uptime_s
