@@ -21,7 +21,7 @@ unexport PYTHONDONTWRITEBYTECODE
 unexport PYTHONUNBUFFERED
 
 .DEFAULT_GOAL := help
-.PHONY: no-python help lab lab-down image lock compiled test-tools real-tools test test-slow test-real test-readme test-floors test-compiled test-long test-real-long coverage lint docs site format bench bench-edge oracle clean
+.PHONY: no-python help lab lab-down image lock compiled test-tools real-tools test test-slow test-real test-readme test-floors test-compiled test-long test-real-long coverage mutants lint docs site format bench bench-edge oracle clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
@@ -141,6 +141,10 @@ coverage: $(TOOLS) ## run test and test-slow, and report the lines that they and
 	$(BIN)/coverage erase
 	$(BIN)/coverage run -m tests.run $(ARGS) $(PARALLEL) -m 'not (long or $(REAL))'; passed=$$?; \
 	  $(BIN)/coverage combine --quiet && $(BIN)/coverage report && exit $$passed
+
+mutants: $(TOOLS) ## change the code that decides, and print each change that its quick tests miss
+	@$(call install,-c requirements/dev.txt 'cosmic-ray~=8.9.0')
+	$(BIN)/python -m tests.mutants $(ARGS)
 
 lint: $(TOOLS) site ## formatting, lint, types, import contracts, the manual's links
 	$(BIN)/ruff format --check .
