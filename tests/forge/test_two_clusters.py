@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import random
 import secrets
 import signal
 from collections.abc import Iterator
@@ -212,9 +213,10 @@ def test_up_resumes_after_a_signal(empty: tuple[Forge, int], told: str, number: 
 def write_points() -> list[Any]:
     """Select journal writes of `up` as kill points: a sample by default, more in the long tests."""
     sampled = {7, 29}
+    shuffled = random.Random(0).sample(range(1, 46), 45)
     return [
         pytest.param(n, marks=() if n in sampled else (pytest.mark.long,))
-        for n in sorted({*sampled, *some_of(range(1, 46))})
+        for n in sorted({*sampled, *some_of(shuffled)})
     ]
 
 
