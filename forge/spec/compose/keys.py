@@ -91,6 +91,11 @@ IGNORED = {
     "volumes.*": "external labels name",
 }
 """Keys that change nothing in a lab."""
+NOT_APPLIED = {
+    "services.*.networks.*": "driver_opts interface_name ipv6_address link_local_ips mac_address",
+    "networks.*": "driver_opts enable_ipv4 enable_ipv6 external ipam.config.aux_addresses ipam.options",
+}
+"""Network options that get a warning. networks.py refuses the `driver_opts` that restrict access."""
 
 _REASONS = {
     "external": "a lab uses only what it creates",
@@ -111,14 +116,17 @@ def key_paths(table: dict[str, str]) -> set[tuple[str, ...]]:
 
 def refuse_unknown_keys(project: Project) -> None:
     accepted = key_paths(SUPPORTED) | key_paths(IGNORED)
+    not_applied = key_paths(NOT_APPLIED)
     parents: set[tuple[str, ...]] = set()
-    for known in accepted:
+    for known in accepted | not_applied:
         parents.update(known[:length] for length in range(len(known)))
 
     def visit(value: object, pattern: tuple[str, ...], path: Path) -> None:
         if pattern in accepted or _is_default(pattern, value):
             return
-        if pattern not in parents:
+        if pattern in not_applied:
+            project.leave_out(path, "the lab has its own IPv4 network")
+        elif pattern not in parents:
             project.refuse(path, _REASONS.get(pattern[-1], ""))
         elif isinstance(value, list):
             for item in value:

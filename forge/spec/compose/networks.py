@@ -7,6 +7,17 @@ from ipaddress import IPv4Network
 from forge.spec.compose.project import Fields, Project, nested
 
 _MODES = {None: "environment", "host": "host", "bridge": "none", "default": "none"}
+_TRUE = ("1", "t", "true")
+_OPEN_VALUES = {
+    "com.docker.network.bridge.enable_icc": _TRUE,
+    "com.docker.network.bridge.enable_ip_masquerade": _TRUE,
+    "com.docker.network.bridge.gateway_mode_ipv4": ("nat", "nat-unprotected"),
+    "com.docker.network.bridge.host_binding_ipv4": ("0.0.0.0",),  # noqa: S104
+    "com.docker.network.bridge.inhibit_ipv4": ("0", "f", "false"),
+    "isolate": ("0", "f", "false"),
+    "no_default_route": ("0", "f", "false"),
+}
+"""The `driver_opts` of Docker and Podman that restrict access, unless they have one of these values."""
 
 
 def lab_subnet(project: Project) -> str | None:
@@ -16,10 +27,16 @@ def lab_subnet(project: Project) -> str | None:
         message = f"the networks {', '.join(networks)} become one, so every service can reach every other"
         project.warn(("networks",), message, "`fault partition` separates services")
     for name, network in networks.items():
-        if network.get("driver", "bridge") not in ("bridge", "default"):
+        for option, value in (network.get("driver_opts") or {}).items():
+            if option in _OPEN_VALUES and str(value).lower() not in _OPEN_VALUES[option]:
+                project.refuse(("networks", name, "driver_opts", option), "ignoring it would widen access")
+        driver = network.get("driver", "bridge")
+        if driver == "overlay":
+            project.leave_out(("networks", name, "driver"), "the lab's network is a bridge")
+        elif driver not in ("bridge", "default"):  # macvlan, for one, publishes no port on this machine
             project.refuse(("networks", name, "driver"), "the lab's network is a bridge")
         if nested(network, "ipam.driver") not in (None, "default"):
-            project.refuse(("networks", name, "ipam", "driver"))
+            project.leave_out(("networks", name, "ipam", "driver"), "Forge assigns the addresses")
         if network.get("internal"):
             message = f"the network {name} is internal, but in the lab its services can reach other machines"
             project.warn(("networks", name, "internal"), message)
@@ -45,14 +62,19 @@ def _subnet(name: str, project: Project) -> str | None:
     if not pools:
         return None
     path = ("networks", name, "ipam", "config")
+    ipv4_pools = [pool for pool in pools if "." in pool.get("subnet", "")]
+    if len(pools) > 1 or not ipv4_pools:
+        project.warn(path, f"of the subnets of the network {name}, the lab keeps only the first for IPv4")
+    if not ipv4_pools:
+        return None
+    pool = ipv4_pools[0]
     try:
-        (pool,) = pools
         subnet = IPv4Network(pool.get("subnet"), strict=False)
     except ValueError:
-        project.refuse(path, "the lab's network has exactly one IPv4 subnet")
+        project.refuse(path, "its subnet is not valid")
         return None
     if pool.get("gateway") not in (None, str(subnet.network_address + 1)):
-        project.refuse((*path, "gateway"), "the gateway is the subnet's first address")
+        project.leave_out((*path, "gateway"), "the gateway is the subnet's first address")
     return str(subnet)
 
 

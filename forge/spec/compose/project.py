@@ -80,6 +80,9 @@ class Project:
     def warn(self, path: Path, message: str, help_: str = "") -> None:
         self.findings.append(Finding("FG0158", Severity.WARNING, message, path, help_))
 
+    def leave_out(self, path: Path, reason: str) -> None:
+        self.warn(path, f"Forge does not apply {'.'.join(map(str, path))}: {reason}")
+
     def relative(self, path: str) -> str:
         """Spell an absolute path as forge.yaml would."""
         return posixpath.relpath(path, self.lab_folder)

@@ -9,7 +9,7 @@ import yaml
 
 from forge.app.lab import LabOptions, find
 from forge.render.problems import problems_text
-from forge.spec.compose.keys import IGNORED, SUPPORTED, key_paths
+from forge.spec.compose.keys import IGNORED, NOT_APPLIED, SUPPORTED, key_paths
 from forge.spec.load import load_text
 from forge.spec.problems import ConfigErrors
 from forge.spec.redaction.origins import known_values
@@ -134,6 +134,29 @@ volumes:
     ]
 
 
+def test_network_options_are_warnings(make):
+    text = """\
+    networks: {n: {ipv4_address: 10.9.0.5, ipv6_address: "fd00::5"}}
+networks:
+  n:
+    enable_ipv6: true
+    driver_opts: {com.docker.network.driver.mtu: 1400, com.docker.network.bridge.enable_icc: "true"}
+    ipam: {config: [{subnet: "fd00::/64"}, {subnet: 10.9.0.0/24}]}
+"""
+    loaded = make({"compose.yaml": ONE + text}).load()
+    assert sorted(warning.place.line for warning in loaded.warnings) == [4, 7, 8, 9]
+    assert loaded.environment.spec.network.subnet == "10.9.0.0/24"
+
+
+@pytest.mark.parametrize(
+    "option", ["host_binding_ipv4: 127.0.0.1", "enable_icc: 'false'", "enable_ip_masquerade: 0"]
+)
+def test_a_network_option_that_restricts_access_is_refused(make, option):
+    text = f"networks:\n  default:\n    driver_opts:\n      com.docker.network.bridge.{option}\n"
+    (error,) = errors(make({"compose.yaml": ONE + text}))
+    assert "would widen access" in error.message
+
+
 def test_external_volumes_blank_resolver_settings_and_a_context_above_are_read(make):
     text = """
 services:
@@ -238,7 +261,11 @@ def test_the_manual_decides_every_key_of_a_service_in_composes_own_schema(make):
         code = " ".join(re.findall("`([^`]+)`", text))
         sections[text.split("\n")[0]] = set(re.findall(r"\w+", code))
     accepted = set()
-    for title, table in (("Supported keys", SUPPORTED), ("Ignored keys", IGNORED)):
+    for title, table in (
+        ("Supported keys", SUPPORTED),
+        ("Ignored keys", IGNORED),
+        ("Ignored keys", NOT_APPLIED),
+    ):
         assert {path[-1] for path in key_paths(table)} <= sections[title]
         accepted |= {path[2] for path in key_paths(table) if path[0] == "services"}
     assert schema["$defs"]["service"]["properties"].keys() - accepted <= sections["Refused keys"]
