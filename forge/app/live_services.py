@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from forge.app import lab as labs
@@ -51,3 +52,19 @@ def select_services(found: LiveServices, names: Sequence[str]) -> tuple[Observed
             changed=False,
         )
     return tuple(found.live[name] for name in dict.fromkeys(names or sorted(found.live)))
+
+
+def replicas_of(name: str, services: Collection[str]) -> list[str]:
+    """Return `web-1` and `web-2` for `web`, unless a service has that very name."""
+    name = name.removeprefix("service/")
+    if name in services:
+        return []
+    return [service for service in services if re.fullmatch(rf"{re.escape(name)}-\d+", service)]
+
+
+def with_replicas(names: Sequence[str], services: Collection[str]) -> list[str]:
+    """Replace the name of each replicated service with those of its replicas."""
+    found = []
+    for name in names:
+        found += replicas_of(name, services) or [name]
+    return found

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from forge.app import lab as labs
 from forge.app.journal import Journal
 from forge.app.lab import Lab, now
-from forge.app.live_services import LiveServices, observe_services, select_services
+from forge.app.live_services import LiveServices, observe_services, select_services, with_replicas
 from forge.app.run_options import RunListener, RunOptions
 from forge.app.shutdown import Shutdown, service_dependencies
 from forge.app.up import plan, up
@@ -60,7 +60,7 @@ def stop(
         found,
         journal,
     ):
-        selected = {live.key: live for live in select_services(found, names)}
+        selected = {live.key: live for live in select_services(found, with_replicas(names, found.live))}
 
         def stop_one(key: Key) -> None:
             journal.mark_stopped(key)
@@ -75,14 +75,14 @@ def start(
     lab: Lab, names: Sequence[str], listener: RunListener, cancel: Cancel, request: RunOptions
 ) -> tuple[Plan, RunOutcome]:
     """Start services and their dependencies, and wait until they are ready."""
-    return up(lab, listener, cancel, _only(request, names), "service start")
+    return up(lab, listener, cancel, _only(lab, request, names), "service start")
 
 
 def restart(
     lab: Lab, names: Sequence[str], listener: RunListener, cancel: Cancel, request: RunOptions
 ) -> tuple[Plan, RunOutcome]:
     """Restart services but not their dependencies. Plans first, so that a refusal stops nothing."""
-    prepared = plan(lab, listener.note, _only(request, names))
+    prepared = plan(lab, listener.note, _only(lab, request, names))
     DeletionPolicy("service restart").admit(prepared.plan)
     stop(lab, names, listener, open_host=request.open_host, is_cancelled=cancel.is_set)
     try:
@@ -130,11 +130,14 @@ def running_service(
     return found.host, instance
 
 
-def _only(request: RunOptions, names: Sequence[str]) -> RunOptions:
+def _only(lab: Lab, request: RunOptions, names: Sequence[str]) -> RunOptions:
     if not names:
         raise UsageError(
             "FG0408", "no service was specified", hint="name at least one, or use `up`", changed=False
         )
+    state = lab.store.read()
+    if state is None or any(Key("service", name) not in state.resources for name in names):
+        names = with_replicas(names, [service.name for service in lab.load().environment.spec.services])
     return replace(request, only=tuple(Key("service", name) for name in dict.fromkeys(names)))
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import queue
-import re
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator
 from concurrent.futures import Future
@@ -15,7 +14,7 @@ from itertools import chain
 from forge.app import lab as labs
 from forge.app.adapters import Adapters, namespaces
 from forge.app.lab import Lab
-from forge.app.live_services import observe_services, select_services
+from forge.app.live_services import observe_services, replicas_of, select_services
 from forge.app.logs.pod_logs import ContainerFollower, stored_lines
 from forge.app.logs.pods import POLL_S, running_clusters, start_thread, states, watch_pods
 from forge.errors import ForgeError, UsageError
@@ -82,7 +81,7 @@ class LabLogs:
         adapters = Adapters(self._lab, found.state.runtime, found.state.owner)
         clusters = [key.name for key in found.state.resources if key.traits.is_cluster]
         if request.only_services:
-            select_services(found, [n for n in request.names if not _replicas(n, found.live)])
+            select_services(found, [n for n in request.names if not replicas_of(n, found.live)])
             clusters = []
         listed = parallel_map(partial(self._pods, adapters, found.state), clusters, _WORKERS)
         pods = list(chain.from_iterable(listed))
@@ -210,15 +209,7 @@ class LabLogs:
                 emit(line)
 
 
-def _replicas(name: str, services: Collection[str]) -> list[str]:
-    """Return `web-1` and `web-2` for `web`, unless a service has that very name."""
-    name = name.removeprefix("service/")
-    if name in services:
-        return []
-    return [service for service in services if re.fullmatch(rf"{re.escape(name)}-\d+", service)]
-
-
 def _is_selected_service(name: str, patterns: Collection[str], services: Collection[str]) -> bool:
-    if any(name in _replicas(pattern, services) for pattern in patterns):
+    if any(name in replicas_of(pattern, services) for pattern in patterns):
         return True
     return not patterns or matches_any((name, f"service/{name}"), patterns)

@@ -81,6 +81,7 @@ def init(
         find_compose_file,
         is_compose,
         is_other_input,
+        name_that_fits,
         template_files,
         write_new_files,
     )
@@ -112,6 +113,7 @@ def init(
             files = {lab.config: lab_from_procfile(lab, name, procfile, console.note).encode()}
             summary += f", with the processes of {procfile}"
         elif compose_file is not None:
+            name = name_that_fits(name, lab.root / compose_file)
             files = {lab.config: compose_starter(name, compose_file).encode()}
             summary += f", which includes {compose_file}"
         else:

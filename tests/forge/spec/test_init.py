@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from forge.app.templates import name_that_fits
 from forge.spec.init import name_from, starter
 from forge.spec.load import load_text
 
@@ -44,3 +45,11 @@ def test_the_starter_explains_itself() -> None:
 def test_the_lab_name_derives_from_the_directory(folder: str, name: str) -> None:
     assert name_from(folder) == name
     assert load_text(starter(name_from(folder))).environment.metadata.name == name
+
+
+@pytest.mark.parametrize(
+    ("services", "length"), [("{web: {}}", 40), (f"{{{'s' * 30}: {{}}}}", 29), ("[", 40)]
+)
+def test_the_name_leaves_room_for_the_services_of_compose(tmp_path, services, length):
+    (tmp_path / "compose.yaml").write_text(f"services: {services}")
+    assert name_that_fits("x" * 40, tmp_path / "compose.yaml") == "x" * length
