@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
+from forge.app.own_file import require_own_file
 from forge.errors import OperationFailed, ToolMissing, UsageError
 from forge.host.files import LabFiles
 from forge.plan.interfaces.host import Host
@@ -121,12 +122,25 @@ class Lab:
 
     @property
     def store(self) -> StateStore:
-        return StateStore(self.state_dir, location.recover_state, self._accept)
+        return StateStore(self.state_dir, self._recover, self._accept)
 
     def _accept(self, state: State) -> State:
-        """Every command reads the state through here, and so refuses a moved or copied folder."""
+        """Every command reads the state through here, and so refuses a moved folder or another file."""
         location.require_home(state, self.state_dir, for_down=self.is_going_down)
+        if state.resources:
+            self._require_own_file(state)
         return location.seen_from(state, self.root)
+
+    def _recover(self, state_dir: Path) -> State | None:
+        state = location.recover_state(state_dir)
+        if state is not None:
+            self._require_own_file(state)
+        return state
+
+    def _require_own_file(self, state: State) -> None:
+        given = self.options.config
+        if given is not None and given.name == self.config.name:  # otherwise it is a folder
+            require_own_file(self.config, state, self.state_dir)
 
     def state(self) -> State:
         """Read the state. Raises UsageError FG0401 if the lab is not up."""

@@ -242,6 +242,8 @@ class Recorded:
         refused: What its last run did not delete, because the plan had not named it.
         depends_on: As in `Desired`; None from an earlier release.
         left_as: RUNNING if a run left the service so, and COMPLETED for a set-up container; see lifetimes.py.
+        has_listened: A run left the service listening on a port, so it is no one-off.
+        is_repeat: The service is a Compose one-off that had exited with 0 before its last run.
     """
 
     key: Key
@@ -264,6 +266,8 @@ class Recorded:
     refused: tuple[str, ...] = ()
     depends_on: tuple[Key, ...] | None = None
     left_as: Phase | None = None
+    has_listened: bool = False
+    is_repeat: bool = False
 
     @property
     def secret_captures(self) -> Mapping[str, str]:

@@ -54,6 +54,7 @@ class State:
     faults: active faults, until `fault restore` or `up`.
     key: for fingerprints; stored in a file of its own.
     home, root: the state directory and that of forge.yaml at the last `up`; empty from earlier releases.
+    file: the name of the lab file in `root`; empty from earlier releases.
     suspension: set from the start of a `suspend` until the lab runs again.
     """
 
@@ -69,6 +70,7 @@ class State:
     home: str = ""
     root: str = ""
     suspension: Suspension | None = None
+    file: str = ""
 
     @property
     def is_stopped(self) -> bool:
@@ -139,6 +141,7 @@ def to_json(state: State) -> dict[str, Any]:
         "runtime": state.runtime,
         "kept": list(state.kept),
         **({"home": state.home, "root": state.root} if state.home else {}),
+        **({"file": state.file} if state.file else {}),
         **({"faults": [_fault_json(fault) for fault in state.faults]} if state.faults else {}),
         **({"suspension": _suspension_json(state.suspension)} if state.suspension else {}),
         "network": {
@@ -175,6 +178,7 @@ def from_json(
         kept=tuple(map(str, document.get("kept", ()))),
         home=str(document.get("home", "")),
         root=str(document.get("root", "")),
+        file=str(document.get("file", "")),
         faults=tuple(map(_fault, document.get("faults", ()))),
         suspension=_suspension(document["suspension"]) if "suspension" in document else None,
         allocation=_allocation(network),
@@ -235,6 +239,8 @@ def record_json(record: Recorded) -> dict[str, Any]:
         **({"resume": True} if record.resume else {}),
         **({"dependsOn": list(map(str, record.depends_on))} if record.depends_on is not None else {}),
         **({"leftAs": record.left_as.value} if record.left_as else {}),
+        **({"hasListened": True} if record.has_listened else {}),
+        **({"isRepeat": True} if record.is_repeat else {}),
         **({"settings": record.settings} if record.settings else {}),
         **({"pending": True} if record.pending else {}),
         **({"defaultedObjects": _defaulted(record.objects)} if record.objects else {}),
@@ -349,6 +355,8 @@ def _record(key: str, value: Mapping[str, Any]) -> Recorded:
         expires_at=None if value.get("expiresAt") is None else float(value["expiresAt"]),
         refused=tuple(map(str, value.get("refused", ()))),
         depends_on=_keys(value["dependsOn"]) if "dependsOn" in value else None,
+        has_listened=bool(value.get("hasListened")),
+        is_repeat=bool(value.get("isRepeat")),
         left_as=Phase(value["leftAs"]) if "leftAs" in value else None,
     )
     if "outputs" not in value:  # an earlier release may have recorded a step's file only as its name

@@ -138,7 +138,9 @@ def open_journal(prepared: PreparedPlan) -> Journal:
     if state is None:
         raise ValueError("a run needs a state to write to")
     kept = state.kept if state.generation else lab.store.kept()
-    state = replace(state, kept=kept, home=str(lab.state_dir.resolve()), root=str(lab.root))
+    state = replace(
+        state, kept=kept, home=str(lab.state_dir.resolve()), root=str(lab.root), file=lab.config.name
+    )
     return Journal(lab.store, state, now)
 
 

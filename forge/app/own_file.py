@@ -1,0 +1,64 @@
+"""Refuse a file that is given by name, and is not that of the lab whose state lies beside it.
+
+All files of a folder share one state directory, so the folder alone does not say which lab the user means.
+"""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+
+from forge.errors import UsageError
+from forge.state import location, registry
+from forge.state.model import State
+from forge.threads import IMPORT_LOCK
+
+
+def require_own_file(named: Path, state: State, state_dir: Path) -> None:
+    """Raise UsageError FG0405 unless the lab came from this file, or the file has the lab's name.
+
+    The lab's own file is never read, so it may be deleted or broken.
+    """
+    own = _own_file(named, state, state_dir)
+    if own is None or own == named:
+        return
+    name = state.owner.environment
+    declared = _declared_name(named)
+    if declared and declared in (name, _declared_name(own)):  # these differ under --name
+        return
+    if declared:
+        why = f"{named} describes the lab {declared!r}"
+    else:
+        why = f"{named} names no lab" if named.exists() else f"{named} does not exist"
+    raise UsageError(
+        "FG0405",
+        f"the lab that is up here is {name!r}, from {own.name}",
+        why=why,
+        hint=f"for {name!r}, pass --config {shlex.quote(str(own))}; for a second lab, add --name NAME",
+        changed=False,
+    )
+
+
+def _own_file(named: Path, state: State, state_dir: Path) -> Path | None:
+    """Return the present path of the file of the last `up`, or None if nothing tells."""
+    if state.file:
+        own = Path(state.root, state.file)
+    elif entry := registry.find(state.owner.environment_id):  # an earlier release recorded it only there
+        own = Path(entry.config)
+    else:
+        usual = named.with_name("forge.yaml")
+        return usual if _declared_name(usual) == state.owner.environment else None
+    has_moved = location.former_home(state, state_dir) is not None
+    return named.with_name(own.name) if has_moved else own
+
+
+def _declared_name(file: Path) -> str:
+    """Return `metadata.name`, even if the rest of the file is invalid, or "" if there is none."""
+    with IMPORT_LOCK:
+        import yaml
+
+    try:
+        document = yaml.load(file.read_bytes(), yaml.BaseLoader)  # noqa: S506 - it makes only strings
+        return str(document["metadata"]["name"])
+    except (OSError, yaml.YAMLError, KeyError, TypeError, RecursionError):
+        return ""
