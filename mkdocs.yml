@@ -49,6 +49,7 @@ nav:
           - guides/forge/cli.md
           - guides/forge/images.md
           - guides/forge/faults.md
+          - guides/forge/sweep.md
           - guides/forge/failover-tests.md
           - guides/forge/runtimes.md
       - Reference:

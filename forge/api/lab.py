@@ -166,10 +166,18 @@ class Lab:
         return [sys.executable, "-P", "-m", "forge", *self._lab.selecting_flags, *runtime, *arguments]
 
     def up(self, *, keep_data: bool = False, on_event: OnEvent | None = None) -> None:
-        """Create or update the lab, and end all faults. *keep_data* refuses edits that may delete data."""
+        """Create or update the lab, and end all faults.
+
+        *keep_data* refuses edits that may delete data, and repeats no unchanged job.
+        """
         use_case = stop.start if keep_data and self.is_up else up.up
         with self._fault._repairing():
-            self._runner.apply(lambda *run: use_case(self._lab, *run), on_event)
+            self._runner.apply(
+                lambda listener, cancel, options: use_case(
+                    self._lab, listener, cancel, replace(options, repeats_one_offs=not keep_data)
+                ),
+                on_event,
+            )
 
     def down(self, *, on_event: OnEvent | None = None) -> None:
         """Remove the lab, if it is up."""

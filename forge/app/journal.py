@@ -14,7 +14,7 @@ from forge.errors import OperationFailed
 from forge.plan.faults import Fault, with_fault, without_fault
 from forge.plan.interfaces.resource_kind import ApplyIntent, ApplyResult
 from forge.plan.objects import HelmRelease, ObjectRef
-from forge.plan.values import Allocation, Desired, Key, Phase, Recorded, RecordPhase
+from forge.plan.values import Allocation, Desired, Key, Recorded, RecordPhase
 from forge.state.activity import ActivityLog
 from forge.state.model import Operation, State, Suspension
 from forge.state.store import StateStore
@@ -167,13 +167,9 @@ class Journal:
     def mark_ready(self, key: Key) -> None:
         self._change(key, lambda record: replace(record, ready=True, pending=False, at=self._now()))
 
-    def mark_left_as(self, phases: Mapping[Key, Phase]) -> None:
-        """Record which services a run leaves running, and which it has seen to complete."""
-        records = self.state.resources
-        marked = {}
-        for key, phase in phases.items():
-            if records[key].left_as is not phase:
-                marked[key] = replace(records[key], left_as=phase)
+    def update_records(self, records: Collection[Recorded]) -> None:
+        """Replace these records in one write, if any differs."""
+        marked = {record.key: record for record in records if record != self.state.resources[record.key]}
         if marked:
             self._write(lambda state: replace(state, resources={**state.resources, **marked}))
 

@@ -42,7 +42,7 @@ class RunOptions:
     Attributes:
         trust_builds: Start the image that ran before, even if its parent or its tag has changed.
         reload: Copy live updates into the programs that reload them, instead of restarting those.
-        is_save: The run follows a save under `up --watch`, and so repeats no finished Compose service.
+        repeats_one_offs: Run the finished Compose services again. A save, a test and a sweep do not.
         known_state: If the state is still this, a live update is planned from its records.
         wait: A program that does not become ready is a failure, as with `spec.wait`.
         stay_up_s: Shortens the last wait for programs without a probe, for a caller that then tests them
@@ -60,7 +60,7 @@ class RunOptions:
     reload: bool = False
     known_state: State | None = None
     wait: bool = False
-    is_save: bool = False
+    repeats_one_offs: bool = True
     stay_up_s: float = math.inf
 
     def factories(self, lab: Lab, owner: Owner) -> RuntimeFactories:

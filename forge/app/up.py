@@ -110,7 +110,7 @@ def up(
     name = _lock_name(lab)
     is_whole = not request.only
     with lab.locked(name, f"praxis-forge {command}", listener.note, cancel.is_set, if_suspended=is_whole):
-        _resume(lab, listener.note, cancel, request)
+        resume_if_suspended(lab, listener.note, cancel, request)
         state = lab.store.read_or_new(name)
         prepared = _prepare(lab, state, listener.note, request, pull=cancel)
         listener.plan(prepared.plan)
@@ -136,7 +136,7 @@ def up(
         )
 
 
-def _resume(lab: Lab, note: Callable[[str], None], cancel: Cancel, request: RunOptions) -> None:
+def resume_if_suspended(lab: Lab, note: Callable[[str], None], cancel: Cancel, request: RunOptions) -> None:
     """Resume a suspended lab. If it does not recover, the run goes on, because it may bring the fix."""
     state = lab.store.read()
     if state is None or state.suspension is None:
@@ -181,5 +181,5 @@ def _prepare(
         trust_builds=request.trust_builds,
         trust_records=state is not None and state == request.known_state,
         reload=request.reload,
-        is_save=request.is_save,
+        repeats_one_offs=request.repeats_one_offs,
     )

@@ -85,7 +85,7 @@ class LabWatcher:
         finally:
             run.ended.set()
             self._command = SAVE
-            self._options = replace(self._options, replace=(), is_save=True)
+            self._options = replace(self._options, replace=(), repeats_one_offs=False)
         if _is_lab_as_recorded(outcome):
             self._known_state = self._lab.store.read()
         return plan, outcome

@@ -26,9 +26,9 @@ from forge.sweep.curl_flags import PLAIN_GET, RequestShape
 from forge.sweep.outcomes import Outcome, Row, SweepResult
 from forge.sweep.page import opening_html
 from forge.sweep.rounds import Rounds
-from forge.sweep.run import Sweep, Timing
+from forge.sweep.run import Sweep, Timing, require_an_answer
 from forge.sweep.selection import Experiment, select
-from forge.sweep.targets import foresee_experiments, list_experiments, writable_folders
+from forge.sweep.targets import entrance_of, foresee_experiments, list_experiments, writable_folders
 
 _JSON = "sweep.json"
 
@@ -60,10 +60,7 @@ def sweep(rounds: Rounds, console: Console, options: SweepOptions) -> None:
     result = SweepResult()
     try:
         with raise_on_signal(console.note_from_signal), _warnings_shown(console):
-            with closing(ProgressDisplay(console)) as progress:
-                rounds.begin(progress, console.note)
-            result.possible_jobs = rounds.await_setup(options.timing.recovery_s, console.note)
-            result.survey = rounds.survey
+            _bring_up(rounds, console, options, open_probe, result)
             with open_probe() as probe:
                 _run_rounds(rounds, console, options, probe, result)
     except SignalInterrupt as interrupt:
@@ -77,6 +74,28 @@ def sweep(rounds: Rounds, console: Console, options: SweepOptions) -> None:
     _print_result(console, result, _write_report(rounds, console, options, result))
     if not result.passes:
         raise Exit(Unhealthy.exit_code)
+
+
+def _bring_up(
+    rounds: Rounds,
+    console: Console,
+    options: SweepOptions,
+    open_probe: Callable[[], AbstractContextManager[probes.Probe]],
+    result: SweepResult,
+) -> None:
+    """Start the lab. One that was running is restarted, once the request has proved to be right."""
+    with closing(ProgressDisplay(console)) as progress:
+        rounds.begin(progress)
+    result.possible_jobs = rounds.await_setup(options.timing.recovery_s, console.note)
+    if rounds.needs_first_restart:
+        with open_probe() as probe:
+            require_an_answer(rounds, probe, options.timing.recovery_s)
+        spared = ", ".join(sorted(rounds.survey.spared | rounds.survey.held_jobs))
+        apart = f" (all but {spared})" if spared else ""
+        console.note(f"restarting the lab with its data{apart}, so that it reads the files as they are now")
+        with closing(ProgressDisplay(console)) as progress:
+            rounds.restart_with_data(progress)
+    result.unread_edits = rounds.unread_edits()
 
 
 def _probe_opener(lab: Lab, options: SweepOptions) -> Callable[[], AbstractContextManager[probes.Probe]]:
@@ -102,7 +121,9 @@ def _run_rounds(
     timing = options.timing
     traffic = lab.traffic(probe, rate=timing.rate, timeout=options.request_timeout_s, name="requests")
     status = _StatusLine(console)
-    run = Sweep(rounds, traffic, timing, status.show)
+    url = probes.parse_url(options.url) if options.url else None
+    entrance = entrance_of(rounds.facts.services, url.host, url.port) if url else ""
+    run = Sweep(rounds, traffic, timing, status.show, entrance)
     try:
         with traffic, closing(status):
             run.check_baseline()
@@ -112,7 +133,8 @@ def _run_rounds(
                 Row(one, Outcome.NOT_JUDGED, ("the sweep was interrupted",)) for one in experiments
             ]
             table = report.Table(experiments, console.out)
-            for line in (report.renewal_line(result.survey), "", table.heading()):
+            announced = rounds.survey
+            for line in (report.renewal_line(announced), "", table.heading()):
                 console.line(line)
             for index, row in enumerate(run.rows(experiments)):
                 result.rows[index] = row
@@ -120,7 +142,14 @@ def _run_rounds(
                 for line in table.lines(row):
                     console.line(line)
             result.final_problem = run.finish()
+            result.stale_setups = rounds.stale_setups()
+            if rounds.survey.renewal is not announced.renewal:
+                status.close()
+                console.line(
+                    f"A mounted path was written during the sweep. {report.renewal_line(rounds.survey)}"
+                )
     finally:
+        result.survey = rounds.survey
         result.intervals = run.intervals()
 
 

@@ -3,6 +3,8 @@
 The code alone says nothing: a migration ends with 0, and so does PostgreSQL after `docker stop`. So a service
 is a job if forge.yaml says so (its `Lifetime`), or if it ended during the `up` that started it (`left_as` in
 its record). If that `up` left it running, Forge does not know, and says which line would settle it.
+
+Like `docker compose up -d`, `up` repeats a one-off that nothing waits for, and does not fail with the repeat.
 """
 
 from __future__ import annotations
@@ -11,7 +13,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from forge.plan.resources import ServiceResource
-from forge.plan.values import Desired, Key, Observed, Phase, Recorded
+from forge.plan.values import Desired, Key, Observed, Phase, Recorded, Verb
 from forge.spec.lifetime import Lifetime
 
 EXITED = (
@@ -19,11 +21,18 @@ EXITED = (
     "or `job: false` if it must keep running"
 )
 """The `detail` of a COMPLETED service that may be a finished job, or a server that is down."""
+REPEAT_FAILED = "succeeded earlier, and failed when it ran again"
 IF_A_JOB = "if it is meant to end, give it `job: true` in forge.yaml"
 
 
 def with_exit_judged(live: Observed, lifetime: Lifetime, record: Recorded | None) -> Observed:
-    """Mark a server that exited with 0 as failed, and a service that may be one with EXITED."""
+    """Mark a server that exited with 0 as failed, and a service that may be one with EXITED.
+
+    A failed repeat counts as the exit with 0 that came before it.
+    """
+    if live.phase is Phase.FAILED and record is not None and record.is_repeat:
+        completed = replace(live, phase=Phase.COMPLETED, detail=REPEAT_FAILED)
+        return with_exit_judged(completed, lifetime, record)
     if live.phase is not Phase.COMPLETED:
         return live
     left_as = record.left_as if record is not None else None
@@ -44,6 +53,7 @@ def starts_again(desired: Desired) -> bool:
 def with_due_services(
     observed: Mapping[Key, Observed],
     desired: Mapping[Key, Desired],
+    recorded: Mapping[Key, Recorded],
     named: Collection[Key],
     *,
     is_whole_up: bool,
@@ -53,14 +63,52 @@ def with_due_services(
     Args:
         observed: What the run is about.
         desired: The same resources, as they should be.
+        recorded: Their records.
         named: What the command names. Such a service always runs, and so does a server that it may need.
-        is_whole_up: Unlike a save under `up --watch` or the end of a fault, it repeats Compose's one-offs.
+        is_whole_up: Unlike a save, a test, a sweep or the end of a fault, it repeats Compose's one-offs.
     """
     marked = dict(observed)
     for key, live in observed.items():
         if live.phase is not Phase.COMPLETED or key not in desired:
             continue
-        may_be_needed = bool(named) and live.detail == EXITED
+        may_be_needed = live.detail == EXITED and (bool(named) or recorded[key].has_listened)
         if key in named or (starts_again(desired[key]) and (is_whole_up or may_be_needed)):
             marked[key] = replace(live, phase=Phase.FAILED)
     return marked
+
+
+def is_repeat(desired: Desired, live: Observed, record: Recorded, verb: Verb) -> bool:
+    """Whether a run finds an unchanged Compose one-off that has succeeded before.
+
+    Args:
+        live: As the run found it, with its exit judged.
+        verb: What the run does to it.
+    """
+    if record.is_repeat and verb is Verb.KEEP and desired.lifetime is Lifetime.JOB:
+        return True  # `job: true` came after the repeat
+    if not starts_again(desired) or desired.lifetime is Lifetime.SERVER or record.has_listened:
+        return False
+    if verb not in (Verb.START, Verb.WAIT, Verb.KEEP):
+        return False
+    return record.is_repeat or live.phase is Phase.COMPLETED
+
+
+def command_to_run(jobs: Collection[str]) -> str:
+    return f"`praxis-forge service start {' '.join(sorted(jobs))}`"
+
+
+def left_out(desired: Desired, started: Collection[Key], *, is_whole_up: bool) -> str:
+    """Return what a run says of a completed job that it has not repeated, or "" if nobody would expect that.
+
+    Args:
+        started: The services that the run has started.
+    """
+    if not desired.start:
+        return ""
+    how = f"to run it, use {command_to_run([desired.key.name])}"
+    for dependency in desired.depends_on or ():
+        if dependency in started:
+            return f"warning: {dependency} has started anew, but the job {desired.key.name} has not; {how}"
+    if is_whole_up and isinstance(desired.resource, ServiceResource) and desired.resource.compose_defaults:
+        return f"the job {desired.key.name} has completed before, and is not repeated; {how}"
+    return ""

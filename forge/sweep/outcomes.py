@@ -11,7 +11,7 @@ from enum import StrEnum
 from forge.api import verdicts
 from forge.api.evidence import Recording, missed_rate, missing_evidence
 from forge.api.observations import FaultSpan, Request
-from forge.plan.renewal import LabSurvey, Renewal
+from forge.plan.renewal import LabSurvey, Renewal, StaleSetup
 from forge.sweep.intervals import Interval
 from forge.sweep.selection import Experiment
 
@@ -85,6 +85,8 @@ class SweepResult:
         intervals: The requests outside the rows.
         final_problem: Why the lab did not work after the last round, if so.
         possible_jobs: The services that may still have been setting the lab up when the rounds began.
+        unread_edits: The services that were not restarted, each with a mounted file that is newer.
+        stale_setups: The servers that are newer than their job, after the last round.
     """
 
     rows: list[Row] = field(default_factory=list)
@@ -92,6 +94,8 @@ class SweepResult:
     intervals: Sequence[Interval] = ()
     final_problem: str = ""
     possible_jobs: Sequence[str] = ()
+    unread_edits: Sequence[tuple[str, str]] = ()
+    stale_setups: Sequence[StaleSetup] = ()
 
     @property
     def late_failures(self) -> list[Interval]:
@@ -171,6 +175,10 @@ def _recovered(row: Row, span: FaultSpan, requests: Sequence[Request], hold_s: f
             by_restore.append(request)
     if by_restore:
         row = row.with_notes(f"{len(by_restore)} of the failures came with the restore")
+        lasted_s = by_restore[-1].at - max(by_restore[0].at, span.ending_at)
+        if lasted_s > hold_s:
+            late = f"they went on for {lasted_s:.1f} s, which is longer than --hold"
+            return replace(row, outcome=Outcome.DOWN).with_notes(late)
     began = min(by_fault[0].at, span.in_effect_at) if by_fault else span.ending_at
     last_failure = (by_fault or by_restore)[-1]
     back_at = min(request.ended_at for request in requests if request.ok and request.at > last_failure.at)

@@ -7,7 +7,8 @@ from dataclasses import asdict
 from typing import Any
 
 from forge import api
-from forge.plan.renewal import LabSurvey, Renewal
+from forge.plan.lifetimes import command_to_run
+from forge.plan.renewal import LabSurvey, Renewal, StaleSetup
 from forge.render.style import Style
 from forge.sweep.outcomes import Outcome, Row, SweepResult
 from forge.sweep.selection import Experiment
@@ -79,14 +80,22 @@ def renewal_line(survey: LabSurvey) -> str:
             "Between rounds, everything is discarded and runs again: this sweep made all of the lab's data."
         )
     if survey.renewal is Renewal.RESTART:
-        return (
-            "Between rounds, everything stops and starts, jobs included, and all data stays: "
-            f"{_first_few(survey.other_data)}. If it records a failover, rows may depend on their order."
-        )
+        line = "Between rounds, servers restart, no job runs again, "
+        line += f"and all data stays: {_first_few(survey.other_data)}."
+        if survey.spared:
+            line += f" Not restarted: {', '.join(sorted(survey.spared))}, "
+            line += f"because {_first_few(survey.why_spared)}."
+        return f"{line} If the lab remembers a failover, rows may depend on their order."
     return (
         f"Nothing is restarted, because {_first_few(survey.obstacles)}. So rows may depend on their order, "
         "and programs do not reread edited files. For independent rows, sweep each fault on a new lab."
     )
+
+
+def stale_setup_text(stale: Sequence[StaleSetup]) -> str:
+    servers = ", ".join(sorted({one.server for one in stale}))
+    command = command_to_run({one.job for one in stale})
+    return f"a restart of {servers} may have undone a job's work; to repeat the job, run {command}"
 
 
 def _first_few(reasons: Sequence[str]) -> str:
@@ -109,6 +118,14 @@ def findings(result: SweepResult, hold_s: float) -> Iterator[str]:
         yield f"{len(judged)} of {len(rows)} faults were judged."
     if result.final_problem:
         yield f"The lab worked before the sweep, and does not work now: {_printable(result.final_problem)}"
+    stale = [one for one in result.stale_setups if result.final_problem or not one.has_disk]
+    if stale:
+        yield f"The lab may lack its set-up: {stale_setup_text(stale)}."
+    for service, file in result.unread_edits:
+        yield (
+            f"{_printable(file)} had changed since {service} started. "
+            f"To sweep that edit, first run `praxis-forge service restart {service}`."
+        )
     if result.possible_jobs:
         yield (
             f"Unknown whether the lab was fully set up: {', '.join(result.possible_jobs)} had not ended. "

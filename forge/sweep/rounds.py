@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import re
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -15,21 +15,33 @@ from forge.api import Lab
 from forge.api.runner import OnEvent, Runner
 from forge.api.timeline import Timeline
 from forge.app import lab as labs
-from forge.app import stop
-from forge.app.faults import renewal
+from forge.app import stop, up
+from forge.app.faults import renewal, survey
 from forge.app.live_services import observe_services
 from forge.app.logs.bundle import workload_logs
-from forge.app.run_options import RunOptions
-from forge.errors import ForgeError, Unhealthy
+from forge.app.run_options import RunListener, RunOptions
+from forge.errors import ForgeError, Unhealthy, UsageError
+from forge.host.mount_writes import MountWatch
 from forge.plan.faults import FaultTarget
-from forge.plan.renewal import LabSurvey, Renewal
-from forge.plan.values import Phase
-from forge.spec.services import Service
-from forge.sweep.workloads import list_items, restart_obstacles, running_workloads
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.renewal import (
+    LabFacts,
+    LabSurvey,
+    Renewal,
+    StaleSetup,
+    repeated_jobs,
+    services_to_end,
+    stale_setups,
+    survey_of,
+)
+from forge.plan.reports.run import RunOutcome
+from forge.plan.values import Phase, Plan
+from forge.spec.lifetime import Lifetime
+from forge.sweep.workloads import list_items, running_workloads, setup_obstacles, with_clusters
 
 _HALF_STARTED = (
-    "the sweep has stopped the lab and could not start all of it again. It repeats each job, so a job must "
-    "also succeed when its work is already done. Correct the service, and run `praxis-forge up`"
+    "the sweep has stopped the lab and could not start all of it again. "
+    "Correct the service, and run `praxis-forge up`"
 )
 _LOG_TAIL = 1000
 _POLL_S = 0.3
@@ -38,57 +50,107 @@ _STAY_UP_S = 0.5
 
 
 class Rounds:
-    """Starts all of a lab anew, or none of it, as forge/plan/renewal.py decides.
+    """Renews as much of a lab as forge/plan/renewal.py allows.
 
     Attributes:
-        survey: What `begin` found, which decides the renewal.
-        jobs: The services that have been seen to complete without a fault.
+        facts: What decides the renewal.
         has_halted: The sweep has ended the lab's programs at least once.
         is_halted: It has not started them again yet.
     """
 
     def __init__(self, located: labs.Lab, options: RunOptions) -> None:
         self._located = located
-        self._runner = Runner(located, options)
+        self._runner = Runner(located, replace(options, repeats_one_offs=False))
         self._timeline = Timeline(self._runner)
-        self._services: Sequence[Service] = ()
+        self._mounts: dict[str, MountWatch] = {}
+        self._began_at = math.inf
         self._workloads: list[FaultTarget] = []
         self.lab = Lab(located, options, timeline=self._timeline)
-        self.survey = LabSurvey()
-        self.jobs: set[str] = set()
+        self.facts = LabFacts()
         self.has_halted = False
         self.is_halted = False
 
-    def begin(self, on_event: OnEvent, note: Callable[[str], None]) -> None:
-        """Bring the lab up. One that existed is restarted if that is safe, so that it reads edited files."""
-        state = self._located.store.read()
-        spec = self.lab.spec()
-        self._services = spec.services
-        if state is not None and (state.suspension or state.is_stopped or state.faults):
-            self.lab.up(keep_data=True, on_event=on_event)
-        self.survey = self._survey()
-        if spec.clusters:
-            self.lab.up(keep_data=True, on_event=on_event)
-            self._survey_clusters()
-        if state is not None and state.runtime and self.survey.renewal is not Renewal.NONE:
-            note("restarting the lab with its data, so that it reads the files as they are now")
-            self.jobs = self.services_in(Phase.COMPLETED)
-            self._halt(Renewal.RESTART)
-            self.survey = self._survey()  # a server may save its data only as it shuts down
-            self.start(on_event)
-        elif not spec.clusters:
-            self.lab.up(keep_data=True, on_event=on_event)
+    @property
+    def survey(self) -> LabSurvey:
+        return survey_of(self.facts)
 
-    def _survey(self) -> LabSurvey:
+    def begin(self, on_event: OnEvent) -> None:
+        """Find what the lab holds, and bring it up."""
+        self._runner.change(partial(renewal.wake, self._located))
         with self._runner.reading() as options:
-            return renewal.survey(self._located, options)
+            self.facts = survey.find_facts(self._located, options)
+        self._mounts = survey.watch_mounts(self._located, self.facts.services)
+        self._look_at_mounts()
+        if self.facts.jobs and self.survey.renewal is Renewal.DISCARD:  # it is stopped, and has no data
+            self._halt(Renewal.DISCARD)
+        self._runner.apply(self._up, on_event)
+        self.is_halted = False
+        self._timeline.find_crashes(report=False)
+        if self.lab.spec().clusters:
+            self._survey_clusters()
+
+    def _up(self, listener: RunListener, cancel: Cancel, options: RunOptions) -> tuple[Plan, RunOutcome]:
+        use_case = stop.start if self.lab.is_up else up.up
+        return use_case(self._located, replace(listener, plan=self._refuse_repeats), cancel, options)
+
+    def _refuse_repeats(self, plan: Plan) -> None:
+        repeated = repeated_jobs(plan, self.survey.held_jobs)
+        if repeated:
+            raise UsageError(
+                "FG0874",
+                f"the sweep would run the job {', '.join(repeated)} again, on data that it did not make",
+                why="the job has changed, failed or been removed since it ran",
+                hint="if it may run, use `praxis-forge up`, and then sweep again",
+                changed=self.has_halted,
+            )
+
+    def _look_at_mounts(self) -> None:
+        self.facts.written = [source for source, mount in self._mounts.items() if mount.is_written()]
 
     def _survey_clusters(self) -> None:
         items = list_items(self.lab)
         workloads = running_workloads(self.lab, items)
         self._workloads = [workload.target for workload in workloads]
-        obstacles = restart_obstacles(self.lab, items, workloads, self._located.state().resources.values())
-        self.survey = replace(self.survey, obstacles=(*self.survey.obstacles, *obstacles))
+        records = self._located.state().resources.values()
+        self.facts = with_clusters(self.facts, workloads, setup_obstacles(self.lab, items, records))
+
+    @property
+    def needs_first_restart(self) -> bool:
+        """Whether programs ran before the sweep, and so may not have read the files as they are now."""
+        return bool(self.facts.running or self.facts.clusters) and self.survey.renewal is not Renewal.NONE
+
+    def restart_with_data(self, on_event: OnEvent) -> None:
+        self._halt(Renewal.RESTART)
+        self.facts.with_files |= survey.with_files(self._located)  # a server may save only as it shuts down
+        self._look_at_mounts()
+        self.start(on_event)
+
+    def unread_edits(self) -> list[tuple[str, str]]:
+        """Return the services that the sweep does not restart, each with a file that is newer."""
+        spared = self.survey.spared & self.facts.running
+        return list(
+            survey.unread_edits(self._located, [one for one in self.facts.services if one.name in spared])
+        )
+
+    def stale_setups(self) -> list[StaleSetup]:
+        """Return the servers that have restarted since a job that the sweep does not repeat."""
+        if not self.survey.held_jobs:
+            return []
+        return list(
+            stale_setups(self.facts, observe_services(self._located, is_quick=True).live, self._began_at)
+        )
+
+    def ports(self) -> dict[str, set[int]]:
+        return survey.listening(self._located, self.facts.services)
+
+    def look_again(self) -> None:
+        """Note the jobs that have completed and the mounts that were written. Call it before any fault."""
+        lifetimes = self.lab.spec().lifetimes
+        for name in self.services_in(Phase.COMPLETED):
+            if lifetimes.get(name, Lifetime.SERVER) is not Lifetime.SERVER:
+                self.facts.jobs.add(name)
+        self._look_at_mounts()
+        self._began_at = time.time()
 
     def services_in(self, *phases: Phase) -> set[str]:
         """Return the names of the services that are in one of these phases now."""
@@ -100,41 +162,52 @@ class Rounds:
 
         `up` waits only for declared jobs, and a fault before the end of another would meet a half-made lab.
         """
-        possible_jobs = partial(renewal.possible_jobs, self._located, self.lab.spec(), self.jobs)
+        possible_jobs = partial(survey.possible_jobs, self._located, self.lab.spec(), self.facts.jobs)
         running = possible_jobs()
-        if not running:
-            return []
-        note(
-            f"waiting up to {timeout_s:g} s for what may be a set-up job: {', '.join(running)}. "
-            "To skip this, give a service that keeps running `job: false` in forge.yaml"
-        )
-        return list(_await_none(possible_jobs, timeout_s))
+        if running:
+            note(
+                f"waiting up to {timeout_s:g} s for what may be a set-up job: {', '.join(running)}. "
+                "To skip this, give a service that keeps running `job: false` in forge.yaml"
+            )
+            self.facts.possible_jobs = _await_none(possible_jobs, timeout_s)
+        self.look_again()
+        return list(self.facts.possible_jobs)
 
     def await_jobs(self, timeout_s: float) -> set[str]:
-        """Wait for the `jobs`, which `up` leaves running if nothing needs them. Return the unfinished."""
-        if not self.jobs:
+        """Wait for the jobs, which `up` leaves running if nothing needs them. Return the unfinished."""
+        if not self.facts.jobs:
             return set()
+        if not self.survey.held_jobs:
+            self._began_at = time.time()
         return set(
-            _await_none(lambda: self.jobs & self.services_in(Phase.RUNNING, Phase.STARTING), timeout_s)
+            _await_none(lambda: self.facts.jobs & self.services_in(Phase.RUNNING, Phase.STARTING), timeout_s)
         )
 
     def renew(self) -> None:
-        """End all services and pods and start them again. Call it only if the survey allows a renewal."""
+        """End the services and pods that the survey allows, and start them again."""
+        self._look_at_mounts()
+        if self.survey.renewal is Renewal.NONE:
+            return
         self.lab.note("the lab is restarted")
-        self._halt(self.survey.renewal)
-        self.start(stay_up_s=math.inf if self.jobs else _STAY_UP_S)
+        if self._mounts or self.survey.renewal is Renewal.RESTART:
+            self._halt(Renewal.RESTART)
+            self._look_at_mounts()  # a server may save only as it shuts down
+        if self.survey.renewal is Renewal.DISCARD:
+            self._halt(Renewal.DISCARD)
+        self.start(stay_up_s=math.inf if self.facts.jobs - self.survey.held_jobs else _STAY_UP_S)
 
     def _halt(self, how: Renewal) -> None:
         self.has_halted = True
         self.is_halted = True
         self._timeline.forget_runs()
-        self._runner.change(partial(renewal.halt, self._located, how, self._services, self._workloads))
+        services = services_to_end(self.facts, how)
+        self._runner.change(partial(renewal.halt, self._located, how, services, self._workloads))
 
     def start(self, on_event: OnEvent | None = None, stay_up_s: float = math.inf) -> None:
         """Start what a renewal has ended, with `up`."""
         runner = Runner(self._located, replace(self._runner.options, stay_up_s=stay_up_s))
         try:
-            runner.apply(partial(stop.start, self._located), on_event)
+            runner.apply(self._up, on_event)
         except Unhealthy as error:
             error.hint = "; ".join(filter(None, (_HALF_STARTED, error.hint)))
             raise

@@ -13,6 +13,8 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, replace
 
+import httpx
+
 from forge.api import Traffic, verdicts
 from forge.api.observations import NOTE, Request
 from forge.api.traffic import recording_since, sender_of
@@ -33,9 +35,13 @@ from forge.plan.faults import FaultMode
 from forge.plan.lifetimes import IF_A_JOB
 from forge.plan.renewal import Renewal
 from forge.plan.reports.status import Health
+from forge.plan.service_graph import ServiceGraph
 from forge.plan.values import Phase
+from forge.sweep.carryover import Layout, may_need_setup, with_carryover_judged
 from forge.sweep.intervals import Interval, Period, count_intervals
 from forge.sweep.outcomes import Outcome, Row, judge, of_both_tries
+from forge.sweep.probes import Probe, RequestFailed
+from forge.sweep.report import stale_setup_text
 from forge.sweep.rounds import Rounds
 from forge.sweep.selection import Experiment
 from forge.threads import in_background
@@ -79,11 +85,15 @@ class _LabDoesNotWork(Exception):
     """The lab fails before a round's fault, so nothing further can be judged."""
 
 
+class _LacksSetup(Exception):
+    """A server may have lost the work of a job that the sweep must not repeat."""
+
+
 class Sweep:
     """The rounds of a sweep, on a lab that is up and under traffic."""
 
     def __init__(
-        self, rounds: Rounds, traffic: Traffic, timing: Timing, progress: Callable[[str], None]
+        self, rounds: Rounds, traffic: Traffic, timing: Timing, progress: Callable[[str], None], entrance: str
     ) -> None:
         self._lab = rounds.lab
         self._rounds = rounds
@@ -92,13 +102,17 @@ class Sweep:
         self._timing = timing
         self._progress = progress
         self._mask = self._lab.masker()
-        self._may_renew = rounds.survey.renewal is not Renewal.NONE
+        self._layout = Layout(ServiceGraph(rounds.facts.services), {}, entrance)
         self._min_uptime_s = configured_uptime_s()
         self._periods = [Period("the baseline", 0.0)]
         self._tries: list[Period] = []  # those of the row that is being made
-        self._carried_data: tuple[str, ...] = ()
+        self._is_first_fault = True
         self._has_met_a_fault = False  # since the lab was last prepared
         self._least_quiet_s = 0.0  # raised for good once a new lab has failed on requests that came too early
+
+    @property
+    def _may_renew(self) -> bool:
+        return self._rounds.survey.renewal is not Renewal.NONE
 
     def intervals(self) -> list[Interval]:
         """Count the requests that no row has."""
@@ -115,15 +129,8 @@ class Sweep:
             baseline = recording_since(self._traffic, began)
             problem = verdicts.failures(baseline, None, lambda: self._mask) if baseline.requests else ""
         if problem:
-            hint = "try the request by hand; a slow lab needs a longer --recovery or --request-timeout"
-            if "CERTIFICATE_VERIFY_FAILED" in problem:
-                hint = "to accept a certificate that this machine does not trust, pass -k"
-            elif self._rounds.has_halted:
-                hint += ". The sweep has restarted the lab: if the request worked before, it needs "
-                hint += "something that was set up by hand, which belongs in a job"
-            what = "the lab does not work without faults, so the sweep did not begin"
-            raise Unhealthy("FG0940", what, why=problem, hint=hint)
-        self._rounds.jobs = self._rounds.services_in(Phase.COMPLETED)
+            raise _no_baseline(problem, self._rounds)
+        self._rounds.look_again()
         # A service that exits because its dependency is gone is a result of that fault.
         self._lab.expect_crash(*(service.name for service in self._lab.spec().services))
 
@@ -131,6 +138,8 @@ class Sweep:
         """Run the experiments in turn, and yield a row for each."""
         failure = ""
         confirmed: set[str] = set()
+        earlier: list[Row] = []
+        self._layout = replace(self._layout, ports=self._rounds.ports())
         for number, experiment in enumerate(experiments, 1):
             if experiment.skip_reason:
                 yield Row(experiment, Outcome.SKIPPED, (experiment.skip_reason,))
@@ -139,13 +148,18 @@ class Sweep:
             if not failure:
                 self._progress(f"{number} of {len(experiments)}: {experiment}")
                 try:
-                    row = self._try(experiment)
+                    row = with_carryover_judged(
+                        self._try(experiment), earlier, self._rounds.survey, self._layout
+                    )
                     if self._may_renew and _deserves_second_try(row) and experiment.label not in confirmed:
                         row = self._with_second_try(row)
                         if row.outcome is Outcome.DOWN:
                             confirmed.add(experiment.label)
+                    earlier.append(row)
                 except _LabDoesNotWork as error:
                     failure = f"the lab did not work before {experiment}: {error}"
+                except _LacksSetup as error:
+                    failure = str(error)
             while self._tries:
                 self._tries.pop().is_in_a_row = True
             yield row or Row(experiment, Outcome.NOT_JUDGED, (failure,))
@@ -162,16 +176,29 @@ class Sweep:
         return of_both_tries(first, self._try(first.experiment, head_start_s), head_start_s)
 
     def _try(self, experiment: Experiment, head_start_s: float = 0.0) -> Row:
-        """Run one round on a lab that has run *head_start_s* longer than usual. Raises _LabDoesNotWork."""
+        """Run one round on a lab that has run *head_start_s* longer than usual.
+
+        Raises _LabDoesNotWork or _LacksSetup.
+        """
         name = f"{experiment} again" if head_start_s else str(experiment)
         quiet_s = head_start_s + (self._timing.baseline_s if experiment.has_twin else 0.0)
         problem = self._prepare(f"before {name}", quiet_s)
         if problem:
             raise _LabDoesNotWork(problem)
+        stale = self._rounds.stale_setups()
+        lost = [one for one in stale if not one.has_disk]
+        if lost:
+            raise _LacksSetup(stale_setup_text(lost))
         row = self._round(experiment)
+        elsewhere = [one for one in stale if f"service/{one.server}" != experiment.target]
+        if elsewhere:
+            row = row.with_notes(stale_setup_text(elsewhere))
+        if may_need_setup(row, elsewhere, self._layout):
+            row = replace(row, outcome=Outcome.NOT_JUDGED)
         if self._has_met_a_fault:
-            row = replace(row, carried_data=self._carried_data)
-            self._carried_data = self._rounds.survey.carried_data
+            if not self._is_first_fault:
+                row = replace(row, carried_data=self._rounds.survey.carried_data)
+            self._is_first_fault = False
             if row.outcome is not Outcome.UNAFFECTED:
                 self._rounds.keep_logs(name, experiment.target)
         return row
@@ -306,6 +333,38 @@ class Sweep:
                 if verdict.cause is readiness.Cause.TOO_NEW:
                     return f"{row.key}: {verdict.reason}"
         return ""
+
+
+def require_an_answer(rounds: Rounds, probe: Probe, timeout_s: float) -> None:
+    """Try the request before a running lab is restarted. Raises Unhealthy FG0940 if it keeps failing."""
+    deadline = time.monotonic() + timeout_s
+    while True:
+        try:
+            probe()
+        except (RequestFailed, httpx.HTTPError, ForgeError) as error:
+            if str(error).startswith("status 5"):  # the URL is right, and a restart may mend the server
+                return
+            if time.monotonic() > deadline:
+                raise _no_baseline(rounds.lab.masker()(f"{type(error).__name__}: {error}"), rounds) from None
+            time.sleep(_POLL_S)
+        else:
+            return
+
+
+def _no_baseline(problem: str, rounds: Rounds) -> Unhealthy:
+    hint = "try the request by hand; a slow lab needs a longer --recovery or --request-timeout"
+    stale = rounds.stale_setups()
+    if "CERTIFICATE_VERIFY_FAILED" in problem:
+        hint = "to accept a certificate that this machine does not trust, pass -k"
+    elif stale:
+        hint += f"; {stale_setup_text(stale)}"
+    elif rounds.has_halted:
+        hint += ". The sweep has restarted the lab: if the request worked before, it needs "
+        hint += "something that was set up by hand, which belongs in a job that depends on that service"
+    elif rounds.facts.running:
+        hint += ". If a program must reread an edited file, run `praxis-forge stop` first"
+    what = "the lab does not work without faults, so the sweep did not begin"
+    return Unhealthy("FG0940", what, why=problem, hint=hint)
 
 
 def _failures(requests: Sequence[Request]) -> list[Request]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 
 from forge.api import fault_kinds
@@ -23,6 +23,7 @@ class Experiment:
         aliases: Further names of a service, such as its name in a Compose file.
         pod: The one of the workload's `pods` that it hits, or `any`.
         has_twin: Another pod, or a service with the same image or likewise without one, might take over.
+        program: The same for workloads that run the same, and for all clusters.
     """
 
     fault: str
@@ -34,6 +35,7 @@ class Experiment:
     pod: str = ""
     pods: int = 0
     has_twin: bool = False
+    program: str = field(default="", repr=False)
 
     def __str__(self) -> str:
         return f"{self.fault}:{self.label}"

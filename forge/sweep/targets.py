@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from forge.api import Lab, fault_kinds
 from forge.app.faults.kind import FaultKind
-from forge.app.faults.renewal import data_in_memory
+from forge.app.faults.survey import data_in_memory
 from forge.app.faults.workloads import ANY_POD, replicas
 from forge.app.user_folders import user_folders
 from forge.plan.faults import KINDS, TargetType
@@ -76,6 +76,16 @@ def foresee_experiments(lab: Lab) -> list[Experiment] | None:
     return experiments
 
 
+def entrance_of(services: Sequence[Service], host: str, port: int | None) -> str:
+    """Name the service that a URL with this host and port reaches, or return ""."""
+    for service in services:
+        if host == service.name:
+            return host
+        if host in ("127.0.0.1", "localhost", "::1") and any(one.host == port for one in service.ports):
+            return service.name
+    return ""
+
+
 def _kinds(target: TargetType) -> list[FaultKind]:
     return [kind for kind in fault_kinds() if target in kind.swept]
 
@@ -99,6 +109,8 @@ def _of_workload(workload: Workload) -> Iterator[Experiment]:
         return
     target = str(workload.target)
     count = replicas(workload.manifest)
+    containers = workload.manifest["spec"]["template"]["spec"]["containers"]
+    program = repr([(one.get("image"), one.get("command"), one.get("args")) for one in containers])
     for kind in _kinds(TargetType.WORKLOAD):
         hits_one_pod = count > 1 and "pod" in kind.settings
         skip_reason = ""
@@ -108,7 +120,7 @@ def _of_workload(workload: Workload) -> Iterator[Experiment]:
             skip_reason = _SHARED_CLUSTER
         elif kind.ends_processes:
             skip_reason = (loss_with_pod if hits_one_pod else loss_when_scaled_down)(workload.manifest)
-        whole = Experiment(kind.mode.value, target, target, skip_reason)
+        whole = Experiment(kind.mode.value, target, target, skip_reason, program=program)
         if not hits_one_pod:
             yield whole
         elif workload.target.kind != "StatefulSet":
@@ -123,7 +135,9 @@ def _of_workload(workload: Workload) -> Iterator[Experiment]:
 def _of_cluster(target: str, label: str, workloads: Sequence[Workload]) -> Iterator[Experiment]:
     loss = next(filter(None, (loss_with_memory(workload.manifest) for workload in workloads)), "")
     for kind in _kinds(TargetType.CLUSTER):
-        yield Experiment(kind.mode.value, target, label, loss if kind.ends_processes else "")
+        yield Experiment(
+            kind.mode.value, target, label, loss if kind.ends_processes else "", program="cluster"
+        )
 
 
 def writable_folders(lab: Lab, experiments: Sequence[Experiment]) -> dict[str, list[str]]:

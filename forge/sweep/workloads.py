@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from forge.api import Item, ItemHealth, Lab
 from forge.errors import Unhealthy
 from forge.host.written_files import is_scratch
 from forge.plan.faults import KINDS, FaultTarget, TargetType
 from forge.plan.objects import Object
+from forge.plan.renewal import LabFacts
 from forge.plan.values import Recorded
 from forge.stack.helm.storage import hook_programs, last_revisions
 
@@ -85,13 +86,18 @@ def loss_with_memory(workload: Object) -> str:
     return ""
 
 
-def restart_obstacles(
-    lab: Lab, items: Sequence[Item], workloads: Sequence[Workload], records: Iterable[Recorded]
-) -> Iterator[str]:
-    """Say why new pods for these workloads could lose data, or would leave out a part of what `up` did."""
+def with_clusters(facts: LabFacts, workloads: Sequence[Workload], obstacles: Iterable[str]) -> LabFacts:
+    """Add the reasons against new pods: the data of these workloads, and the *obstacles* of their set-up."""
+    found = []
     for workload in workloads:
-        for volume in _data_volume_names(workload.manifest):  # pods have no order of shutdown
-            yield f"{workload.target} keeps data in its volume {volume}"
+        is_older = workload.target.cluster in facts.clusters
+        for volume in _data_volume_names(workload.manifest, is_older=is_older):  # pods end in no order
+            found.append(f"{workload.target} keeps data in its volume {volume}")
+    return replace(facts, has_pods=bool(workloads), pod_obstacles=(*found, *obstacles))
+
+
+def setup_obstacles(lab: Lab, items: Sequence[Item], records: Iterable[Recorded]) -> Iterator[str]:
+    """Say why new pods would leave out a part of what `up` did, or are not Forge's to make."""
     own_clusters = set()
     for item in items:
         if item.kind == "cluster" and item.attached:
@@ -113,10 +119,10 @@ def _not_restarted(lab: Lab, cluster: str, step: Recorded) -> Iterator[str]:
                 yield f"a hook of the Helm release {release.name}"
 
 
-def _data_volume_names(workload: Object) -> list[str]:
+def _data_volume_names(workload: Object, *, is_older: bool) -> list[str]:
     names = [claim["metadata"]["name"] for claim in workload["spec"].get("volumeClaimTemplates") or ()]
     for volume in _data_volumes(workload):
-        if volume.keys().isdisjoint(_ALWAYS_READ_ONLY):
+        if volume.keys().isdisjoint(_ALWAYS_READ_ONLY) and (is_older or "emptyDir" not in volume):
             names.append(volume["name"])
     return names
 

@@ -1,11 +1,11 @@
-"""Survey a lab for a sweep, and end all of its programs between two rounds.
+"""End a lab's programs between two rounds of a sweep.
 
 `up` then starts the services, and controllers replace the pods. forge/plan/renewal.py has the reasons.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -13,26 +13,16 @@ from forge import delete
 from forge.app.faults import workloads
 from forge.app.faults.inject import locked_context
 from forge.app.lab import Lab
-from forge.app.live_services import observe_services
-from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.run_options import RunListener, RunOptions
 from forge.app.shutdown import Shutdown, service_dependencies
-from forge.app.up import plan
-from forge.app.user_folders import folder_in_use
-from forge.host.system.container_ports import has_listener
-from forge.host.system.cpu_waits import is_in_container
-from forge.host.written_files import is_scratch
+from forge.app.up import resume_if_suspended
 from forge.plan.deletion_policy import SWEEP, DeletionPolicy
 from forge.plan.faults import API_VERSION, FaultTarget
-from forge.plan.folders import LAB_FOLDER, writable_sources
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext
-from forge.plan.renewal import LabSurvey, Renewal, written_volumes
-from forge.plan.step_traits import runs_a_command
-from forge.plan.values import Key, Phase
+from forge.plan.renewal import Renewal, written_volumes
+from forge.plan.values import Key
 from forge.retry import Deadline
-from forge.spec.lifetime import Lifetime
-from forge.spec.model import EnvironmentSpec
 from forge.spec.services import Service
 from forge.threads import parallel_map
 
@@ -40,64 +30,12 @@ _COMMAND = "praxis-forge fault sweep"
 _DISCARDED_POD_GRACE_S = 1
 
 
-def data_in_memory(service: Service) -> str:
-    """Return the path of a tmpfs that is more than scratch space, if the service has one."""
-    paths = [mount.partition(":")[0] for mount in service.tmpfs or ()]
-    return next((path for path in paths if not is_scratch(path)), "")
-
-
-def survey(lab: Lab, request: RunOptions) -> LabSurvey:
-    """Find the lab's data, and what forbids a restart. Raises what would keep it from starting again."""
-    prepared = plan(lab, lambda _: None, request)
-    DeletionPolicy("fault sweep").admit(prepared.plan)
-    refusal = folder_in_use(prepared, restarts_all=True)
-    if refusal is not None:
-        raise refusal
-    data = tuple(dict.fromkeys(_data(prepared)))
-    return LabSurvey(data, tuple(_obstacles(prepared, keeps_data=bool(data))))
-
-
-def _data(prepared: PreparedPlan) -> Iterator[str]:
-    services = prepared.desired_state.spec.spec.services
-    yield from (f"volume {key.name}" for key in written_volumes(services, prepared.observed))
-    yield from (f"cluster {key.name}" for key in prepared.observed if key.traits.is_cluster)
-    for service in services:
-        for source in writable_sources(service):
-            yield "the lab's folder" if source == LAB_FOLDER else f"the mounted path {source}"
-        live = prepared.observed.get(Key("service", service.name))
-        if live is not None and prepared.host.written_files(live, with_temporary=True):
-            yield f"the files in service {service.name}"
-
-
-def _obstacles(prepared: PreparedPlan, *, keeps_data: bool) -> Iterator[str]:
-    for service in prepared.desired_state.spec.spec.services:
-        live = prepared.observed.get(Key("service", service.name))
-        is_active = live is not None and live.is_active
-        if data_in_memory(service) and (is_active or keeps_data):
-            yield f"service {service.name} would lose its tmpfs at {data_in_memory(service)}"
-        if live is not None and live.phase is Phase.COMPLETED and not service.auto_start:
-            yield f"the job {service.name}, which was started by hand, would not run again"
-    for key, desired in prepared.desired_state.resources.items():
-        if runs_a_command(desired):
-            yield f"the command of {key} would not run again"
-
-
-def possible_jobs(lab: Lab, spec: EnvironmentSpec, completed_before: Collection[str]) -> list[str]:
-    """Name the running services that are not declared servers, and have completed before or do not listen."""
-    found = observe_services(lab, is_quick=True)
-    lifetimes = spec.lifetimes
-    names = []
-    for service in spec.services:
-        live = found.live.get(service.name)
-        if live is None or not live.is_active or lifetimes[service.name] is Lifetime.SERVER:
-            continue
-        listeners = found.host.listeners(live.key)
-        is_listening = bool(listeners)
-        if listeners is None and live.pid and service.network != "host":
-            is_listening = is_in_container(live.pid, live.id) and has_listener(live.pid)
-        if service.name in completed_before or not is_listening:
-            names.append(service.name)
-    return names
+def wake(lab: Lab, listener: RunListener, cancel: Cancel, request: RunOptions) -> None:
+    """Resume a suspended lab, which would look stopped to a survey."""
+    state = lab.store.read()
+    if state is not None and state.suspension is not None:
+        with lab.locked(state.owner.environment, _COMMAND, listener.note, cancel.is_set, if_suspended=True):
+            resume_if_suspended(lab, listener.note, cancel, request)
 
 
 def halt(
@@ -109,7 +47,7 @@ def halt(
     cancel: Cancel,
     request: RunOptions,
 ) -> None:
-    """End the services and the pods of the *restarted* workloads. The next `up` runs the jobs again too.
+    """End these services and the pods of the *restarted* workloads. The next `up` starts them, even jobs.
 
     *services* are those that were surveyed. forge.yaml may since have got others, with older volumes.
     """

@@ -30,7 +30,7 @@ from forge.plan.fingerprint import has_other_key
 from forge.plan.flat_network import with_routes
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.lifetimes import with_due_services
+from forge.plan.lifetimes import is_repeat, with_due_services
 from forge.plan.links import with_link_causes
 from forge.plan.node_images import only_with_loads
 from forge.plan.order import order
@@ -46,7 +46,8 @@ class PreparedPlan:
     """A plan with the inputs it was computed from.
 
     `state` is None for a new lab. `partial` means that only selected resources were planned. `forced` steps
-    run even if their fingerprint is unchanged.
+    run even if their fingerprint is unchanged. `named` is what the command names. `repeats` are the one-offs
+    that have succeeded before; for them and `is_whole_up`, see forge/plan/lifetimes.py.
     """
 
     lab: Lab
@@ -59,6 +60,9 @@ class PreparedPlan:
     restarts: RestartTracker
     partial: bool = False
     forced: frozenset[Key] = frozenset()
+    named: frozenset[Key] = frozenset()
+    repeats: frozenset[Key] = frozenset()
+    is_whole_up: bool = False
 
     @property
     def leaves_faults(self) -> bool:
@@ -81,7 +85,7 @@ def prepare(  # noqa: PLR0913 - independent options
     trust_builds: bool = False,
     trust_records: bool = False,
     reload: bool = False,
-    is_save: bool = False,
+    repeats_one_offs: bool = True,
 ) -> PreparedPlan:
     """Plan the resources in *only*, or all. For *pull*, see `choose_runtime`."""
     early = None if only or trust_records else begin_observing(state, factories.host)
@@ -105,7 +109,8 @@ def prepare(  # noqa: PLR0913 - independent options
     )
     observed = _selected_observations(found, desired_state, only)
     named = set(only) - {fault.key for fault in known.faults}
-    observed = with_due_services(observed, desired_state.resources, named, is_whole_up=not (only or is_save))
+    is_whole_up = repeats_one_offs and not only
+    observed = with_due_services(observed, desired_state.resources, recorded, named, is_whole_up=is_whole_up)
 
     desired = without_reruns(known.owner, desired_state.resources, observed, recorded)
     desired_state = replace(desired_state, resources=desired)
@@ -133,7 +138,21 @@ def prepare(  # noqa: PLR0913 - independent options
         restarts,
         partial=bool(only),
         forced=forced,
+        named=frozenset(named),
+        repeats=_repeats(changes, desired, found, recorded),
+        is_whole_up=is_whole_up,
     )
+
+
+def _repeats(
+    changes: tuple[Change, ...],
+    desired: Mapping[Key, Desired],
+    found: Mapping[Key, Observed],
+    recorded: Mapping[Key, Recorded],
+) -> frozenset[Key]:
+    verbs = {change.key: change.verb for change in changes}
+    known = verbs.keys() & desired.keys() & found.keys() & recorded.keys()
+    return frozenset(key for key in known if is_repeat(desired[key], found[key], recorded[key], verbs[key]))
 
 
 def _warn_of_a_lost_key(lab: Lab, state: State, note: Callable[[str], None]) -> None:

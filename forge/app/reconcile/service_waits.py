@@ -7,18 +7,20 @@ from contextlib import suppress
 from dataclasses import replace
 
 from forge.app.journal import Journal
+from forge.app.listening import ports_of
 from forge.app.readiness.builds import build_ids
 from forge.app.readiness.ports import PortsTarget
 from forge.app.readiness.services import ServiceTarget
 from forge.app.readiness.waits import Awaited
 from forge.app.reconcile.prepare import PreparedPlan
+from forge.app.reconcile.repeats import RepeatTarget
 from forge.errors import ForgeError
-from forge.plan.lifetimes import EXITED
+from forge.plan.lifetimes import EXITED, REPEAT_FAILED, left_out
 from forge.plan.listeners import port_warnings, working_ports
 from forge.plan.patience import PATIENCE_S, SHORT_PATIENCE_S, Expectation
 from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import ServiceResource
-from forge.plan.values import Condition, Desired, Key, Phase, Verb
+from forge.plan.values import Condition, Desired, Key, Need, Observed, Phase, Recorded, Verb
 from forge.spec.lifetime import Lifetime
 
 _PORT_PATIENCE_S = 15.0
@@ -50,7 +52,14 @@ class ServiceWaits:
                 self._passed.add(key)
 
     def target(self, key: Key, condition: Condition, builds: Collection[str] = ()) -> ServiceTarget:
-        return ServiceTarget(self._host, self._desired[key], condition, builds, self._passed)
+        kind = RepeatTarget if self._may_fail(key) else ServiceTarget
+        return kind(self._host, self._desired[key], condition, builds, self._passed)
+
+    def _may_fail(self, key: Key) -> bool:
+        """Whether it is a repeat that the command does not name, and whose health no service waits for."""
+        if key not in self._prepared.repeats or key in self._prepared.named:
+            return False
+        return not any(Need(key, Condition.HEALTHY) in one.needs for one in self._desired.values())
 
     def awaited(self, keys: Collection[Key], min_uptime_s: float, *, require_all: bool) -> Iterator[Awaited]:
         """Yield what the last wait of the run looks at.
@@ -105,6 +114,7 @@ class ServiceWaits:
                 self._record_phases(note)
             return outcome
         self._record_phases(note)
+        self._name_jobs_left_out(note)
         not_ready = dict(outcome.not_ready)
         ports = {}
         for key, desired in self._desired.items():
@@ -120,6 +130,16 @@ class ServiceWaits:
                     note(f"warning: {key}: {warning}")
         return replace(outcome, not_ready=not_ready, ports=ports)
 
+    def _name_jobs_left_out(self, note: Callable[[str], None]) -> None:
+        started = {
+            key for key, verb in self._planned.items() if verb is not Verb.WAIT and self._has_started(key)
+        }
+        for key, live in self._prepared.observed.items():
+            if live.phase is Phase.COMPLETED and key in self._desired and key not in started:
+                text = left_out(self._desired[key], started, is_whole_up=self._prepared.is_whole_up)
+                if text and not self._prepared.partial:
+                    note(text)
+
     def _has_started(self, key: Key) -> bool:
         """Whether this run has acted on a service. A planned update may have found nothing to do."""
         earlier = self._prepared.state.resources.get(key) if self._prepared.state else None
@@ -129,7 +149,6 @@ class ServiceWaits:
     def _record_phases(self, note: Callable[[str], None]) -> None:
         """Record what lifetimes.py needs to know of the services that may or may not be jobs."""
         state = self._journal.state
-        manual = {one.name for one in self._prepared.desired_state.spec.spec.services if not one.auto_start}
         names = {}
         for key, desired in self._desired.items():
             if key.kind == "service" and desired.lifetime in _UNDECLARED and key in state.resources:
@@ -137,16 +156,33 @@ class ServiceWaits:
         observed = self._prepared.observed
         if any(map(self._has_started, names)):
             observed = self._host.observe_services(state.owner, names)
-        phases = {}
-        for key in names.keys() & observed.keys():
-            has_completed = observed[key].phase is Phase.COMPLETED and self._has_started(key)
-            is_setup = self._desired[key].lifetime is Lifetime.SERVER_OR_SETUP and key in self._passed
-            if observed[key].is_active and key.name not in manual:
-                phases[key] = Phase.RUNNING
-            elif has_completed and is_setup:
-                phases[key] = Phase.COMPLETED
-                note(
-                    f"{key} has passed its health check and exited with 0, so it counts as a set-up job; "
-                    "if it must keep running, give it `job: false` in forge.yaml"
-                )
-        self._journal.mark_left_as(phases)
+        records = [self._as_left(observed[key], note) for key in names if key in observed]
+        self._journal.update_records(records)
+
+    def _as_left(self, live: Observed, note: Callable[[str], None]) -> Recorded:
+        """Return a service's record, with what the run has learnt of whether it is a job."""
+        key = live.key
+        record = self._journal.state.resources[key]
+        earlier = self._prepared.state.resources.get(key, record) if self._prepared.state else record
+        service = next(one for one in self._prepared.desired_state.spec.spec.services if one.name == key.name)
+        is_listening = live.is_active and bool(ports_of(service, live, self._host))
+        has_listened = earlier.has_listened and self._planned.get(key) not in _MAKES_ANEW
+        record = replace(record, has_listened=is_listening or has_listened)
+
+        has_failed = live.phase is Phase.FAILED or (live.is_active and live.restarts > 0)
+        if key in self._prepared.repeats and has_failed and not is_listening:
+            note(
+                f"warning: {key} {REPEAT_FAILED}; see `praxis-forge service logs {key.name}`. "
+                "To run it only once, give it `job: true` in forge.yaml"
+            )
+            return replace(record, left_as=earlier.left_as, is_repeat=True)
+        if live.is_active and service.auto_start:
+            return replace(record, left_as=Phase.RUNNING, is_repeat=False)
+        is_setup = self._desired[key].lifetime is Lifetime.SERVER_OR_SETUP and key in self._passed
+        if is_setup and live.phase is Phase.COMPLETED and self._has_started(key):
+            note(
+                f"{key} has passed its health check and exited with 0, so it counts as a set-up job; "
+                "if it must keep running, give it `job: false` in forge.yaml"
+            )
+            return replace(record, left_as=Phase.COMPLETED)
+        return record

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from forge.app import services
 from forge.app.status import status
 from forge.errors import ForgeError
 from forge.host.system.cpu_waits import cpu_wait_s
@@ -12,6 +13,7 @@ from forge.render.plan import counts
 from forge.render.status import status_lines
 from forge.render.style import Style
 from tests.forge.kit.compose import write_files
+from tests.forge.kit.fake_host import FakeHost
 from tests.forge.kit.fake_lab import FakeLab, file
 
 pytestmark = pytest.mark.slow
@@ -77,7 +79,72 @@ def test_an_unknown_exit_is_named_until_a_line_settles_it(lab, job):
 def test_a_save_repeats_no_one_off_of_compose(lab):
     lab.write(file(f"name: a, {COMPOSE}, {ENDS}"))
     lab.up()
-    assert not runs_again(lab, is_save=True)
+    assert not runs_again(lab, repeats_one_offs=False)
+
+
+def fail_from_the_next_start(lab, monkeypatch):
+    start = FakeHost.start_service
+
+    def start_and_fail(*arguments, **options):
+        lab.machine.containers["lab-a"].exits_with = 1
+        return start(*arguments, **options)
+
+    monkeypatch.setattr(FakeHost, "start_service", start_and_fail)
+
+
+@pytest.mark.parametrize("ends_during_up", [True, False])
+def test_a_one_off_that_works_only_once_fails_no_later_up(lab, monkeypatch, ends_during_up):
+    one_off = f"name: a, {COMPOSE}, {ENDS if ends_during_up else 'args: [serve]'}"
+    lab.write(file(one_off))
+    lab.up()
+    lab.machine.containers["lab-a"].has_exited = True
+    fail_from_the_next_start(lab, monkeypatch)
+    for _ in range(2):
+        lab.notes.clear()
+        assert runs_again(lab, wait=True)
+        assert "failed when it ran again" in lab.notes[-1]
+        assert look(lab).ok == ends_during_up  # otherwise it may be a worker
+    assert not runs_again(lab, repeats_one_offs=False)
+    assert services.start(lab.lab, ["a"], lab.listener, lab.cancel, lab.request)[1].failed
+    lab.write(file(f"{one_off}, job: true"))
+    assert not runs_again(lab)
+    assert look(lab).ok
+
+
+def test_an_edited_one_off_must_succeed(lab):
+    lab.write(file(f"name: a, {COMPOSE}, {ENDS}"))
+    lab.up()
+    lab.write(file(f"name: a, {COMPOSE}, args: [exit, '1']"))
+    assert lab.up()[1].failed
+    assert lab.up()[1].failed
+
+
+def test_a_stopped_server_is_no_one_off(lab, monkeypatch):
+    monkeypatch.setattr("forge.app.reconcile.service_waits.ports_of", lambda *_: {5432})
+    lab.write(file(f"name: a, {COMPOSE}"))
+    lab.up()
+    lab.machine.containers["lab-a"].has_exited = True
+    assert runs_again(lab, repeats_one_offs=False)
+    lab.machine.containers["lab-a"].has_exited = True
+    fail_from_the_next_start(lab, monkeypatch)
+    assert lab.up()[1].failed
+
+
+def test_up_names_a_job_that_compose_would_repeat(lab):
+    lab.write(file(f"name: a, {COMPOSE}, {ENDS}, job: true, dependsOn: [db]", "name: db"))
+    lab.up()
+    assert not runs_again(lab)
+    assert "`praxis-forge service start a`" in lab.notes[-1]
+    services.stop(lab.lab, ["db"], lab.listener, open_host=lab.open_host)
+    assert not runs_again(lab)
+    assert lab.notes[-1].startswith("warning: service/db has started anew, but the job a has not")
+
+
+def test_a_replicated_service_restarts_by_its_name(lab):
+    lab.write(file("name: app-1", "name: app-2", "name: app-db"))
+    lab.up()
+    plan, _ = services.restart(lab.lab, ["app"], lab.listener, lab.cancel, lab.request)
+    assert {action.change.key.name for action in plan.actions} == {"app-1", "app-2"}
 
 
 def test_a_set_up_container_may_end_after_its_check(lab):

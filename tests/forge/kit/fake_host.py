@@ -57,6 +57,7 @@ class Thing:
     stopped: bool = False
     killed: bool = False
     has_exited: bool = False
+    exits_with: int | None = None  # in every run from now on
     was_probed: bool = False
     pid: int = 0
     restarts: int = 0
@@ -358,6 +359,8 @@ class FakeHost:
         if thing.stopped:
             return Phase.STOPPED, 137 if thing.killed else 143
         words = thing.resource.args
+        if thing.exits_with is not None:
+            return self._exited(thing, thing.exits_with)
         if thing.has_exited or (words == ("set-up",) and thing.was_probed):
             return self._exited(thing, 0)
         if words[:1] == ("say-exit",):

@@ -1,4 +1,4 @@
-"""A sweep restarts all of a lab or none of it, and discards only what it has created."""
+"""A sweep restarts what it safely can, and discards only what it has created."""
 
 import json
 
@@ -6,7 +6,7 @@ import httpx
 import pytest
 
 from forge.api import open_lab
-from forge.host.system.container_ports import has_listener
+from forge.host.system.container_ports import listening_ports
 from forge.plan.renewal import written_volumes
 from forge.plan.values import Key
 from forge.spec.services import Service
@@ -66,6 +66,7 @@ def test_a_failover_reaches_no_later_round_unless_older_data_carries_it(tmp_path
         assert rows_file.read_text() == "200"
         assert [row["olderData"] for row in rows.values()] == [[], ["volume data"]]
         assert rows["kill:b"]["failed"]
+        assert rows["kill:b"]["outcome"] == "not-judged"
         assert done.stdout.count("all data stays: volume data") == 1
         assert "==> proxy <==" in (tmp_path / "report/logs/rounds/kill_b.log").read_text()
 
@@ -116,7 +117,7 @@ def add_services(folder, *services):
 
 
 @pytest.mark.slow
-def test_a_restart_with_data_is_graceful_and_runs_the_jobs_again(tmp_path):
+def test_a_restart_with_data_is_graceful_and_repeats_no_job(tmp_path):
     hand_back = "trap 'echo returned >>log; exit' TERM; echo taken >>log; while :; do sleep 0.1; done"
     with proxy_lab(tmp_path) as forge:
         setup = {"name": "setup", "command": ["sh", "-c", "echo ran >>runs"], "dependsOn": ["proxy"]}
@@ -124,7 +125,7 @@ def test_a_restart_with_data_is_graceful_and_runs_the_jobs_again(tmp_path):
         forge("up")
         _, done = sweep_rows(forge, *QUICK, "pause:b")
         assert done.returncode == 0
-        assert (tmp_path / "runs").read_text().split() == ["ran"] * 3
+        assert (tmp_path / "runs").read_text().split() == ["ran"]
         assert (tmp_path / "log").read_text().split() == ["taken", "returned"] * 2 + ["taken"]
 
 
@@ -156,15 +157,17 @@ def test_a_set_up_service_that_ends_during_the_baseline_is_told_how_to_be_a_job(
 
 
 @pytest.mark.slow
-def test_a_sweep_says_that_it_has_repeated_a_job_that_works_only_once(tmp_path):
+def test_no_round_follows_the_loss_of_what_a_job_has_set_up(tmp_path):
     services = [
-        {"name": "setup", "command": "mkdir data"},
-        {"name": "web", "command": "sleep 600", "dependsOn": {"setup": {"condition": "completed"}}},
+        {"name": "store", "command": "sleep 600", "job": False},
+        {"name": "web", "command": "sleep 600", "job": False},
+        {"name": "seed", "command": "true", "job": True, "dependsOn": ["store", "web"]},
     ]
     with embedded_lab(tmp_path, {"services": services}, {}) as forge:
         forge("up")
-        done = forge("fault", "sweep", "--command=true", check=6)
-    assert "the sweep has stopped the lab" in done.stderr
+        rows, done = sweep_rows(forge, *QUICK[:-1], "--command=true", "kill:*")
+    assert [row["outcome"] for row in rows.values()] == ["unaffected", "not-judged"]
+    assert "`praxis-forge service start seed`" in done.stdout
 
 
 @pytest.mark.parametrize(
@@ -179,7 +182,7 @@ def test_a_sweep_says_that_it_has_repeated_a_job_that_works_only_once(tmp_path):
 def test_only_a_containers_own_listener_shows_a_server(tmp_path, table, address, state, expected):
     (tmp_path / "7/net").mkdir(parents=True)
     (tmp_path / "7/net" / table).write_text(f"sl local remote st\n 0: {address} 00000000:0000 {state} 0:0\n")
-    assert has_listener(7, tmp_path) is expected
+    assert listening_ports(7, tmp_path) == ({5432} if expected else set())
 
 
 @pytest.mark.slow
@@ -210,17 +213,3 @@ def test_a_proxy_that_remembers_a_late_server_gets_a_start_without_requests(tmp_
         forge.env["FORGE_MIN_UPTIME"] = "6"
         rows, _ = sweep_rows(forge, "--url=http://proxy/", "--hold=2s", "--recovery=1s", "kill:[ab]")
     assert [row["outcome"] for row in rows.values()] == ["unaffected"] * 2
-
-
-@pytest.mark.long
-def test_a_lab_with_older_data_in_a_tmpfs_is_not_restarted(tmp_path):
-    with proxy_lab(tmp_path) as forge:
-        config = json.loads((tmp_path / "forge.yaml").read_text())
-        config["spec"]["services"][0]["tmpfs"] = ["/rows"]
-        (tmp_path / "forge.yaml").write_text(json.dumps(config))
-        forge("up")
-        with open_lab(tmp_path, runtime="embedded") as lab:
-            lab.mark_services()
-            _, done = sweep_rows(forge, *QUICK, "pause:b", "kill:b")
-            assert {change.service for change in lab.changed_services()} == {"b"}
-    assert "Nothing is restarted, because service a would lose its tmpfs" in done.stdout

@@ -52,6 +52,7 @@ def recording(during, after="........", lapse=""):
         (recording("hhhhhhhhhhhhhhhh"), "down until restored", 12),
         (recording(".h.h.h.h.h.h.h.h"), "down until restored", 6),
         (recording("xxxxxxxxxxxxxxxxxx........"), "down until restored", 18),
+        (recording("................", "x" * 20 + "......"), "down until restored", 20),
         (recording("hh"), "not judged", 0),
         (recording(" "), "not judged", 0),
         (recording(".       .       "), "not judged", 0),
