@@ -140,7 +140,7 @@ def _run_rounds(
                 result.rows[index] = row
                 status.close()
                 for line in table.lines(row):
-                    console.line(line)
+                    console.line(console.hint(line))
             result.final_problem = run.finish()
             result.stale_setups = rounds.stale_setups()
             if rounds.survey.renewal is not announced.renewal:
@@ -218,7 +218,7 @@ def _write_report(
 ) -> dict[str, Any]:
     """Print the summary and write the files. Returns the result for `--output json`."""
     for line in ("", *report.summary_lines(result, options.timing.hold_s)):
-        console.line(line)
+        console.line(console.hint(line))
     # Not beside forge.yaml by default: that is often a build context, so the next run would build again.
     folder = options.report or Path(tempfile.mkdtemp(prefix="forge-sweep-"))
     data = report.sweep_json(result)

@@ -167,7 +167,7 @@ def test_no_round_follows_the_loss_of_what_a_job_has_set_up(tmp_path):
         forge("up")
         rows, done = sweep_rows(forge, *QUICK[:-1], "--command=true", "kill:*")
     assert [row["outcome"] for row in rows.values()] == ["unaffected", "not-judged"]
-    assert "`praxis-forge service start seed`" in done.stdout
+    assert "`praxis-forge --runtime embedded service start seed`" in done.stdout
 
 
 @pytest.mark.parametrize(
