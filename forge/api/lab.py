@@ -31,6 +31,7 @@ from forge.app import lab as labs
 from forge.app.logs.bundle import export_logs
 from forge.app.logs.follow import LabLogs, LogRequest
 from forge.app.monitor.monitor import Monitor
+from forge.app.outsiders import OUTSIDE
 from forge.app.run_options import DEFAULT_PARALLEL, DEFAULTS, RunOptions
 from forge.errors import ForgeError, UsageError
 from forge.host import command
@@ -414,9 +415,10 @@ class Lab:
         new = crashed[self._crashes_reported :]
         self._crashes_reported = len(crashed)
         if new:
-            raise AssertionError(
-                f"{'; '.join(dict.fromkeys(new))}. If that is intended, call lab.expect_crash first"
-            )
+            text = "; ".join(dict.fromkeys(new))
+            if OUTSIDE not in text:
+                text += ". If that is intended, call lab.expect_crash first"
+            raise AssertionError(text)
 
     def note(self, text: str) -> None:
         """Put an event of your own on the timeline."""

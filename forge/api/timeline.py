@@ -179,10 +179,9 @@ class Timeline:
             runs = service_runs(self.runner.lab)
             replaced = self._outsiders.look()
             now = time.time()
-            for name, text in replaced.items():
-                lane = NOTE if name in self.may_crash else CRASH
+            for text in replaced:
                 self.events.append(
-                    TimelineEvent(now, lane, text, now - max(self._inspected_at, self.started))
+                    TimelineEvent(now, CRASH, text, now - max(self._inspected_at, self.started))
                 )
             if report and self._runs is not None:
                 for name, how in crashes(self._runs, runs).items():

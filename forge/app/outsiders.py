@@ -19,6 +19,7 @@ from forge.plan.listeners import Listener, OutsiderUse, is_test_misled
 from forge.spec.services import Service
 from forge.threads import IMPORT_LOCK
 
+OUTSIDE = "outside the lab"
 _LOCALHOST = ("127.0.0.1", "::1", "localhost", "0.0.0.0")  # noqa: S104 - compared, not bound
 
 
@@ -32,21 +33,21 @@ class OutsiderWatch:
         self._table: SocketTable | None = None
         self._looked_at = time.monotonic()
 
-    def look(self) -> dict[str, str]:
-        """Return each service in whose place another program was reached since the last look, and how."""
+    def look(self) -> list[str]:
+        """Say in which services' place another program was reached since the last look."""
         held = self._held_ports()
         if not held:
             self._table = None
-            return {}
+            return []
         since = self._looked_at
         self._looked_at = time.monotonic()
         dialled = _open_ports() | {port for port, at in _dial_times().copy().items() if at >= since}
         table = read_socket_table()
         if table is None:
-            return {}
+            return []
         closed = _closed_ports(self._table or table, table)
         self._table = table
-        found = {}
+        found = []
         for name, listener in held:
             # A health check leaves only closed connections. Parallel copies of a lab may leave no others.
             connections = table.open | table.closed if listener.is_outsider_a_lab else table.open
@@ -58,9 +59,9 @@ class OutsiderWatch:
                 is_service_used=name in self._used,
             )
             if is_test_misled(use):
-                found[name] = (
-                    f"localhost:{listener.port} led to {listener.outsider}, outside the lab, and not to "
-                    f"service {name} (end that program, or use `lab.address({name!r})`)"
+                found.append(
+                    f"localhost:{listener.port} led to {listener.outsider}, {OUTSIDE}, and not to "
+                    f"service {name} (end that program, ask for the service by name, or publish its port)"
                 )
         return found
 

@@ -154,6 +154,8 @@ def _cells(row: ResourceStatus, now: float) -> tuple[str, ...]:
     health = "-" if row.health is Health.NONE else row.health.value
     restarts = "-" if row.live is None or row.key.kind != "service" else str(row.live.restarts)
     address = (row.live.address or "-") if row.live is not None else "-"
+    if row.endpoints:
+        address = ", ".join(row.endpoints)
     return (str(row.key), desired, recorded, live, health, uptime(row.live, now), restarts, address)
 
 
@@ -184,6 +186,7 @@ def status_json(status: LabStatus) -> dict[str, Any]:
                 "health": row.health.value,
                 "healthDetail": row.health_detail,
                 "drift": list(row.drift),
+                "endpoints": list(row.endpoints),
                 "remarks": list(row.remarks),
                 "ok": row.ok,
             }

@@ -124,6 +124,7 @@ def test_up_waits_for_a_published_port_and_prints_where_each_line_listens(forge)
     said = forge("up").stdout
     assert httpx.get(f"http://127.0.0.1:{published}").is_success
     assert f"db  127.0.0.1:{other} -> {other}" in said
+    assert f"127.0.0.1:{other}" in forge("status").stdout
     assert forge("service", "port", "db").stdout == f"127.0.0.1:{other}\n"
 
 
@@ -136,6 +137,7 @@ def test_a_late_server_keeps_its_address_and_only_requests_to_that_count(forge):
         )
         forge("up")
         lab = open_lab(forge.folder / "forge.yaml")
+        lab.expect_crash("web")  # as a sweep does
         lab.assert_no_crashes()
 
         def dial_the_outsider():

@@ -21,6 +21,7 @@ from forge.plan.faults import API_VERSION, FaultTarget
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.renewal import Renewal, written_volumes
+from forge.plan.shutdown import report_forced_end
 from forge.plan.values import Key
 from forge.retry import Deadline
 from forge.spec.services import Service
@@ -69,7 +70,11 @@ def halt(
         else:
             active = [key for key in ending if own[key].is_active]
             dependencies = service_dependencies(lab, state, ending)
-            Shutdown(active, dependencies, lambda key: context.host.stop_service(own[key])).stop_all()
+
+            def stop(key: Key) -> None:
+                report_forced_end(key, context.host.stop_service(own[key]), listener.note)
+
+            Shutdown(active, dependencies, stop).stop_all()
         grace_s = _DISCARDED_POD_GRACE_S if renewal is Renewal.DISCARD else None
         parallel_map(partial(_delete_pods, applying, grace_s), list(restarted), len(restarted))
 

@@ -15,7 +15,7 @@ from forge.errors import ForgeError, Unhealthy
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Progress
 from forge.plan.lifetimes import IF_A_JOB, with_exit_judged
-from forge.plan.listeners import mix_up
+from forge.plan.listeners import mix_up, working_ports
 from forge.plan.patience import Decision, Expectation
 from forge.plan.readiness import (
     MAX_RESTARTS,
@@ -237,17 +237,20 @@ def service_health(host: Host, desired: Desired | None, live: Observed, look: Lo
     state = _state_of(live, host)
     result = None
     ports = Program()
+    endpoints: tuple[str, ...] = ()
     resource = desired.resource if desired is not None else None
     if isinstance(resource, ServiceResource):
         ports = PortsTarget(host, live.key, resource, patience_s=0.0).describe(listeners)
+        if listeners and not resource.image:
+            endpoints = tuple(port.endpoint for port in working_ports(resource, listeners))
         if resource.health is not None:
             result = host.probe(live, resource, resource.health)
             state = replace(state, probe=Probe.PASSED if result.ok else Probe.PENDING, detail=result.detail)
     verdict = look.judge(Program([state], ports.controller))
     if verdict.cause is not Cause.NONE:
-        return HealthReport(ProbeResult(ok=False, detail=verdict.reason))
+        return HealthReport(ProbeResult(ok=False, detail=verdict.reason), endpoints=endpoints)
     remarks = (verdict.remark,) if verdict.remark else ()
-    return HealthReport(result if verdict.is_judged else None, remarks, verdict.is_judged)
+    return HealthReport(result if verdict.is_judged else None, remarks, verdict.is_judged, endpoints)
 
 
 def await_service(target: ServiceTarget, waits: Waits, timeout_s: float, progress: Progress) -> None:

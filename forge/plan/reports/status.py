@@ -31,11 +31,13 @@ class HealthReport:
         probe: Its health, or None without evidence.
         remarks: What the user should know, although it fails nothing.
         is_judged: As in `Verdict`.
+        endpoints: Where this machine reaches a service without an image, as `up` prints it.
     """
 
     probe: ProbeResult | None = None
     remarks: tuple[str, ...] = ()
     is_judged: bool = True
+    endpoints: tuple[str, ...] = ()
 
     @classmethod
     def of_objects(cls, verdicts: Mapping[str, Verdict]) -> HealthReport:
@@ -59,6 +61,7 @@ class ResourceStatus:
     health_detail: str
     drift: tuple[str, ...]
     remarks: tuple[str, ...] = ()
+    endpoints: tuple[str, ...] = ()
 
     @property
     def ok(self) -> bool:
@@ -115,7 +118,9 @@ def resource_status(
     if (probe := report.probe) is not None:
         health, detail = (Health.HEALTHY if probe.ok else Health.UNHEALTHY), probe.detail
     drift = _drift(desired, recorded, live, owner, judged=judged) if owner is not None else ()
-    return ResourceStatus(key, desired, recorded, live, health, detail, drift, report.remarks)
+    return ResourceStatus(
+        key, desired, recorded, live, health, detail, drift, report.remarks, report.endpoints
+    )
 
 
 def _drift(
