@@ -33,9 +33,10 @@ from edge.admin.certificate_expiry import read_expiry
 from edge.admin.readiness import Readiness, overlay_files
 from edge.admin.secret_check import find_missing_secrets
 from edge.cli.arguments import build_parser
-from edge.cli.key_commands import edit_keys, show_usage
+from edge.cli.key_commands import edit_keys
 from edge.cli.output import print_text
 from edge.cli.reprice_command import mark_copy, reprice_day
+from edge.cli.usage_command import show_usage
 from edge.config.load import load, load_partial
 from edge.config.problems import ConfigRejected
 from edge.keys.key_store import KeysUnchanged

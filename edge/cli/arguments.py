@@ -42,7 +42,7 @@ def build_parser() -> argparse.ArgumentParser:
     commands = parser.add_subparsers(dest="command")
     about = "Manage the clients' API keys. A running gateway picks up the change."
     _add_key_actions(commands.add_parser("key", help=about, description=about))
-    about = "Print the tokens used, by key and model, with the paid ones apart."
+    about = "Print the tokens and USD by key and model, and with a store the bill of all its gateways."
     _add_usage_options(commands.add_parser("usage", help=about, description=about))
     about = "Correct what a model cost on one day, at the configuration's prices or to a given total."
     _add_reprice_options(commands.add_parser("reprice", help=about, description=about))

@@ -1,4 +1,4 @@
-"""`praxis-edge key` and `praxis-edge usage`, which work on files and need no running gateway."""
+"""`praxis-edge key`, which works on files and needs no running gateway."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from edge.cli.output import print_text
-from edge.cli.reports import configured_usage_file, key_report, sum_totals, usage_report
+from edge.cli.reports import key_report
 from edge.keys.key_store import (
     KeysUnchanged,
     configured_key_file,
@@ -24,7 +24,6 @@ from edge.keys.key_store import (
     sharing_store,
 )
 from edge.keys.names import read_names
-from edge.money.usage_file import UsageFileError, read_totals
 from edge.store.settings import StorePlan
 
 
@@ -126,28 +125,3 @@ def _warn_of_unknown_models(models: list[str], config: Path) -> None:
         if model not in known:
             listed = ", ".join(sorted(known))
             sys.stderr.write(f"praxis-edge: warning: {config} has no model {model!r}; it has {listed}\n")
-
-
-def show_usage(args: argparse.Namespace, config: Path) -> int:
-    if args.until and args.until < args.since:
-        raise UsageFileError(f"--until {args.until} is before --since {args.since}")
-    if args.usage_file:
-        files = _distinct(args.usage_file)
-    else:
-        files = [configured_usage_file(config, os.environ)]
-        if not files[0].exists():
-            sys.stderr.write(f"No usage has been saved in {files[0]} yet.\n")
-    by_file = [read_totals(file, args.since, args.until, daily=args.daily) for file in files]
-    totals = sum_totals(by_file, daily=args.daily)
-    return print_text(usage_report(totals, as_json=args.json, daily=args.daily))
-
-
-def _distinct(files: list[Path]) -> list[Path]:
-    """Drop further names of one file, which would count twice. Raises UsageFileError if one is missing."""
-    distinct: list[Path] = []
-    for file in files:
-        if not file.exists():
-            raise UsageFileError(f"{file} does not exist")
-        if not any(map(file.samefile, distinct)):
-            distinct.append(file)
-    return distinct

@@ -13,6 +13,7 @@ from edge.config.expand import FilePath, LoadContext
 from edge.config.load import load_partial, read_text
 from edge.config.short_form import default_usage_file, is_short_form
 from edge.filters.api_key_auth.options import ApiKey
+from edge.money.bill import Bill
 from edge.money.usage_file import Amounts, UsageFileError, UsageKey
 
 _USAGE_COLUMNS = {
@@ -28,6 +29,8 @@ _USAGE_COLUMNS = {
     "estimated_usd": "ESTIMATED USD",
     "usd": "USD",
 }
+_TENANT_COLUMNS = {"tenant": "TENANT", "estimated_usd": "ESTIMATED USD", "usd": "USD"}
+_UPSTREAM_COLUMNS = {"model": "MODEL", "upstream": "UPSTREAM", "usd": "USD"}
 _KEY_COLUMNS = {"tenant": "TENANT", "id": "KEY", "expires": "EXPIRES", "models": "MODELS"}
 
 
@@ -60,7 +63,9 @@ def sum_totals(by_file: Iterable[Mapping[UsageKey, Amounts]], *, daily: bool) ->
     return {row: sums[row] for row in sorted(sums)}
 
 
-def usage_report(totals: Mapping[UsageKey, Amounts], *, as_json: bool, daily: bool = False) -> str:
+def usage_report(
+    totals: Mapping[UsageKey, Amounts], *, as_json: bool, daily: bool = False, bill: Bill | None = None
+) -> str:
     """Render one row for each key and model. The paid and estimated amounts are parts of the totals."""
     whole: dict[tuple[str, str, str, str], Amounts] = {}
     paid: dict[tuple[str, str, str, str], Amounts] = {}
@@ -74,15 +79,77 @@ def usage_report(totals: Mapping[UsageKey, Amounts], *, as_json: bool, daily: bo
         row = _usage_row(names[1:], amounts, paid.get(names, Amounts()))
         rows.append({"day": names[0], **row} if daily else row)
     if as_json:
-        return json.dumps({"usage": rows}) + "\n"
+        report: dict[str, object] = {"usage": rows}
+        if bill is not None:
+            report["bill"] = _bill_json(bill)
+        return json.dumps(report) + "\n"
     total = _usage_row(("TOTAL", "", ""), _sum(whole.values()), _sum(paid.values()))
-    columns = dict(_USAGE_COLUMNS)
+    text = _table_with_total(_USAGE_COLUMNS, rows, total, daily=daily)
+    return text if bill is None else f"{text}\n{_bill_text(bill, daily=daily)}"
+
+
+def _bill_json(bill: Bill) -> dict[str, object]:
+    covers = {
+        "all_gateways": bill.shared_months,
+        "only_this_file": bill.own_months,
+        "current": bill.is_current,
+    }
+    usd = round(_sum(bill.tenants.values()).usd, 6)
+    return {"covers": covers, "usd": usd, "tenants": _tenant_rows(bill), "upstreams": _upstream_rows(bill)}
+
+
+def _bill_text(bill: Bill, *, daily: bool) -> str:
+    covers = "Above are this gateway's requests. Below is the bill of all gateways of its store.\n"
+    if bill.own_months:
+        covers += f"For {', '.join(bill.own_months)}, it has only this gateway's spend.\n"
+    if not bill.is_current:
+        covers += "It is as of this file's last exchange with the store.\n"
+    total = _tenant_row("TOTAL", _sum(bill.tenants.values()))
+    tenants = _table_with_total(_TENANT_COLUMNS, _tenant_rows(bill), total, daily=daily)
+    total = {"model": "TOTAL", "upstream": None, "usd": sum(bill.upstreams.values(), 0.0)}
+    upstreams = _table_with_total(_UPSTREAM_COLUMNS, _upstream_rows(bill), total, daily=daily)
+    return f"{covers}\n{tenants}\n{upstreams}"
+
+
+def _tenant_rows(bill: Bill) -> list[dict[str, object]]:
+    return [
+        _dated(day, _tenant_row(tenant, bill.tenants[day, tenant])) for day, tenant in sorted(bill.tenants)
+    ]
+
+
+def _tenant_row(tenant: str, amounts: Amounts) -> dict[str, object]:
+    return {
+        "tenant": tenant or None,
+        "estimated_usd": round(amounts.estimated_usd, 6),
+        "unpriced_requests": amounts.unpriced_requests,
+        "usd": round(amounts.usd, 6),
+    }
+
+
+def _upstream_rows(bill: Bill) -> list[dict[str, object]]:
+    rows = []
+    for (day, model, billed_as), usd in sorted(bill.upstreams.items()):
+        rows.append(
+            _dated(day, {"model": model or None, "upstream": billed_as or None, "usd": round(usd, 6)})
+        )
+    return rows
+
+
+def _dated(day: str, row: dict[str, object]) -> dict[str, object]:
+    return {"day": day, **row} if day else row
+
+
+def _table_with_total(
+    titles: Mapping[str, str], rows: list[dict[str, object]], total: dict[str, object], *, daily: bool
+) -> str:
+    columns = dict(titles)
     for row in (*rows, total):
-        if row["unpriced_requests"]:
+        if row.get("unpriced_requests"):
             columns["unpriced_requests"] = "UNPRICED REQUESTS"
             row["usd"] = row["usd"] or "unpriced"
     if daily:
-        return _table({"day": "DAY"} | columns, [*rows, total | {"day": "TOTAL", "tenant": None}])
+        total = total | {"day": "TOTAL", next(iter(titles)): None}
+        columns = {"day": "DAY"} | columns
     return _table(columns, [*rows, total])
 
 

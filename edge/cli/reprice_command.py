@@ -4,35 +4,93 @@ from __future__ import annotations
 
 import argparse
 import os
+import time
 from pathlib import Path
 
 from pydantic import ValidationError
 
 from edge.cli.output import print_text
 from edge.cli.reports import configured_usage_file
+from edge.cli.spend_store import StoreUnusable, configured_store, exchange
 from edge.config.load import load
+from edge.config.store import StoreOptions
 from edge.filters.context import FilterConfigError
 from edge.filters.usage.options import Options, read_tariffs
+from edge.money.bill import involves_other_gateways, is_shared, last_prefix
 from edge.money.copies import withdraw_copy
-from edge.money.correction import reprice, set_total
+from edge.money.correction import Correction, Rule, at_prices, correct, is_running, to_total
 from edge.money.price_list import PriceList
+from edge.money.shared_correction import SharedDay
+from edge.money.shares import Sharing
 from edge.money.tariffs import Payee
+from edge.money.transaction import receive
 from edge.money.usage_file import ROUNDING_USD, UsageFileError, writing
 
 
 def reprice_day(args: argparse.Namespace, config: Path) -> int:
     """Raises ConfigRejected or UsageFileError."""
     file = _usage_file(args, config)
-    if args.usd is None:
-        change = reprice(file, args.day, args.model, _configured_prices(config))
-    else:
-        change = set_total(file, args.day, args.model, args.usd)
-    text = f"{args.model} on {args.day}: {change.before_usd:.4f} USD are now {change.after_usd:.4f}\n"
+    rule = at_prices(_configured_prices(config)) if args.usd is None else to_total(args.usd)
+    store = _store_of(file, args, config)
+    change = None if store is None else _correct_for_all(file, store, args, rule)
+    where = "" if change is None else ", at all gateways together"
+    if change is None:
+        change = correct(file, args.day, args.model, rule)
+    text = f"{args.model} on {args.day}: {change.before_usd:.4f} USD are now {change.after_usd:.4f}{where}\n"
     if change.kept_usd > ROUNDING_USD:
         text += f"{change.kept_usd:.4f} USD were kept, since tokens alone do not price them: use --usd\n"
     if change.unpriced_requests:
         text += f"Requests that remain unpriced: {change.unpriced_requests}\n"
+    if change.elsewhere_usd:
+        text += f"Another {change.elsewhere_usd:.4f} USD were kept, since 0.7.0 or earlier booked them "
+        text += "at other gateways: repeat this there, or use --usd\n"
     return print_text(text)
+
+
+def _store_of(file: Path, args: argparse.Namespace, config: Path) -> StoreOptions | None:
+    """Return the store that has the file's spend. A file that is named may belong to another service."""
+    if args.usage_file is None:
+        return configured_store(config)
+    with writing(file) as database:
+        prefix = last_prefix(database)
+        needs_store = involves_other_gateways(database, args.day, args.model)
+    store = configured_store(config) if prefix is not None and config.exists() else None
+    if store is not None and store.key_prefix == prefix:
+        return store
+    if needs_store:
+        raise UsageFileError(
+            f"nothing was changed, because {file} shares that day with other gateways: "
+            "name a configuration with their store, with -c FILE"
+        )
+    return None
+
+
+def _correct_for_all(
+    file: Path, store: StoreOptions, args: argparse.Namespace, rule: Rule
+) -> Correction | None:
+    """Correct the day through the store. Return None for a month from before the store."""
+    month = args.day[:7]
+    try:
+        sharing = exchange(store, month)
+        with writing(file) as database:
+            receive(database, sharing, month)
+            if not is_shared(database, sharing.prefix, month):
+                return None
+            day = SharedDay(database, sharing.prefix, args.day)
+        if day.news:
+            exchange(store, month, day.news)
+        has_running = is_running(sharing.reservations, args.day, args.model)
+        change, shares = day.correct(
+            args.model, rule, time.time(), is_total=args.usd is not None, is_running=has_running
+        )
+        exchange(store, month, shares)
+    except StoreUnusable as error:
+        raise UsageFileError(
+            f"{error}, and a correction is for all its gateways: repeat this once it works"
+        ) from None
+    with writing(file) as database:
+        receive(database, Sharing(sharing.prefix, received=shares), month)
+    return change
 
 
 def mark_copy(args: argparse.Namespace, config: Path) -> int:

@@ -13,11 +13,15 @@ across processes and restarts.
     free_routes    decides whether a route costs nothing
     caps           decides whether a request fits under its caps and its tenant's budget
     periods        when a cap starts again
+    schema         the tables of the usage file, which `connection` opens
     usage_file     the totals by day, key and model
     charges        what the USD in those totals consist of
     transaction    adds to that file, and checks and reserves for paid requests
+    month_totals   the few totals that such a check reads
     reservations   the tables of the running and waiting requests
     liveness_lock  which processes' reservations still count
-    correction     books a day again, after a wrong price
+    correction     books a day again, after a wrong price; `shared_correction` does so for a whole store
+    shares         what each gateway of a store has spent, with `books`, `runs`, `copies` and `breakdowns`
+    bill           the report for all those gateways; `file_totals` has the rows of one or more files
     tenant_spend   each tenant's spend, for Grid's budgets
 """

@@ -202,7 +202,10 @@ def decide(
             continue
         full = []
         for scope, caps in claim.caps.items():
-            ahead_usd = sum(each.reserved_usd for each in held[scope] if each.since < claim.arrived_at)
+            ahead = [each for each in held[scope] if each.since < claim.arrived_at]
+            ahead_usd = sum(each.reserved_usd for each in ahead)
+            if any(each.since for each in ahead):  # it may pass one that waits only if that still fits
+                ahead_usd += claim.reserved_usd
             if scope in awaited or ahead_usd >= spend.get(scope, Spend()).room(caps):
                 full.append(scope)
         if not full:

@@ -11,31 +11,11 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from edge.config.spending import Price
-from edge.money.usage_file import Amounts, UsageKey, add_rows
+from edge.money.usage_file import ROUNDING_USD, Amounts, UsageKey, add_rows
 
 if TYPE_CHECKING:
     import sqlite3
 
-_CREATE_SPENDING: Final = """
-    CREATE TABLE IF NOT EXISTS spending (
-        day TEXT, model TEXT, billed_as TEXT, usd REAL, PRIMARY KEY (day, model, billed_as)
-    ) WITHOUT ROWID
-"""
-_CREATE_CHARGES: Final = """
-    CREATE TABLE IF NOT EXISTS charges (
-        day TEXT, tenant TEXT, key TEXT, model TEXT, is_paid INTEGER, billed_as TEXT, account TEXT,
-        basis TEXT, input_tokens INTEGER, output_tokens INTEGER, cache_read_tokens INTEGER,
-        cache_write_tokens INTEGER, long_cache_write_tokens INTEGER, usd REAL,
-        PRIMARY KEY (day, tenant, key, model, is_paid, billed_as, account, basis)
-    ) WITHOUT ROWID
-"""
-_CREATE_UNPRICED: Final = """
-    CREATE TABLE IF NOT EXISTS unpriced (
-        day TEXT, tenant TEXT, key TEXT, model TEXT, is_paid INTEGER, billed_as TEXT, account TEXT,
-        basis TEXT, requests INTEGER,
-        PRIMARY KEY (day, tenant, key, model, is_paid, billed_as, account, basis)
-    ) WITHOUT ROWID
-"""
 _ADD_UNPRICED: Final = """
     INSERT INTO unpriced VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)
     ON CONFLICT (day, tenant, key, model, is_paid, billed_as, account, basis) DO UPDATE SET
@@ -123,6 +103,11 @@ class Charge:
         cached = (self.cache_read_tokens, self.cache_write_tokens, self.long_cache_write_tokens)
         return (self.input_tokens, self.output_tokens, *cached)
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether nothing is left of it, as after it was taken back."""
+        return not (any(self.token_counts) or self.unpriced_requests or abs(self.usd) > ROUNDING_USD)
+
     def usd_at(self, price: Price) -> float:
         """Return what these tokens cost as plain text at *price*."""
         return price.micro_usd(*self.token_counts) / 1e6
@@ -155,13 +140,6 @@ class Entries:
             self.count(usage_key, amounts)
         for key, charge in other.charges.items():
             self.charges.setdefault(key, Charge()).add(charge)
-
-
-def create_tables(database: sqlite3.Connection) -> None:
-    """Create the tables of charges, unless the file has them."""
-    database.execute(_CREATE_SPENDING)
-    database.execute(_CREATE_CHARGES)
-    database.execute(_CREATE_UNPRICED)
 
 
 def book(database: sqlite3.Connection, entries: Entries) -> None:

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from edge.money.runs import UNNAMED
+from edge.money.schema import UNNAMED
 from edge.money.shares import NO_STORE, Item, Share
 from edge.money.usage_file import ROUNDING_USD
 
@@ -84,8 +84,6 @@ def check_earlier_spend(database: sqlite3.Connection, prefix: str, month: str) -
 
 def withdraw_copy(database: sqlite3.Connection, last_day: str) -> float:
     """Withdraw the month's covered shares through *last_day*, and return their USD."""
-    if database.execute("SELECT 1 FROM sqlite_master WHERE name = 'shares'").fetchone() is None:
-        return 0.0
     month = last_day[:7]
     withdrawn: dict[Item, float] = {}
     for (prefix,) in database.execute("SELECT DISTINCT prefix FROM shares").fetchall():

@@ -1,7 +1,7 @@
 """Book one model's requests of one day again: at the prices that hold now, or at the vendor's total.
 
 The usage file keeps daily token totals, not requests. Those are enough to price plain text again, but not
-media, tiers or searches. A charge that cannot be recomputed from them is changed only by `set_total`.
+media, tiers or searches. A charge that cannot be recomputed from them is changed only by `to_total`.
 
 A correction is one transaction, so a gateway may be running meanwhile. It blocks, and raises UsageFileError.
 """
@@ -9,6 +9,7 @@ A correction is one transaction, so a gateway may be running meanwhile. It block
 from __future__ import annotations
 
 import calendar
+import secrets
 import time
 from collections.abc import Callable, Mapping
 from contextlib import closing
@@ -16,9 +17,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from edge.money import reservations
-from edge.money.caps import matching_payees
-from edge.money.charges import Basis, Charge, ChargeKey, Entries, book, create_tables
+from edge.money import breakdowns, reservations
+from edge.money.caps import Reservation, matching_payees
+from edge.money.charges import Basis, Charge, ChargeKey, Entries, book
 from edge.money.liveness_lock import LivenessLock
 from edge.money.price_list import PriceList
 from edge.money.tariffs import ANY_EXTERNAL, UNPRICED, Payee
@@ -44,6 +45,8 @@ _PAYEES: Final = "SELECT billed_as, usd FROM spending WHERE day = ? AND model = 
 _TAKE_FROM_PAYEE: Final = "UPDATE spending SET usd = usd - ? WHERE day = ? AND model = ? AND billed_as = ?"
 
 Charges = dict[ChargeKey, Charge]
+Rule = Callable[[Charges], Charges]
+"""Returns the corrected charges, without those that have to stay as they are."""
 
 
 class Correction(NamedTuple):
@@ -54,15 +57,17 @@ class Correction(NamedTuple):
         after_usd: The day's total now.
         kept_usd: The part of both that could not be recomputed.
         unpriced_requests: The requests that still lack a price.
+        elsewhere_usd: What is in neither total, since only another gateway's file has its tokens.
     """
 
     before_usd: float
     after_usd: float
     kept_usd: float
     unpriced_requests: int
+    elsewhere_usd: float = 0.0
 
 
-def reprice(file: Path, day: str, model: str, prices: Mapping[Payee, PriceList]) -> Correction:
+def at_prices(prices: Mapping[Payee, PriceList]) -> Rule:
     """Price the day's tokens again at *prices*, and keep each charge that they do not determine."""
 
     def recompute_all(charges: Charges) -> Charges:
@@ -73,7 +78,7 @@ def reprice(file: Path, day: str, model: str, prices: Mapping[Payee, PriceList])
                 corrected[key] = recomputed
         return corrected
 
-    return _correct(file, day, model, recompute_all)
+    return recompute_all
 
 
 def _recompute(key: ChargeKey, charge: Charge, configured: Mapping[Payee, PriceList]) -> Charge | None:
@@ -106,11 +111,11 @@ def _recompute(key: ChargeKey, charge: Charge, configured: Mapping[Payee, PriceL
 
 
 def _needs_total(why: str) -> UsageFileError:
-    """Return the error for a day that only `set_total` can correct."""
+    """Return the error for a day that only `to_total` can correct."""
     return UsageFileError(f"nothing was changed, because {why}: give its total with --usd")
 
 
-def set_total(file: Path, day: str, model: str, usd: float) -> Correction:
+def to_total(usd: float) -> Rule:
     """Make the day's charges add up to *usd*, changing the least certain ones first."""
 
     def fit_to_total(charges: Charges) -> Charges:
@@ -129,7 +134,7 @@ def set_total(file: Path, day: str, model: str, usd: float) -> Correction:
             shared = _share(usd, charges)
         return {key: replace(charge, unpriced_requests=0) for key, charge in shared.items()}
 
-    return _correct(file, day, model, fit_to_total)
+    return fit_to_total
 
 
 def _share(usd: float, charges: Charges) -> Charges:
@@ -137,42 +142,54 @@ def _share(usd: float, charges: Charges) -> Charges:
     weights = {key: charge.usd for key, charge in charges.items()}
     if sum(weights.values()) <= ROUNDING_USD:
         weights = {key: _tokens(charge) or charge.unpriced_requests for key, charge in charges.items()}
+    if not any(weights.values()):
+        weights = dict.fromkeys(charges, 1.0)
     whole = sum(weights.values())
     return {key: replace(charges[key], usd=usd * weight / whole) for key, weight in weights.items()}
 
 
-def _correct(file: Path, day: str, model: str, recompute: Callable[[Charges], Charges]) -> Correction:
-    """Replace the day's charges by those that *recompute* returns, and keep the ones that it leaves out."""
+def correct(file: Path, day: str, model: str, rule: Rule) -> Correction:
+    """Correct the books of a gateway without a store. `shared_correction` is for the others."""
     try:
         with writing(file) as database, closing(LivenessLock(file)) as liveness_lock:
-            create_tables(database)
-            _itemise_earlier_releases(database, day, model)
-            charges = _read_charges(database, day, model)
-            if _is_running(database, liveness_lock, day, model):  # their ends take these charges back
+            charges = own_charges(database, day, model)
+            live = reservations.read_live(database, liveness_lock)
+            if is_running(live, day, model):  # their ends take these charges back
                 charges = {key: charge for key, charge in charges.items() if key.basis is not Basis.RUNNING}
             if not charges:
                 raise UsageFileError(f"{file} has no paid request for {model!r} on {day}")
-            corrected = recompute(charges)
+            corrected = rule(charges)
             entries = Entries()
             for key, charge in corrected.items():
                 entries.charge(key, charges[key], -1)
                 entries.charge(key, charge)
             book(database, entries)
+            breakdowns.record(database, secrets.token_hex(8), entries)
     except OSError as error:
         raise UsageFileError(f"a lock file beside {file} cannot be used: {error.strerror}") from None
+    return summarise(charges, corrected)
+
+
+def summarise(charges: Charges, corrected: Charges) -> Correction:
     after = charges | corrected
     unpriced_requests = sum(charge.unpriced_requests for charge in after.values())
     return Correction(_total(charges), _total(after), _total(after) - _total(corrected), unpriced_requests)
 
 
-def _is_running(database: sqlite3.Connection, liveness_lock: LivenessLock, day: str, model: str) -> bool:
+def is_running(by_process: Mapping[int, list[Reservation]], day: str, model: str) -> bool:
     """Return whether a live gateway still holds a reservation for *model* on *day*."""
-    for live in reservations.read_live(database, liveness_lock).values():
+    for live in by_process.values():
         if any(
             each.day == day and isinstance(each.scope, Payee) and each.scope.model == model for each in live
         ):
             return True
     return False
+
+
+def own_charges(database: sqlite3.Connection, day: str, model: str) -> Charges:
+    """Return the charges that make up this file's USD for the model on *day*."""
+    _itemise_earlier_releases(database, day, model)
+    return _read_charges(database, day, model)
 
 
 def _read_charges(database: sqlite3.Connection, day: str, model: str) -> Charges:

@@ -19,6 +19,11 @@ def first_of_month(wall: float) -> str:
     return time.strftime("%Y-%m-01", time.gmtime(wall))
 
 
+def month_before(month: str) -> str:
+    """Return the month before one such as `2027-01`."""
+    return day_of(calendar.timegm(time.strptime(month, "%Y-%m")) - 1)[:7]
+
+
 def end_of_day(wall: float) -> int:
     """Return the next midnight in UTC, when daily caps reset."""
     return (int(wall) // _DAY_S + 1) * _DAY_S

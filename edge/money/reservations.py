@@ -9,7 +9,7 @@ Call these functions within a transaction. They block.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from edge.money.caps import Reservation
 from edge.money.liveness_lock import LivenessLock
@@ -18,23 +18,9 @@ from edge.money.tariffs import Payee, Payer
 if TYPE_CHECKING:
     import sqlite3
 
-_CREATE_FOR_PAYEES: Final = """
-    CREATE TABLE IF NOT EXISTS reservations (
-        process INTEGER, day TEXT, model TEXT, billed_as TEXT,
-        reserved_usd REAL, charged_usd REAL, since REAL
-    )
-"""
-_CREATE_FOR_PAYERS: Final = """
-    CREATE TABLE IF NOT EXISTS payer_reservations (
-        process INTEGER, day TEXT, kind TEXT, name TEXT, reserved_usd REAL, charged_usd REAL, since REAL
-    )
-"""
-
 
 def read_live(database: sqlite3.Connection, liveness_lock: LivenessLock) -> dict[int, list[Reservation]]:
     """Return the reservations by process, and delete those of dead ones. What they were charged stays."""
-    database.execute(_CREATE_FOR_PAYEES)
-    database.execute(_CREATE_FOR_PAYERS)
     by_process: dict[int, list[Reservation]] = {}
     for process, day, model, billed_as, *rest in database.execute("SELECT * FROM reservations"):
         by_process.setdefault(process, []).append(Reservation(day, Payee(model, billed_as), *rest))

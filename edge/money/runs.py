@@ -12,27 +12,28 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
+from edge.money.schema import UNNAMED
 from edge.money.shares import NO_STORE, Item, ShareTable, Sharing
 
 if TYPE_CHECKING:
     import sqlite3
 
-UNNAMED: Final = "unnamed-"
-"""The start of the writer's name for spend from before the file's first run."""
-
 
 def start_run(database: sqlite3.Connection, month: str, books: Mapping[Item, float]) -> None:
-    """Credit the last run with what *books* have gained, within the caller's transaction. Blocks."""
-    database.execute("CREATE TABLE IF NOT EXISTS run (name TEXT)")
+    """End the last run and begin another, within the caller's transaction. Blocks."""
+    ShareTable(database, Sharing(NO_STORE), month).prune()
+    credit_run(database, month, books)
+    database.execute("DELETE FROM run")
+    database.execute("INSERT INTO run VALUES (?)", (secrets.token_hex(8),))
+
+
+def credit_run(database: sqlite3.Connection, month: str, books: Mapping[Item, float]) -> None:
+    """Credit the last run with what *books* have gained. Blocks."""
     last = database.execute("SELECT name FROM run").fetchone()
     writer = last[0] if last else UNNAMED + secrets.token_hex(8)
     (requests,) = database.execute("SELECT total(requests) FROM usage WHERE day >= ?", (month,)).fetchone()
     version = max(0, int(requests))
-    alone = Sharing(NO_STORE, writer, version, [], {}, checks_all=True, sends_all=False, refuses=False)
-    table = ShareTable(database, alone, month)
-    table.prune()
+    table = ShareTable(database, Sharing(NO_STORE, writer, version), month)
     table.credit(table.uncredited(books))
-    database.execute("DELETE FROM run")
-    database.execute("INSERT INTO run VALUES (?)", (secrets.token_hex(8),))

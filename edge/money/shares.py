@@ -7,35 +7,30 @@ any number of times, and the highest version wins.
 The file also records how much of its own books is in shares, as a negative share without a writer. The sum of
 all rows is therefore what was spent elsewhere. That record travels with the file, so a copy or a restored
 backup counts nothing twice, and a lost file's spend stays in the shares. Comparing the record with the whole
-books finds what no writer has booked, such as a correction by `reprice`.
+books finds what no writer has booked, such as the requests of a release without shares.
 
 The table stands beside the others, and earlier releases ignore it. Functions that take a database block.
 """
 
 from __future__ import annotations
 
+import json
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Final, NamedTuple, TypeVar
 
 from pydantic import Field, FiniteFloat
 
 from edge.money.caps import Reservation
 from edge.money.charges import Entries
+from edge.money.schema import CORRECTION
 from edge.money.tariffs import Payee, Payer, Scope
 from edge.money.usage_file import ESTIMATED_BASES, ROUNDING_USD
 
 if TYPE_CHECKING:
     import sqlite3
 
-_CREATE: Final = """
-    CREATE TABLE IF NOT EXISTS shares (
-        prefix TEXT, month TEXT, kind TEXT, name TEXT, detail TEXT, day TEXT, writer TEXT,
-        version INTEGER, amount REAL,
-        PRIMARY KEY (prefix, month, kind, name, detail, day, writer)
-    ) WITHOUT ROWID
-"""
 # A writer's share replaces an older version. The record without a writer is added to.
 _UPSERT: Final = """
     INSERT INTO shares VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)
@@ -53,13 +48,23 @@ _SUMS: Final = """
 _COPY: Final = """
     INSERT INTO shares SELECT ?, month, kind, name, detail, day, writer, version, amount
     FROM shares WHERE month = ? AND prefix = ?
+    ON CONFLICT (prefix, month, kind, name, detail, day, writer) DO UPDATE SET
+        version = excluded.version, amount = excluded.amount
+    WHERE excluded.version > version
 """
-_PRUNE: Final = "DELETE FROM shares WHERE month < (SELECT max(month) FROM shares WHERE month < ?)"
+_PRUNE: Final = """
+    DELETE FROM shares WHERE prefix = :prefix
+        AND month < (SELECT max(month) FROM shares WHERE prefix = :prefix AND month < :month)
+"""
+
+_Key = TypeVar("_Key")
 
 NO_STORE: Final = ""
 """The prefix of the shares that `edge.money.runs` keeps for a future store."""
 ESTIMATED: Final = "estimated"
 UNPRICED_REQUESTS: Final = "unpriced"
+PAID_THROUGH: Final = "paid_through"
+"""The kind of the items that name an account, and in their detail an upstream that it has paid."""
 
 
 class Item(NamedTuple):
@@ -119,6 +124,33 @@ class Share(NamedTuple):
     amount: FiniteFloat
 
 
+class Breakdown(NamedTuple):
+    """One writer's entries for a key and a day, in the form of a share: see `edge.money.breakdowns`."""
+
+    item: Item
+    writer: Annotated[str, Field(min_length=1)]
+    version: Annotated[int, Field(ge=0, lt=2**53)]
+    text: str
+
+
+def paid_through(account: str, payee: Payee, month: str) -> Share:
+    """Return the share which says that *account* has paid *payee*. It is the same at every gateway."""
+    return Share(Item(PAID_THROUGH, account, json.dumps(payee), f"{month}-01"), "any", 0, 1.0)
+
+
+def for_all_gateways(
+    own: Mapping[_Key, float], elsewhere: Mapping[_Key, float], corrections: Mapping[_Key, float]
+) -> dict[_Key, float]:
+    """Add up the three. Nothing in the store but a correction can cancel a file's own spend."""
+    whole = dict(own)
+    for key, amount in elsewhere.items():
+        if amount > ROUNDING_USD:
+            whole[key] = whole.get(key, 0.0) + amount
+    for key, amount in corrections.items():
+        whole[key] = whole.get(key, 0.0) + amount
+    return {key: max(0.0, amount) for key, amount in whole.items()}
+
+
 @dataclass(frozen=True, slots=True)
 class Sharing:
     """What a transaction needs to know about the store.
@@ -133,17 +165,21 @@ class Sharing:
         sends_all: The store needs every share of the month.
         refuses: The store is down, and no request may leave without it.
         credited: The amounts of this writer's shares so far, which outlast the loss of the file.
+        checks_upstreams: Compare the upstreams' books with the shares, and the whole books if they differ.
+        unnamed_changes: That of the last transaction's result.
     """
 
     prefix: str
-    writer: str
-    version: int
-    received: list[Share]
-    reservations: dict[int, list[Reservation]]
-    checks_all: bool
-    sends_all: bool
-    refuses: bool
+    writer: str = ""
+    version: int = 0
+    received: list[Share | Breakdown] = field(default_factory=list)
+    reservations: dict[int, list[Reservation]] = field(default_factory=dict)
+    checks_all: bool = False
+    sends_all: bool = False
+    refuses: bool = False
     credited: Mapping[Item, float] = field(default_factory=dict)
+    checks_upstreams: bool = False
+    unnamed_changes: float = 0.0
 
 
 class ShareTable:
@@ -153,50 +189,55 @@ class ShareTable:
         self._database = database
         self._sharing = sharing
         self._key = (sharing.prefix, month)
-        database.execute(_CREATE)
+
+    def has_own_books(self) -> bool:
+        """Return whether any of the file's own spend is in these shares."""
+        return self._database.execute(_MONTH + " AND writer = '' LIMIT 1", self._key).fetchone() is not None
 
     def adopt_runs(self) -> None:
         """Begin with the shares of the file's own runs, unless the month is shared already."""
-        if self._database.execute(_MONTH + " LIMIT 1", self._key).fetchone() is None:
+        if not self.has_own_books():
             self._database.execute(_COPY, (*self._key, NO_STORE))
 
     def prune(self) -> None:
         """Delete earlier months except the last, to which a wrong clock may yet return."""
-        self._database.execute(_PRUNE, (self._key[1],))
+        self._database.execute(_PRUNE, {"prefix": self._key[0], "month": self._key[1]})
 
-    def merge(self) -> None:
-        """Keep the received shares that are newer than the file's."""
-        rows = [(*self._key, *item, *rest) for item, *rest in self._sharing.received]
+    def merge(self, received: Iterable[Share | Breakdown]) -> None:
+        """Keep the *received* shares that are newer than the file's."""
+        rows = [(*self._key, *each.item, *each[1:]) for each in received if isinstance(each, Share)]
         if rows:
             self._database.executemany(_UPSERT, rows)
 
-    def spent_elsewhere(self, tenants: Iterable[str]) -> dict[Item, float]:
-        """Return what other files have booked for all upstreams and accounts, and for *tenants*."""
-        rows: list[sqlite3.Row] = []
-        for kind in ("upstream", "account"):  # `IN` would build a temporary table
-            rows += self._database.execute(_SUMS.format("kind = ?"), (*self._key, kind))
-        for tenant in tenants:
-            rows += self._database.execute(_SUMS.format("kind = 'tenant' AND name = ?"), (*self._key, tenant))
-        # Nothing in the store can cancel this file's own spend.
-        return {Item(*names): amount for *names, amount in rows if amount > ROUNDING_USD}
+    def read(self) -> list[Share]:
+        """Return the shares of all writers."""
+        stored = self._database.execute(_MONTH + " AND writer != ''", self._key)
+        return [Share(Item(*row[:4]), *row[4:]) for row in stored]
+
+    def spent_elsewhere(self) -> dict[Item, float]:
+        """Return what other files have booked."""
+        return self._add_to({}, f"writer NOT GLOB '{CORRECTION}*'")
+
+    def corrections(self) -> dict[Item, float]:
+        return self._add_to({}, f"writer GLOB '{CORRECTION}*'")
 
     def uncredited(self, books: Mapping[Item, float]) -> dict[Item, float]:
         """Return the part of the month's whole *books* that is in no share yet."""
-        return self._less_credited(books, "writer = ''")
+        return self._add_to(books, "writer = ''")
 
-    def uncredited_accounts(self, books: Mapping[Item, float]) -> dict[Item, float]:
-        """Like `uncredited`, but only for the accounts, so that the number of tenants does not matter."""
-        accounts = {item: usd for item, usd in books.items() if item.kind == "account"}
-        return self._less_credited(accounts, "kind = 'account' AND writer = ''")
+    def uncredited_of_kind(self, kind: str, books: Mapping[Item, float]) -> dict[Item, float]:
+        """Like `uncredited`, for upstreams or for accounts, so that the number of tenants does not matter."""
+        of_kind = {item: usd for item, usd in books.items() if item.kind == kind}
+        return self._add_to(of_kind, "kind = ? AND writer = ''", kind)
 
-    def _less_credited(self, books: Mapping[Item, float], condition: str) -> dict[Item, float]:
-        gains = defaultdict(float, books)
-        for *names, negative in self._database.execute(_SUMS.format(condition), self._key):
-            gains[Item(*names)] += negative
-        return gains
+    def _add_to(self, books: Mapping[Item, float], condition: str, *values: str) -> dict[Item, float]:
+        sums = defaultdict(float, books)
+        for *names, amount in self._database.execute(_SUMS.format(condition), (*self._key, *values)):
+            sums[Item(*names)] += amount
+        return sums
 
     def credit(self, gains: Mapping[Item, float]) -> list[Share]:
-        """Add *gains* to this writer's shares, and return the shares to send."""
+        """Add *gains* to this writer's shares, and return those that changed."""
         writer = self._sharing.writer
         version = self._sharing.version
         changed = []
@@ -208,7 +249,4 @@ class ShareTable:
                 rows.append((*self._key, *item, writer, version, amount))
                 rows.append((*self._key, *item, "", 0, -gain))
         self._database.executemany(_UPSERT, rows)
-        if not self._sharing.sends_all:
-            return changed
-        stored = self._database.execute(_MONTH + " AND writer != ''", self._key)
-        return [Share(Item(*row[:4]), *row[4:]) for row in stored]
+        return changed

@@ -8,60 +8,38 @@ gateways' spend and reservations count too: see `edge.money.shares`.
 from __future__ import annotations
 
 import os
+import secrets
 from collections import Counter
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
-from edge.money import reservations
-from edge.money.caps import (
-    Admission,
-    Claim,
-    Costs,
-    Reservation,
-    Spend,
-    decide,
-    paying_accounts,
-    settled,
-    spend_by_scope,
-)
-from edge.money.charges import Entries, book, create_tables
+from edge.money import breakdowns, reservations
+from edge.money.books import read_books, read_upstream_books
+from edge.money.caps import Admission, Claim, Costs, Reservation, Spend, decide, spend_by_scope
+from edge.money.charges import Entries, book
+from edge.money.connection import UsageConnection
 from edge.money.copies import EarlierSpend, check_earlier_spend
 from edge.money.liveness_lock import LivenessLock
+from edge.money.month_totals import MonthTotals
 from edge.money.runs import start_run
 from edge.money.shares import (
     ESTIMATED,
+    NO_STORE,
     UNPRICED_REQUESTS,
+    Breakdown,
     Item,
     Share,
     ShareTable,
     Sharing,
     gains_from,
-    item_of,
+    paid_through,
 )
-from edge.money.tariffs import ANY_EXTERNAL, Payee, Payer, Scope
-from edge.money.usage_file import ESTIMATED_BASES, ROUNDING_USD, UsageFileError, spent_by_model, writing
+from edge.money.tariffs import Payee, Scope
+from edge.money.usage_file import DRIFT_USD, UsageFileError, writing
 
 if TYPE_CHECKING:
     import sqlite3
-
-_SPENT: Final = "SELECT day, model, billed_as, usd FROM spending WHERE day >= ? AND usd > 0"
-_ESTIMATED: Final = f"""
-    SELECT day, model, billed_as, sum(usd) FROM charges WHERE day >= ? AND basis IN {ESTIMATED_BASES}
-    GROUP BY day, model, billed_as
-"""  # noqa: S608 - only a constant is inserted
-_COST_REPORTERS: Final = """
-    SELECT DISTINCT model, billed_as FROM charges WHERE day >= ? AND basis = 'cost' AND usd > 0
-"""
-_TENANTS: Final = "SELECT DISTINCT tenant FROM usage WHERE day >= ?"
-_ACCOUNTS: Final = "SELECT DISTINCT model, billed_as, account FROM charges WHERE day >= ? AND account != ''"
-# Naming each day lets SQLite find a tenant's rows by the primary key.
-_TENANTS_MONTH: Final = f"WHERE day IN ({', '.join('?' * 31)}) AND tenant = ?"
-_TENANT_SPENT: Final = f"SELECT day, sum(usd) FROM usage {_TENANTS_MONTH} GROUP BY day"  # noqa: S608
-_TENANT_UNPRICED: Final = f"SELECT day, sum(requests) FROM unpriced {_TENANTS_MONTH} GROUP BY day"  # noqa: S608
-_TENANT_ESTIMATED: Final = f"""
-    SELECT day, sum(usd) FROM charges {_TENANTS_MONTH} AND basis IN {ESTIMATED_BASES} GROUP BY day
-"""  # noqa: S608 - only a constant is inserted
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,16 +74,17 @@ class CommitResult:
 
     Attributes:
         today: The date of the batch.
-        month: What this month's ended requests cost, by day and upstream.
+        month: What this month's ended requests cost in this file, by upstream, today and earlier.
         spend: The spend of each upstream and account, and of the batch's tenants.
         estimated: The part of `spend` that no API reported.
         verdicts: The decision on each claim.
         is_new_file: The transaction had to create the usage file.
-        unpriced: This month's unpriced requests by tenant and day, for the tenants who asked.
+        unpriced: This month's unpriced requests today and earlier, for the tenants who asked.
         cost_reporters: The upstreams that have reported a cost above 0 this month.
-        running: The reservations of this process's running requests, including those just admitted.
+        held: This process's reservations, for running requests and for places in a queue.
         shares: What the store has to be told.
-        earlier: The shares from files of earlier releases; None unless the whole books were checked.
+        earlier: The shares from files of earlier releases; None unless they have changed.
+        unnamed_changes: As in `MonthTotals`.
     """
 
     today: str = ""
@@ -116,9 +95,10 @@ class CommitResult:
     is_new_file: bool = False
     unpriced: dict[str, dict[str, int]] = field(default_factory=dict)
     cost_reporters: set[Payee] = field(default_factory=set)
-    running: list[Reservation] = field(default_factory=list)
-    shares: list[Share] = field(default_factory=list)
+    held: list[Reservation] = field(default_factory=list)
+    shares: list[Share | Breakdown] = field(default_factory=list)
     earlier: EarlierSpend | None = None
+    unnamed_changes: float = 0.0
 
 
 def commit(
@@ -128,54 +108,85 @@ def commit(
     sharing: Sharing | None = None,
     *,
     is_first: bool = False,
+    connection: UsageConnection | None = None,
 ) -> CommitResult:
     """Write all of *batch* or none. Blocks; raises UsageFileError.
 
     *is_first* marks a process's first transaction, and its first with each store.
     """
     is_new_file = not os.path.lexists(file)
+    month = batch.today[:7]
     try:
-        with writing(file) as database:
-            create_tables(database)
+        with writing(file) if connection is None else connection.transaction() as database:
             if is_first or is_new_file:
-                month = batch.today[:7]
-                start_run(database, month, _read_books(database, batch))
+                start_run(database, month, read_books(database, month, batch.payees))
                 if sharing is not None:
                     ShareTable(database, sharing, month).adopt_runs()
             book(database, batch.entries)
-            statement = _check_and_reserve(database, liveness_lock, batch, sharing)
-            if sharing is not None and sharing.checks_all:
-                earlier = check_earlier_spend(database, sharing.prefix, batch.today[:7])
-                statement = replace(statement, earlier=earlier)
+            if sharing is not None:
+                receive(database, sharing, month)
+            totals = MonthTotals(database, batch.today, None if sharing is None else sharing.prefix)
+            statement, ahead = _check_and_reserve(database, liveness_lock, batch, totals, sharing)
+            writer = secrets.token_hex(8) if connection is None else connection.name
+            recorded = breakdowns.record(database, writer, batch.entries, ahead)
+            if sharing is not None:
+                statement.shares.extend(each for each in recorded if each.item.day.startswith(month))
+                statement.shares.extend(_credit(database, sharing, batch, ahead, totals))
+                if totals.unnamed_changes != sharing.unnamed_changes:
+                    earlier = check_earlier_spend(database, sharing.prefix, month)
+                    statement = replace(statement, earlier=earlier)
     except OSError as error:
         raise UsageFileError(f"a lock file beside {file} cannot be used: {error.strerror}") from None
-    return replace(statement, is_new_file=is_new_file)
+    return replace(statement, is_new_file=True) if is_new_file else statement
+
+
+def commit_past_month(connection: UsageConnection, month: str, sharing: Sharing) -> list[Share | Breakdown]:
+    """Share the late changes of a month that has ended, such as the end of a request across midnight.
+
+    A file that was not in the store then adds nothing, since its copies would add the same.
+    """
+    news: list[Share | Breakdown] = []
+    with connection.transaction() as database:
+        receive(database, sharing, month)
+        table = ShareTable(database, sharing, month)
+        if _has_uncredited_upstreams(database, table, month, {}) and table.has_own_books():
+            gains = table.uncredited(read_books(database, month, {}))
+            news.extend(table.credit({item: gains[item] for item in gains if item.kind != "account"}))
+            for day in {each.item.day for each in news}:
+                news.extend(breakdowns.read(database, NO_STORE, day, day))
+        if sharing.sends_all:
+            read = breakdowns.read_all if table.has_own_books() else breakdowns.read
+            news.extend([*table.read(), *read(database, sharing.prefix, month, f"{month}-31")])
+    return news
+
+
+def receive(database: sqlite3.Connection, sharing: Sharing, month: str) -> None:
+    """Keep what has arrived from the store."""
+    ShareTable(database, sharing, month).merge(sharing.received)
+    breakdowns.merge(database, sharing.prefix, sharing.received)
 
 
 def _check_and_reserve(
-    database: sqlite3.Connection, liveness_lock: LivenessLock, batch: Batch, sharing: Sharing | None
-) -> CommitResult:
-    """Decide on the batch's claims, and store this process's reservations."""
-    today = batch.today
+    database: sqlite3.Connection,
+    liveness_lock: LivenessLock,
+    batch: Batch,
+    totals: MonthTotals,
+    sharing: Sharing | None,
+) -> tuple[CommitResult, Entries]:
+    """Decide on the batch's claims, and store this process's reservations. Also return what that booked."""
     by_process = reservations.read_live(database, liveness_lock)
     own_before = by_process.pop(liveness_lock.id, [])
-    live = list(batch.running)
+    local = list(batch.running)
     for theirs in by_process.values():
-        live += theirs
-
-    accounts = _read_accounts(database, f"{today[:7]}-01") if any(batch.payees.values()) else {}
-    statement = _read_statement(database, batch, live, accounts)
-    table: ShareTable | None = None
+        local += theirs
+    remote: list[Reservation] = []
     if sharing is not None:
-        table = ShareTable(database, sharing, today[:7])
-        table.merge()
-        remote: list[Reservation] = []
         for process, theirs in sharing.reservations.items():
             if process not in by_process:
                 remote += theirs
-        _add_other_gateways(statement, batch, table.spent_elsewhere(batch.tenants_to_read), remote)
-        live += remote
-    verdicts, added = decide(batch.claims, statement.spend, live, batch.payees, today)
+
+    statement = _read_statement(totals, batch, local, remote)
+    verdicts, added = decide(batch.claims, statement.spend, local + remote, batch.payees, batch.today)
     if sharing is not None and sharing.refuses:
         verdicts = dict.fromkeys(batch.claims, Admission.UNSAVED)
         added = []
@@ -183,133 +194,76 @@ def _check_and_reserve(
     ahead = Entries()
     for claim, verdict in verdicts.items():
         if verdict is Admission.ADMITTED:
-            claim.charge_ahead(ahead, today, claim.first_charge)
+            claim.charge_ahead(ahead, batch.today, claim.first_charge)
     book(database, ahead)
     own = batch.running + added
     if own:
         liveness_lock.announce()
     if Counter(own) != Counter(own_before):  # so that waiting writes nothing to the disk
         reservations.store(database, liveness_lock.id, own)
-    shares: list[Share] = []
-    if sharing is not None and table is not None:
-        if sharing.checks_all:
-            gains = table.uncredited(_read_books(database, batch))
-        else:
-            gains = gains_from(today[:7], batch.entries, ahead)
-            if _has_changed_account(batch.payees, accounts):
-                gains |= table.uncredited_accounts(_read_upstream_books(database, batch))
-        shares = table.credit(gains)
-    running = [each for each in own if not each.since]
-    return replace(statement, verdicts=verdicts, running=running, shares=shares)
-
-
-def _has_changed_account(configured: dict[Payee, str], past_accounts: dict[Payee, set[str]]) -> bool:
-    """Return whether an upstream was paid through another account than its present one.
-
-    Each of its accounts then counts all of its spend, so a charge does not tell what they have gained.
-    """
-    return any(past_accounts.get(payee, {account}) != {account} for payee, account in configured.items())
-
-
-def _add_other_gateways(
-    statement: CommitResult, batch: Batch, elsewhere: dict[Item, float], running: list[Reservation]
-) -> None:
-    """Add to *statement* what the ended requests of other gateways have cost."""
-    booked: Costs = {}
-    estimated: Costs = {}
-    for item, amount in elsewhere.items():
-        if item.kind == "upstream" or (item.kind in ("tenant", "account") and not item.detail):
-            booked[item.day, item.scope] = amount
-        elif item.detail == ESTIMATED:
-            estimated[item.day, item.scope] = amount
-        elif item.detail == UNPRICED_REQUESTS and item.name in statement.unpriced:
-            by_day = statement.unpriced[item.name]
-            by_day[item.day] = by_day.get(item.day, 0) + round(amount)
-    payees = dict.fromkeys(batch.payees, "")  # accounts have items of their own
-    for totals, costs in ((statement.spend, booked), (statement.estimated, estimated)):
-        for scope, theirs in spend_by_scope(settled(costs, running), payees, {}, batch.today).items():
-            ours = totals.get(scope, Spend())
-            totals[scope] = Spend(ours.day + theirs.day, ours.month + theirs.month)
-
-
-def _read_upstream_books(database: sqlite3.Connection, batch: Batch) -> dict[Item, float]:
-    """Read this month's items of all upstreams and their accounts."""
-    days = _days_of(batch.today[:7])
-    accounts = _read_accounts(database, days[0])
-    books: dict[Item, float] = {}
-    for (day, payee), usd in _read_costs(database, days[0]).items():
-        if day in days and isinstance(payee, Payee):
-            books[item_of(payee, day)] = usd
-            for account in paying_accounts(payee, batch.payees, accounts):
-                item = item_of(account, day)
-                books[item] = books.get(item, 0.0) + usd
-    return books
-
-
-def _read_books(database: sqlite3.Connection, batch: Batch) -> dict[Item, float]:
-    """Read this month's items of all upstreams, accounts and tenants."""
-    days = _days_of(batch.today[:7])
-    books = _read_upstream_books(database, batch)
-    queries = {"": _TENANT_SPENT, ESTIMATED: _TENANT_ESTIMATED, UNPRICED_REQUESTS: _TENANT_UNPRICED}
-    for (tenant,) in database.execute(_TENANTS, (days[0],)):
-        for detail, query in queries.items():
-            for day, amount in database.execute(query, (*days, tenant)):
-                books[Item("tenant", tenant, detail, day)] = amount
-    return books
-
-
-def _days_of(month: str) -> list[str]:
-    return [f"{month}-{day:02}" for day in range(1, 32)]
-
-
-def _read_accounts(database: sqlite3.Connection, since: str) -> dict[Payee, set[str]]:
-    """Return the accounts through which each payee was paid."""
-    accounts: dict[Payee, set[str]] = {}
-    for model, billed_as, account in database.execute(_ACCOUNTS, (since,)):
-        accounts.setdefault(Payee(model, billed_as), set()).add(account)
-    return accounts
+    statement.verdicts.update(verdicts)
+    statement.held.extend(own)
+    return statement, ahead
 
 
 def _read_statement(
-    database: sqlite3.Connection, batch: Batch, live: list[Reservation], accounts: dict[Payee, set[str]]
+    totals: MonthTotals, batch: Batch, local: list[Reservation], remote: list[Reservation]
 ) -> CommitResult:
-    """Read this month's spend, without the estimates for the *live* reservations' requests."""
-    month = batch.today[:7]
-    booked: Costs = {}
-    estimated: Costs = {}
-    cost_reporters: set[Payee] = set()
-    if batch.payees:
-        since = f"{month}-01"
-        booked = _read_costs(database, since)
-        for day, model, billed_as, usd in database.execute(_ESTIMATED, (since,)):
-            estimated[day, Payee(model, billed_as)] = max(0.0, usd)
-        cost_reporters = {Payee(*row) for row in database.execute(_COST_REPORTERS, (since,))}
-    days = _days_of(month)
-    for tenant in batch.tenants_to_read:
-        for query, costs in ((_TENANT_SPENT, booked), (_TENANT_ESTIMATED, estimated)):
-            for day, usd in database.execute(query, (*days, tenant)):
-                costs[day, Payer("tenant", tenant)] = max(0.0, usd)
-    unpriced = {tenant: dict(database.execute(_TENANT_UNPRICED, (*days, tenant))) for tenant in batch.tenants}
-    ended = settled(booked, live)
+    """Read this month's spend, without the estimates for the requests that run here or at other gateways."""
+
+    def of_tenants(tenants: frozenset[str], detail: str) -> dict[Scope, Spend]:
+        costs: Costs = {}
+        for tenant in tenants:
+            costs |= totals.of_tenant(tenant, detail, local, remote)
+        return spend_by_scope(costs, {}, {}, batch.today)
+
+    unpriced = {}
+    for tenant in batch.tenants:
+        by_day = totals.of_tenant(tenant, UNPRICED_REQUESTS, [], [])
+        unpriced[tenant] = {day: round(count) for (day, _), count in by_day.items()}
+    ended = totals.ended(totals.own, local)
+    estimated = spend_by_scope(totals.ended(totals.estimated, local), batch.payees, {}, batch.today)
     return CommitResult(
         batch.today,
         {(day, scope): usd for (day, scope), usd in ended.items() if isinstance(scope, Payee)},
-        spend_by_scope(ended, batch.payees, accounts, batch.today),
-        spend_by_scope(settled(estimated, live), batch.payees, accounts, batch.today),
+        totals.spend(batch.payees, local, remote) | of_tenants(batch.tenants_to_read, ""),
+        estimated | of_tenants(batch.tenants, ESTIMATED),
         unpriced=unpriced,
-        cost_reporters=cost_reporters,
+        cost_reporters=totals.cost_reporters,
+        unnamed_changes=totals.unnamed_changes,
     )
 
 
-def _read_costs(database: sqlite3.Connection, since: str) -> Costs:
-    """Return what each payee got. A release before 0.5.0 recorded only the model."""
-    costs: Costs = {}
-    without_payee = spent_by_model(database, since)
-    for day, model, billed_as, usd in database.execute(_SPENT, (since,)):
-        costs[day, Payee(model, billed_as)] = usd
-        without_payee[day, model] = without_payee.get((day, model), 0.0) - usd
-    for (day, model), usd in without_payee.items():
-        if usd > ROUNDING_USD:
-            key = (day, Payee(model, ANY_EXTERNAL))
-            costs[key] = costs.get(key, 0.0) + usd
-    return costs
+def _credit(
+    database: sqlite3.Connection, sharing: Sharing, batch: Batch, ahead: Entries, totals: MonthTotals
+) -> list[Share | Breakdown]:
+    """Credit this process with what the books have gained, and return what the store has to be told."""
+    month = batch.today[:7]
+    table = ShareTable(database, sharing, month)
+    gains = gains_from(month, batch.entries, ahead)
+    checks_all = sharing.checks_all
+    if sharing.checks_upstreams and not checks_all:
+        checks_all = _has_uncredited_upstreams(database, table, month, gains)
+        # Only gateways of 0.7.0 need this, after an upstream has joined an account or changed it.
+        gains |= table.uncredited_of_kind("account", read_upstream_books(database, month, batch.payees))
+    if checks_all:
+        gains = table.uncredited(read_books(database, month, batch.payees))
+    changed = table.credit(gains)
+    links = []
+    for payee, accounts in totals.own_accounts.items():
+        for account in accounts.difference(totals.shared_accounts.get(payee, ())):
+            links.append(paid_through(account, payee, month))
+    table.merge(links)
+    if sharing.sends_all:
+        return [*table.read(), *breakdowns.read_all(database, sharing.prefix, month, f"{month}-31")]
+    if checks_all:  # another program has booked something
+        return [*changed, *links, *breakdowns.read(database, NO_STORE, month, f"{month}-31")]
+    return [*changed, *links]
+
+
+def _has_uncredited_upstreams(
+    database: sqlite3.Connection, table: ShareTable, month: str, gains: dict[Item, float]
+) -> bool:
+    """Return whether the upstreams' books have gained anything but *gains* that is in no share."""
+    found = table.uncredited_of_kind("upstream", read_upstream_books(database, month, {}))
+    return any(abs(usd - gains.get(item, 0.0)) > DRIFT_USD for item, usd in found.items())

@@ -1,40 +1,49 @@
 """The usage file: an SQLite table of totals by day, key and model, to which several processes can add.
 
-The file uses SQLite's write-ahead log, so a reader never holds up a paid request. Each transaction merges
-that log into the file at once, so a copy of the file alone lacks charges only while a reader's query is open.
-
-Every function blocks, and raises UsageFileError. A connection lasts for one call, so none crosses a fork.
+Every function blocks, and raises UsageFileError.
 """
 
 from __future__ import annotations
 
-import os
-from collections.abc import Iterator, Mapping
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Mapping
 from dataclasses import dataclass
 from operator import attrgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from edge.money.connection import UsageFileError, is_writable, reading, writing
+
 if TYPE_CHECKING:
     import sqlite3
 
+__all__ = [
+    "DRIFT_USD",
+    "ESTIMATED_BASES",
+    "LAST_DAY",
+    "ROUNDING_USD",
+    "Amounts",
+    "Spent",
+    "UsageFileError",
+    "UsageKey",
+    "add_rows",
+    "add_usage",
+    "is_writable",
+    "read_spent",
+    "read_totals",
+    "totals_in",
+    "writing",
+]
+
 ROUNDING_USD: Final = 1e-9
 """What floating point may leave of a charge that was taken back."""
+DRIFT_USD: Final = 1e-6
+"""How far two sums of the same charges may differ."""
 
 ESTIMATED_BASES: Final = ("estimate", "detailed_estimate", "running")
 """The values of `edge.money.charges.Basis` for charges that no API reported."""
 
-_VERSION: Final = 1
-_LOCK_WAIT_S: Final = 5.0
-_CREATE: Final = """
-    CREATE TABLE usage (
-        day TEXT, tenant TEXT, key TEXT, model TEXT, is_paid INTEGER,
-        requests INTEGER, input_tokens INTEGER, output_tokens INTEGER, cache_read_tokens INTEGER,
-        cache_write_tokens INTEGER, estimated_tokens INTEGER, usd REAL,
-        PRIMARY KEY (day, tenant, key, model, is_paid)
-    ) WITHOUT ROWID
-"""
+LAST_DAY: Final = "9999-12-31"
+
 _ADD: Final = """
     INSERT INTO usage VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
     ON CONFLICT (day, tenant, key, model, is_paid) DO UPDATE SET
@@ -69,14 +78,6 @@ _columns: Final = attrgetter(
     "estimated_tokens", "usd",
 )  # fmt: skip
 _SPENT: Final = "SELECT day, model, sum(usd) FROM usage WHERE day >= ? AND usd > 0 GROUP BY day, model"
-_VERSION_AND_TABLES: Final = (
-    "SELECT user_version, (SELECT count(*) FROM sqlite_master) FROM pragma_user_version"
-)
-_LAST_DAY: Final = "9999-12-31"
-
-
-class UsageFileError(Exception):
-    """The usage file cannot be used, for the reason in the message."""
 
 
 class UsageKey(NamedTuple):
@@ -151,39 +152,26 @@ def add_rows(database: sqlite3.Connection, rows: Mapping[UsageKey, Amounts]) -> 
     database.executemany(_ADD, [(*usage_key, *_columns(amounts)) for usage_key, amounts in rows.items()])
 
 
-@contextmanager
-def writing(file: Path) -> Iterator[sqlite3.Connection]:
-    """Run one transaction while no other process writes. A new file is private, since it names tenants."""
-    try:
-        if not file.exists():
-            file.touch(0o600)
-    except OSError as error:
-        raise UsageFileError(f"{file} cannot be created: {error.strerror}") from None
-    with _connect(file) as database:
-        _use_write_ahead_log(database, file)
-        database.execute("BEGIN IMMEDIATE")
-        if not _has_table(database, file):
-            database.execute(_CREATE)
-            database.execute(f"PRAGMA user_version = {_VERSION}")
-        yield database
-        database.execute("COMMIT")
-        with suppress(database.Error):  # the transaction is safe in the log
-            database.execute("PRAGMA wal_checkpoint(PASSIVE)")
-
-
 def read_totals(
     file: Path, since: str = "", until: str = "", *, daily: bool = False
 ) -> dict[UsageKey, Amounts]:
     """Return the totals of the days from *since* through *until*. Each row has its first day of use."""
-    days = {"since": since, "until": until or _LAST_DAY, "daily": daily}
-    with _reading(file) as database:
+    with reading(file) as database:
         if database is None:
             return {}
         database.execute("BEGIN")  # so that all queries see the same requests
-        rows = database.execute(_TOTALS, days).fetchall()
-        tables = {name for (name,) in database.execute("SELECT name FROM sqlite_master")}
-        estimates = database.execute(_ESTIMATED, days).fetchall() if "charges" in tables else []
-        unpriced = database.execute(_UNPRICED, days).fetchall() if "unpriced" in tables else []
+        return totals_in(database, since, until, daily=daily)
+
+
+def totals_in(
+    database: sqlite3.Connection, since: str, until: str, *, daily: bool
+) -> dict[UsageKey, Amounts]:
+    """Like `read_totals`, within the caller's transaction."""
+    days = {"since": since, "until": until or LAST_DAY, "daily": daily}
+    rows = database.execute(_TOTALS, days).fetchall()
+    tables = {name for (name,) in database.execute("SELECT name FROM sqlite_master")}
+    estimates = database.execute(_ESTIMATED, days).fetchall() if "charges" in tables else []
+    unpriced = database.execute(_UNPRICED, days).fetchall() if "unpriced" in tables else []
     unpriced_requests = {tuple(names): count for *names, count in unpriced}
     estimated_usd = {tuple(names): usd for *names, usd in estimates if usd > ROUNDING_USD}
     totals = {}
@@ -198,70 +186,6 @@ def read_totals(
 
 def read_spent(file: Path, since: str) -> Spent:
     """Return the USD by day and model, from the date *since* on."""
-    with _reading(file) as database:
-        return {} if database is None else spent_by_model(database, since)
-
-
-def spent_by_model(database: sqlite3.Connection, since: str) -> Spent:
-    """Return the USD by day and model in an open file, from the date *since* on."""
-    return {(day, model): usd for day, model, usd in database.execute(_SPENT, (since,))}
-
-
-def is_writable(file: Path) -> bool:
-    """Return whether this process may write the file and its directory, where SQLite keeps its log."""
-    return os.access(file.parent, os.W_OK) and (not os.path.lexists(file) or os.access(file, os.W_OK))
-
-
-@contextmanager
-def _reading(file: Path) -> Iterator[sqlite3.Connection | None]:
-    """Open the file for reading. Yield None if nothing has been saved yet."""
-    if not os.path.lexists(file):
-        yield None
-        return
-    with _connect(file) as database:
-        yield database if _has_table(database, file) else None
-
-
-def _is_read_only_and_idle(file: Path) -> bool:
-    """Return whether this process may not write the file, and no other has changes in a log beside it."""
-    if is_writable(file):
-        return False
-    target = Path(os.path.realpath(file))
-    has_log = any(os.path.lexists(f"{target}{suffix}") for suffix in ("-wal", "-journal"))
-    return not has_log and not is_writable(target)
-
-
-def _use_write_ahead_log(database: sqlite3.Connection, file: Path) -> None:
-    """Switch a new file, or one of an earlier release, to the write-ahead log. The setting is stored."""
-    if database.execute("PRAGMA journal_mode").fetchone() == ("wal",):
-        return
-    _has_table(database, file)  # another program's file must stay as it is
-    with suppress(database.OperationalError):  # it is in use, so the next transaction tries again
-        database.execute("PRAGMA journal_mode = WAL")
-
-
-def _has_table(database: sqlite3.Connection, file: Path) -> bool:
-    """Return whether the file has been set up. Refuse another program's or a later version's."""
-    version, tables = database.execute(_VERSION_AND_TABLES).fetchone()
-    if version == _VERSION:
-        return True
-    if version == 0 and tables == 0:
-        return False
-    raise UsageFileError(f"{file} is not a usage file of this version: move it away, or name another file")
-
-
-@contextmanager
-def _connect(file: Path) -> Iterator[sqlite3.Connection]:
-    """Open the file, and turn SQLite's errors into UsageFileError."""
-    try:
-        import sqlite3  # some builds of Python lack it, and a gateway without a usage file runs there too
-    except ImportError:
-        raise UsageFileError(f"{file} needs a Python with the sqlite3 module") from None
-    uri = file.absolute().as_uri()
-    if _is_read_only_and_idle(file):
-        uri += "?immutable=1"  # SQLite could not create a log, or would leave one that the gateway cannot use
-    try:
-        with closing(sqlite3.connect(uri, uri=True, timeout=_LOCK_WAIT_S, isolation_level=None)) as database:
-            yield database
-    except sqlite3.Error as error:
-        raise UsageFileError(f"{file} cannot be used as the usage file: {error}") from None
+    with reading(file) as database:
+        rows = [] if database is None else database.execute(_SPENT, (since,)).fetchall()
+    return {(day, model): usd for day, model, usd in rows}

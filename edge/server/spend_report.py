@@ -31,7 +31,9 @@ class SpendReporter:
         metrics.account_spending = self._read_accounts
         metrics.account_caps = self._read_account_caps
 
-    def warn_of_lost_spend(self, journal: Journal, statement: CommitResult) -> None:
+    def warn_of_lost_spend(
+        self, journal: Journal, statement: CommitResult, *, has_store: bool = False
+    ) -> None:
         """Compare a new *statement* with the journal's last one, and with its tariffs."""
         if not any(tariff.has_cap for tariff in journal.tariffs) or not statement.spend:
             return
@@ -40,7 +42,9 @@ class SpendReporter:
         before = journal.statement
         file = str(journal.file)
         fall = sum(before.month.values()) - sum(statement.month.values())
-        if statement.is_new_file:
+        if statement.is_new_file and has_store:
+            log.info("the usage file is new, so earlier spend comes from the store", extra={"file": file})
+        elif statement.is_new_file:
             log.warning("the usage file is new, so spending caps start at zero", extra={"file": file})
         elif fall >= _CENT and before.today[:7] == statement.today[:7]:
             reason = f"{fall:.2f} USD are no longer in the usage file"

@@ -15,7 +15,9 @@ from typing import TYPE_CHECKING
 from edge.filters.usage.filter import Usage
 from edge.filters.usage.journal import Journal
 from edge.money.caps import Admission
+from edge.money.connection import UsageConnection
 from edge.money.liveness_lock import LivenessLock
+from edge.money.periods import month_before
 from edge.money.transaction import CommitResult, commit
 from edge.money.usage_file import UsageFileError, read_totals
 from edge.money.usage_ledger import UsageLedger
@@ -43,6 +45,9 @@ class UsageSaver:
         self._journals: list[Journal] = []
         self._reporter = SpendReporter(self._journals, metrics)
         self._presences: dict[Journal, LivenessLock] = {}
+        self._connections: dict[Journal, UsageConnection] = {}
+        self._group = asyncio.TaskGroup()
+        self._last_months: dict[Journal, asyncio.Task[None]] = {}
         self._store: tuple[Store, StorePlan] | None = None
         self._syncs: dict[Journal, SpendSync] = {}
         self._needing_store: set[Journal] = set()
@@ -82,8 +87,13 @@ class UsageSaver:
     async def run(self) -> None:
         """Save regularly, at once when a paid request waits for it, and a last time after `stop`."""
         try:
-            await self._save_until_stopped()
+            async with self._group:
+                await self._save_until_stopped()
+                for task in self._last_months.values():
+                    task.cancel()
         finally:
+            for connection in self._connections.values():
+                connection.close()
             for liveness_lock in self._presences.values():
                 liveness_lock.close()
             for sync in self._syncs.values():
@@ -111,15 +121,22 @@ class UsageSaver:
     async def _save(self, journal: Journal, file: Path) -> None:
         if journal not in self._presences:
             self._presences[journal] = LivenessLock(file)
+            self._connections[journal] = UsageConnection(file)
         batch = journal.take_batch(self._wall())
-        sync = await self._sync_for(journal, batch.today[:7])
+        sync = await self._sync_for(journal, file, batch.today[:7])
         sharing = None
         if sync is not None:
             sharing = await sync.before(batch, needs_store=journal in self._needing_store)
         statement = None
         try:
             statement = await asyncio.to_thread(
-                commit, file, self._presences[journal], batch, sharing, is_first=journal not in self._started
+                commit,
+                file,
+                self._presences[journal],
+                batch,
+                sharing,
+                is_first=journal not in self._started,
+                connection=self._connections[journal],
             )
         except UsageFileError as error:
             journal.on_unsaved(batch)
@@ -129,7 +146,7 @@ class UsageSaver:
         else:
             self._started.add(journal)
             self._failing.discard(file)
-            self._reporter.warn_of_lost_spend(journal, statement)
+            self._reporter.warn_of_lost_spend(journal, statement, has_store=sync is not None)
             journal.on_saved(statement)
         if sync is not None:
             sync.after(batch, statement)
@@ -147,19 +164,23 @@ class UsageSaver:
             # Processes that retry in step would keep seeing each other's claims.
             await asyncio.sleep(random.SystemRandom().uniform(0, _WAITING_INTERVAL_S))
 
-    async def _sync_for(self, journal: Journal, month: str) -> SpendSync | None:
+    async def _sync_for(self, journal: Journal, file: Path, month: str) -> SpendSync | None:
         """Return the journal's link to the store in force; None without a store."""
         sync = self._syncs.get(journal)
         if sync is not None:
             if self._store and sync.plan.settings == self._store[1].settings and sync.month == month:
                 return sync
+            self._last_months.pop(journal).cancel()
             await self._syncs.pop(journal).close()
         if self._store is None:
             return None
+        from edge.server.last_month_sync import share_past_month
         from edge.server.spend_sync import SpendSync  # imports redis-py, which is slow
 
         self._started.discard(journal)
         self._syncs[journal] = SpendSync(*self._store, month, self._presences[journal].id)
+        last_month = share_past_month(file, self._store[1], month_before(month))
+        self._last_months[journal] = self._group.create_task(last_month)
         return self._syncs[journal]
 
 

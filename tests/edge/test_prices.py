@@ -13,8 +13,8 @@ import pytest
 from edge.config.spending import Spending
 from edge.keys.key_store import create_key
 from edge.main import main
-from edge.money.charges import Basis, Charge, ChargeKey, Entries, book, create_tables
-from edge.money.correction import set_total
+from edge.money.charges import Basis, Charge, ChargeKey, Entries, book
+from edge.money.correction import correct, to_total
 from edge.money.periods import day_of
 from edge.money.price_list import find_prices
 from edge.money.usage_file import UsageKey, read_totals, writing
@@ -188,9 +188,8 @@ def test_a_lower_bill_is_taken_from_the_estimates_first(tmp_path, bill, alice, b
         usage = UsageKey("2027-01-15", tenant, "key", "llama", True)
         entries.charge(ChargeKey(usage, "api", "", basis), Charge(10, 10, usd=usd))
     with writing(tmp_path / "praxis.usage.db") as database:
-        create_tables(database)
         book(database, entries)
-    set_total(tmp_path / "praxis.usage.db", "2027-01-15", "llama", bill)
+    correct(tmp_path / "praxis.usage.db", "2027-01-15", "llama", to_total(bill))
     assert usd_by_tenant(tmp_path) == pytest.approx({"alice": alice, "bob": bob})
 
 

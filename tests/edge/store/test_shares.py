@@ -43,7 +43,7 @@ def test_crediting_each_booking_gives_the_same_shares_as_checking_the_books(tmp_
                     "p", "me", version, [], {}, checks_all, sends_all=False, refuses=False, credited=sent
                 )
                 result = commit(file, lock, Batch(TODAY, entries, [], [], {}), sharing)
-                sent |= {each.item: each.amount for each in result.shares}
+                sent |= {each.item: each.amount for each in result.shares if each.writer == "me"}
         return sent
 
     checked = shares(tmp_path / "checked.db", checks_all=True)
@@ -59,11 +59,9 @@ def test_an_upstream_that_changes_its_account_is_shared_as_its_own_gateway_count
         for version, account in enumerate(["old", "old", "new", "new"]):
             entries = Entries()
             entries.charge(ChargeKey(row, "x", account, Basis.TOKENS), Charge(usd=1.0))
-            sharing = Sharing(
-                "p", "me", version, [], {}, checks_all=False, sends_all=False, refuses=False, credited=sent
-            )
+            sharing = Sharing("p", "me", version, [], {}, checks_upstreams=True, credited=sent)
             batch = Batch(TODAY, entries, [], [], {Payee("m", "x"): account}, frozenset(["acme"]))
             result = commit(file, lock, batch, sharing)
-            sent |= {each.item: each.amount for each in result.shares}
+            sent |= {each.item: each.amount for each in result.shares if each.writer == "me"}
             counted = {scope: spend.month for scope, spend in result.spend.items()}
             assert {item.scope: usd for item, usd in sent.items()} == counted

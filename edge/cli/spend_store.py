@@ -1,0 +1,61 @@
+"""The store's spend for `usage` and `reprice`, which need no running gateway. Every function blocks."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Iterable
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from edge.config import document
+from edge.config.expand import LoadContext
+from edge.config.load import read_text
+from edge.config.store import StoreOptions
+from edge.filters.context import FilterConfigError, SecretReader
+from edge.money.shares import Breakdown, Share, Sharing
+from edge.money.usage_file import UsageFileError
+from edge.store.plan import StoreConfigError, plan_store
+
+
+class StoreUnusable(UsageFileError):
+    """The store cannot be asked, for the reason in the message."""
+
+
+def store_setting(config: Path) -> object:
+    """Return the `store` of *config* as written; None without one. Raises ConfigRejected."""
+    value = document.read(str(config), read_text(config)).value
+    return value.get("store") if isinstance(value, dict) else None
+
+
+def configured_store(config: Path) -> StoreOptions | None:
+    """Return the `store` of *config*, if it has one. Raises ConfigRejected or StoreUnusable."""
+    store = store_setting(config)
+    if store is None:
+        return None
+    try:
+        return StoreOptions.model_validate(store, context=LoadContext(os.environ, config.parent.resolve()))
+    except ValidationError:
+        raise StoreUnusable(f"{config} has an invalid store: check it with -t") from None
+
+
+def exchange(store: StoreOptions, month: str, news: Iterable[Share | Breakdown] = ()) -> Sharing:
+    """Send *news*, and return the month's other shares and the reservations. Raises StoreUnusable."""
+    from edge.server.spend_link import SpendLink  # imports redis-py, which is slow
+    from edge.store.connection import StoreFailure
+
+    async def run(link: SpendLink) -> Sharing:
+        link.on_saved(news)
+        try:
+            await link.exchange()
+        finally:
+            await link.close()
+        return Sharing(link.prefix, received=link.received, reservations=link.others)
+
+    try:
+        return asyncio.run(run(SpendLink(plan_store(store, SecretReader().read), month)))
+    except (FilterConfigError, StoreConfigError) as unusable:
+        raise StoreUnusable(unusable.why) from None
+    except StoreFailure as error:
+        raise StoreUnusable(f"the store cannot be used ({error})") from None

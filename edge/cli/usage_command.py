@@ -1,0 +1,93 @@
+"""`praxis-edge usage`, which changes no file and needs no running gateway."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+import time
+from contextlib import ExitStack
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from edge.cli.output import print_text
+from edge.cli.reports import configured_usage_file, sum_totals, usage_report
+from edge.cli.spend_store import StoreUnusable, configured_store, exchange, store_setting
+from edge.money.bill import is_shared, known_months, last_prefix, read_bill
+from edge.money.connection import reading, scratch_copy
+from edge.money.file_totals import daily_totals
+from edge.money.periods import day_of, month_before
+from edge.money.schema import has_table
+from edge.money.transaction import receive
+from edge.money.usage_file import LAST_DAY, UsageFileError, read_totals
+
+if TYPE_CHECKING:
+    import sqlite3
+
+
+def show_usage(args: argparse.Namespace, config: Path) -> int:
+    """Print the files' rows, and for one gateway of a store also the bill of all."""
+    since = args.since
+    until = args.until or LAST_DAY
+    if until < since:
+        raise UsageFileError(f"--until {until} is before --since {since}")
+    if args.usage_file:
+        files = _distinct(args.usage_file)
+    else:
+        files = [configured_usage_file(config, os.environ)]
+        if not files[0].exists():
+            sys.stderr.write(f"No usage has been saved in {files[0]} yet.\n")
+    has_store = _has_had_store(files[0]) if args.usage_file else store_setting(config) is not None
+    if len(files) == 1 and not has_store:
+        totals = read_totals(files[0], since, until, daily=args.daily)
+        return print_text(usage_report(totals, as_json=args.json, daily=args.daily))
+    with ExitStack() as stack:
+        copies = [stack.enter_context(scratch_copy(file)) for file in files]
+        first = copies[0]
+        prefixes = {each: last_prefix(each) for each in copies}
+        is_current = False
+        try:
+            if not args.usage_file:
+                prefixes[first] = _read_store(first, config, since, until)
+                is_current = True
+        except StoreUnusable as error:
+            sys.stderr.write(f"praxis-edge: warning: other gateways' latest spend may be missing: {error}\n")
+        totals = sum_totals([daily_totals(prefixes, since, until)], daily=args.daily)
+        prefix = prefixes[first]
+        bill = None
+        if prefix is not None and len(copies) == 1:
+            bill = read_bill(first, prefix, since, until, daily=args.daily)
+            bill.is_current = is_current
+    return print_text(usage_report(totals, as_json=args.json, daily=args.daily, bill=bill))
+
+
+def _has_had_store(file: Path) -> bool:
+    with reading(file) as database:
+        return database is not None and has_table(database, "shares") and last_prefix(database) is not None
+
+
+def _read_store(scratch: sqlite3.Connection, config: Path, since: str, until: str) -> str | None:
+    """Add what the configuration's store has to *scratch*, and return its prefix; None without a store."""
+    store = configured_store(config)
+    if store is None:
+        return None
+    this_month = day_of(time.time())[:7]
+    months = {this_month, month_before(this_month), month_before(month_before(this_month))}
+    months.update(
+        each for each in known_months(scratch, since, until) if is_shared(scratch, store.key_prefix, each)
+    )
+    for month in months:
+        if since[:7] <= month <= until:
+            receive(scratch, exchange(store, month), month)
+    return store.key_prefix
+
+
+def _distinct(files: list[Path]) -> list[Path]:
+    """Drop further names of one file, which would count twice. Raises UsageFileError if one is missing."""
+    distinct: list[Path] = []
+    for file in files:
+        if not file.exists():
+            raise UsageFileError(f"{file} does not exist")
+        if not any(map(file.samefile, distinct)):
+            distinct.append(file)
+    return distinct

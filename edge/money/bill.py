@@ -1,0 +1,109 @@
+"""Read each tenant's and each upstream's USD for all gateways of a store. Every function blocks."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, NamedTuple
+
+from edge.money.books import read_books
+from edge.money.runs import credit_run
+from edge.money.shares import ESTIMATED, UNPRICED_REQUESTS, Item, ShareTable, Sharing, for_all_gateways
+from edge.money.usage_file import DRIFT_USD, ROUNDING_USD, Amounts
+
+if TYPE_CHECKING:
+    import sqlite3
+
+
+class MonthAmounts(NamedTuple):
+    """The arguments of `for_all_gateways` for each item of a month."""
+
+    own: dict[Item, float]
+    elsewhere: dict[Item, float]
+    corrections: dict[Item, float]
+
+
+@dataclass(slots=True)
+class Bill:
+    """What all gateways have spent. The day in each key is empty unless days are kept apart.
+
+    Attributes:
+        tenants: By day and tenant. Only the USD, their estimated part and the unpriced requests are set.
+        upstreams: The USD by day, model and `billed_as`.
+        shared_months: The months that cover all gateways.
+        own_months: Those for which only this file's spend is known.
+        is_current: The store was asked. Otherwise the bill is as of the file's last exchange with it.
+    """
+
+    tenants: dict[tuple[str, str], Amounts] = field(default_factory=lambda: defaultdict(Amounts))
+    upstreams: dict[tuple[str, str, str], float] = field(default_factory=lambda: defaultdict(float))
+    shared_months: list[str] = field(default_factory=list)
+    own_months: list[str] = field(default_factory=list)
+    is_current: bool = False
+
+    def add(self, day: str, item: Item, amount: float) -> None:
+        if item.kind == "upstream":
+            self.upstreams[day, item.name, item.detail] += amount
+        elif item.kind == "tenant":
+            amounts = self.tenants[day, item.name]
+            if item.detail == ESTIMATED:
+                amounts.estimated_usd += amount
+            elif item.detail == UNPRICED_REQUESTS:
+                amounts.unpriced_requests += round(amount)
+            elif not item.detail:
+                amounts.usd += amount
+
+
+def read_bill(scratch: sqlite3.Connection, prefix: str, since: str, until: str, *, daily: bool) -> Bill:
+    """Return the bill for the days from *since* through *until*. *scratch* is a copy, which is changed."""
+    bill = Bill()
+    for month in known_months(scratch, since, until):
+        (bill.shared_months if is_shared(scratch, prefix, month) else bill.own_months).append(month)
+        for item, amount in for_all_gateways(*read_month(scratch, prefix, month)).items():
+            if since <= item.day <= until and amount > ROUNDING_USD:
+                bill.add(item.day if daily else "", item, amount)
+    return bill
+
+
+def read_month(database: sqlite3.Connection, prefix: str, month: str) -> MonthAmounts:
+    """Read a month as it counts once the file has joined the store, but leave the joining to its gateway."""
+    own = read_books(database, month, {})
+    table = ShareTable(database, Sharing(prefix), month)
+    database.execute("SAVEPOINT joined")
+    if is_shared(database, prefix, month) and not table.has_own_books():
+        credit_run(database, month, own)
+        table.adopt_runs()
+    amounts = MonthAmounts(own, table.spent_elsewhere(), table.corrections())
+    database.execute("ROLLBACK TO joined")
+    return amounts
+
+
+def known_months(database: sqlite3.Connection, since: str, until: str) -> list[str]:
+    """Return the months from the day *since* through *until* in which any usage is known."""
+    months = database.execute("SELECT DISTINCT substr(period, 1, 7) FROM sums ORDER BY 1")
+    return [month for (month,) in months if since[:7] <= month <= until]
+
+
+def is_shared(database: sqlite3.Connection, prefix: str, month: str) -> bool:
+    """Return whether the file has anything of the store's month. Charges of 0 USD have only breakdowns."""
+    query = """
+        SELECT EXISTS (SELECT 1 FROM shares WHERE prefix = :prefix AND month = :month)
+        OR EXISTS (SELECT 1 FROM breakdowns WHERE prefix = :prefix AND day BETWEEN :month AND :month || '-31')
+    """
+    return bool(database.execute(query, {"prefix": prefix, "month": month}).fetchone()[0])
+
+
+def last_prefix(database: sqlite3.Connection) -> str | None:
+    """Return the prefix of the store with the file's latest shares; None if it never had a store."""
+    query = "SELECT prefix FROM shares WHERE prefix != '' ORDER BY day DESC LIMIT 1"
+    (prefix,) = database.execute(query).fetchone() or (None,)
+    return None if prefix is None else str(prefix)
+
+
+def involves_other_gateways(database: sqlite3.Connection, day: str, model: str) -> bool:
+    """Return whether the file knows of others' spend on *model* on *day*, or of a shared correction."""
+    query = """
+        SELECT 1 FROM sums WHERE period = ? AND source IN ('shares', 'corrections')
+            AND kind = 'upstream' AND name = ? AND abs(amount) > ?
+    """
+    return database.execute(query, (day, model, DRIFT_USD)).fetchone() is not None

@@ -1,0 +1,180 @@
+"""Read the few totals that limit a paid request, for all gateways together.
+
+Caps need only today and the month, so its other days count as one, EARLIER. The totals of upstreams come
+from the table `sums`, and a tenant's from its own rows.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from edge.money.books import TENANT_AMOUNTS, upstream_costs
+from edge.money.caps import Costs, Reservation, Spend, matching_payees, settled, spend_by_scope
+from edge.money.schema import CORRECTION, WHOLE_MONTH
+from edge.money.shares import PAID_THROUGH, for_all_gateways
+from edge.money.tariffs import UNPRICED, Payee, Payer, Scope
+from edge.money.usage_file import ESTIMATED_BASES, ROUNDING_USD
+
+if TYPE_CHECKING:
+    import sqlite3
+
+EARLIER: Final = ""
+
+# Free models, whose names a client may invent, have only rows of `usage` with the amount 0.
+_SUMS: Final = """
+    SELECT source, name, detail, kind, owner, amount, (
+        SELECT total(amount) FROM sums WHERE period = :today
+        AND (source, name, detail, kind, owner) = (m.source, m.name, m.detail, m.kind, m.owner)
+    )
+    FROM sums AS m WHERE period = :month AND (amount != 0 OR source != 'usage')
+"""
+_DAYS: Final = tuple(f"-{day:02}" for day in range(1, 32))
+# Naming each day lets SQLite find a tenant's rows by the primary key.
+_TENANTS_DAYS: Final = f"day IN ({', '.join('?' * len(_DAYS))}) AND tenant = ? GROUP BY day"
+_TENANTS_SHARES: Final = f"""
+    SELECT day = ?, writer GLOB '{CORRECTION}*', total(amount) FROM shares
+    WHERE prefix = ? AND month = ? AND kind = 'tenant' AND name = ? AND detail = ? GROUP BY 1, 2
+"""  # noqa: S608 - only a constant is inserted
+
+
+class MonthTotals:
+    """This month's totals, within the caller's transaction. Creating it and `of_tenant` block.
+
+    Attributes:
+        own: What each upstream got through this file, including estimates for running requests.
+        estimated: The part of that which no API reported.
+        cost_reporters: The upstreams that have reported a cost above 0.
+        own_accounts: The accounts through which this file has paid each upstream.
+        shared_accounts: The same for all gateways, as far as the shares say.
+        unnamed_changes: Rises when a share from a file of 0.6.0 or earlier arrives or changes.
+    """
+
+    def __init__(self, database: sqlite3.Connection, today: str, prefix: str | None) -> None:
+        self._database = database
+        self._today = today
+        self._prefix = prefix
+        self.estimated: Costs = defaultdict(float)
+        self.cost_reporters: set[Payee] = set()
+        self.own_accounts: dict[Payee, set[str]] = defaultdict(set)
+        self.shared_accounts: dict[Payee, set[str]] = defaultdict(set)
+        self.unnamed_changes = 0.0
+        self._elsewhere: Costs = defaultdict(float)
+        self._corrections: Costs = defaultdict(float)
+        by_model: dict[tuple[str, str], float] = {}
+        by_payee: Costs = {}
+        rows = database.execute(_SUMS, {"today": today, "month": today[:7] + WHOLE_MONTH})
+        for source, name, detail, kind, owner, month_amount, day_amount in rows:
+            amounts = {today: day_amount}
+            if month_amount != day_amount:
+                amounts[EARLIER] = month_amount - day_amount
+            for day, amount in amounts.items():
+                if source == "usage":
+                    by_model[day, name] = amount
+                elif source == "spending":
+                    by_payee[day, Payee(name, detail)] = amount
+                elif source == "charges":
+                    self._add_charges(day, Payee(name, detail), kind, owner, amount)
+                elif owner == prefix:
+                    self._add_shares(day, source, kind, name, detail, amount)
+        self.own = upstream_costs(by_payee, by_model)
+
+    def of_tenant(
+        self, tenant: str, detail: str, local: list[Reservation], remote: list[Reservation]
+    ) -> Costs:
+        """Return a tenant's amounts without the running requests' estimates. *detail* is as in `Item`."""
+        month = self._today[:7]
+        today = (self._today, Payer("tenant", tenant))
+        earlier = (EARLIER, Payer("tenant", tenant))
+        query = f"SELECT day, {TENANT_AMOUNTS[detail]} AND {_TENANTS_DAYS}"
+        days = self._database.execute(query, [*[month + day for day in _DAYS], tenant]).fetchall()
+        own: Costs = {
+            today: sum(amount for day, amount in days if day == self._today),
+            earlier: sum(amount for day, amount in days if day != self._today),
+        }
+        elsewhere: Costs = {}
+        corrections: Costs = {}
+        if self._prefix is not None:
+            rows = self._database.execute(_TENANTS_SHARES, (self._today, self._prefix, month, tenant, detail))
+            for is_today, is_correction, amount in rows:
+                amounts = corrections if is_correction else elsewhere
+                amounts[today if is_today else earlier] = amount
+        return for_all_gateways(self.ended(own, local), self.ended(elsewhere, remote), corrections)
+
+    def ended(self, booked: Costs, running: Iterable[Reservation]) -> Costs:
+        """Return *booked* without the estimates for the *running* requests."""
+        this_month = []
+        for each in running:
+            if each.day == self._today:
+                this_month.append(each)
+            elif each.day.startswith(self._today[:7]):
+                this_month.append(each._replace(day=EARLIER))
+        return settled(booked, this_month)
+
+    def spend(
+        self, payees: Mapping[Payee, str], local: list[Reservation], remote: list[Reservation]
+    ) -> dict[Scope, Spend]:
+        """Return what ended requests have cost at each upstream and account.
+
+        An account's spend is that of its upstreams, so a new account counts their past once, whichever files
+        have it.
+        """
+        own = self.ended(self.own, local)
+        if self._prefix is None:
+            return spend_by_scope(own, payees, self.own_accounts, self._today)
+        whole = for_all_gateways(own, self.ended(self._elsewhere, remote), self._corrections)
+        accounts = dict(self.shared_accounts)
+        for payee, names in self.own_accounts.items():
+            accounts[payee] = names | accounts.get(payee, set())
+        upstreams: Costs = {}
+        strangers: Costs = {}
+        for (day, scope), usd in whole.items():
+            if isinstance(scope, Payee):
+                upstreams[day, scope] = usd
+                if not (scope in accounts or scope.billed_as == UNPRICED or matching_payees(scope, payees)):
+                    strangers[day, scope] = usd
+        spend = spend_by_scope(upstreams, payees, accounts, self._today)
+        if strangers:
+            stated = own | {key: usd for key, usd in whole.items() if isinstance(key[1], Payer)}
+            self._add_strangers(spend, spend_by_scope(stated, payees, accounts, self._today), strangers)
+        return spend
+
+    def _add_strangers(self, spend: dict[Scope, Spend], stated: dict[Scope, Spend], strangers: Costs) -> None:
+        """Raise each account towards its *stated* total, by at most what unknown upstreams have cost.
+
+        A gateway of 0.7.0 shares an account's total, but does not say which upstreams it has.
+        """
+        day_usd = sum(usd for (day, _), usd in strangers.items() if day == self._today)
+        month_usd = sum(strangers.values())
+        for scope, theirs in stated.items():
+            if isinstance(scope, Payer):
+                ours = spend.get(scope, Spend())
+                spend[scope] = Spend(
+                    max(ours.day, min(theirs.day, ours.day + day_usd)),
+                    max(ours.month, min(theirs.month, ours.month + month_usd)),
+                )
+
+    def _add_charges(self, day: str, payee: Payee, basis: str, account: str, usd: float) -> None:
+        if account:
+            self.own_accounts[payee].add(account)
+        if usd <= ROUNDING_USD:
+            return
+        if basis in ESTIMATED_BASES:
+            self.estimated[day, payee] += usd
+        elif basis == "cost":
+            self.cost_reporters.add(payee)
+
+    def _add_shares(self, day: str, source: str, kind: str, name: str, detail: str, amount: float) -> None:
+        costs = self._corrections if source == "corrections" else self._elsewhere
+        if source == "unnamed":
+            self.unnamed_changes += amount
+        elif kind == "upstream":
+            costs[day, Payee(name, detail)] += amount
+        elif kind == "account":
+            costs[day, Payer("account", name)] += amount
+        elif kind == PAID_THROUGH and day == self._today:
+            with suppress(ValueError, TypeError):  # a damaged share
+                self.shared_accounts[Payee(*json.loads(detail))].add(name)

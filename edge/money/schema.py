@@ -1,0 +1,145 @@
+"""The tables of the usage file. Releases only add tables, so each can open the others' files.
+
+usage                             totals by day, key and model: see `usage_file`
+spending, charges, unpriced       what their USD consist of: see `charges`
+reservations, payer_reservations  see `reservations`
+shares, run                       what every gateway of a store has spent: see `shares` and `runs`
+breakdowns                        which process booked what: see `breakdowns`
+sums                              the totals over all tenants, for each day and month
+
+A paid request reads `sums`, so that its cost does not grow with the people or the days. Triggers maintain
+that table, so it stays right when an earlier release or an operator writes to the file.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    import sqlite3
+
+VERSION: Final = 1
+
+WHOLE_MONTH: Final = "-total"
+"""The end of a month's period in `sums`. It sorts after the days."""
+CORRECTION: Final = "correction:"
+"""The start of the writer's name for the shared correction of a model."""
+UNNAMED: Final = "unnamed-"
+"""The start of the writer's name for spend from before the file's first run."""
+
+_TABLES: Final = (
+    """usage (
+        day TEXT, tenant TEXT, key TEXT, model TEXT, is_paid INTEGER,
+        requests INTEGER, input_tokens INTEGER, output_tokens INTEGER, cache_read_tokens INTEGER,
+        cache_write_tokens INTEGER, estimated_tokens INTEGER, usd REAL,
+        PRIMARY KEY (day, tenant, key, model, is_paid)
+    ) WITHOUT ROWID""",
+    """spending (
+        day TEXT, model TEXT, billed_as TEXT, usd REAL, PRIMARY KEY (day, model, billed_as)
+    ) WITHOUT ROWID""",
+    """charges (
+        day TEXT, tenant TEXT, key TEXT, model TEXT, is_paid INTEGER, billed_as TEXT, account TEXT,
+        basis TEXT, input_tokens INTEGER, output_tokens INTEGER, cache_read_tokens INTEGER,
+        cache_write_tokens INTEGER, long_cache_write_tokens INTEGER, usd REAL,
+        PRIMARY KEY (day, tenant, key, model, is_paid, billed_as, account, basis)
+    ) WITHOUT ROWID""",
+    """unpriced (
+        day TEXT, tenant TEXT, key TEXT, model TEXT, is_paid INTEGER, billed_as TEXT, account TEXT,
+        basis TEXT, requests INTEGER,
+        PRIMARY KEY (day, tenant, key, model, is_paid, billed_as, account, basis)
+    ) WITHOUT ROWID""",
+    """reservations (
+        process INTEGER, day TEXT, model TEXT, billed_as TEXT,
+        reserved_usd REAL, charged_usd REAL, since REAL
+    )""",
+    """payer_reservations (
+        process INTEGER, day TEXT, kind TEXT, name TEXT, reserved_usd REAL, charged_usd REAL, since REAL
+    )""",
+    """shares (
+        prefix TEXT, month TEXT, kind TEXT, name TEXT, detail TEXT, day TEXT, writer TEXT,
+        version INTEGER, amount REAL,
+        PRIMARY KEY (prefix, month, kind, name, detail, day, writer)
+    ) WITHOUT ROWID""",
+    "run (name TEXT)",
+    """breakdowns (
+        prefix TEXT, tenant TEXT, key TEXT, day TEXT, writer TEXT, version INTEGER, entries TEXT,
+        PRIMARY KEY (prefix, day, tenant, key, writer)
+    )""",
+    """sums (
+        period TEXT, source TEXT, name TEXT, detail TEXT, kind TEXT, owner TEXT, amount REAL,
+        PRIMARY KEY (period, source, name, detail, kind, owner)
+    ) WITHOUT ROWID""",
+)
+_OR_ADD: Final = """
+    ON CONFLICT (period, source, name, detail, kind, owner) DO UPDATE SET amount = amount + excluded.amount
+"""
+
+
+class _Sum(NamedTuple):
+    """What the rows of a table add to `sums`, in SQL in which `@` stands for the row.
+
+    Attributes:
+        table: The table.
+        names: The values of source, name, detail, kind and owner.
+        amount: The amount.
+        condition: Which rows count.
+    """
+
+    table: str
+    names: str
+    amount: str
+    condition: str = "1"
+
+
+_SHARE_SOURCE: Final = f"CASE WHEN @.writer GLOB '{CORRECTION}*' THEN 'corrections' ELSE 'shares' END"
+_SUMS: Final = (
+    _Sum("usage", "'usage', @.model, '', '', ''", "@.usd"),
+    _Sum("spending", "'spending', @.model, @.billed_as, '', ''", "@.usd"),
+    _Sum("charges", "'charges', @.model, @.billed_as, @.basis, @.account", "@.usd"),
+    _Sum(
+        "shares",
+        f"{_SHARE_SOURCE}, @.name, @.detail, @.kind, @.prefix",
+        "@.amount",
+        "@.prefix != '' AND @.kind != 'tenant'",
+    ),
+    # It rises with each change of these shares, so `copies` need not read them to notice one.
+    _Sum("shares", "'unnamed', '', '', '', @.prefix", "(@.version + 1)", f"@.writer GLOB '{UNNAMED}*'"),
+)
+_MOVE: Final = "UPDATE OF day, model, billed_as, account, basis, prefix, kind, name, detail, writer"
+_PERIODS: Final = ("@.day", f"substr(@.day, 1, 7) || '{WHOLE_MONTH}'")
+
+
+def create(database: sqlite3.Connection) -> None:
+    """Add what the file lacks, within the caller's transaction. Blocks."""
+    if has_table(database, "sums"):
+        return
+    database.execute(f"PRAGMA user_version = {VERSION}")
+    for table in _TABLES:
+        database.execute(f"CREATE TABLE IF NOT EXISTS {table}")
+    for number, each in enumerate(_SUMS):
+        _add_triggers(database, f"sum_{number}", each)
+        days = f"SELECT @.day, {each.names}, {each.amount} FROM @ WHERE {each.condition}"  # noqa: S608
+        database.execute(f"INSERT INTO sums {days} {_OR_ADD}".replace("@", each.table))
+    months = "SELECT substr(period, 1, 7) || ?, source, name, detail, kind, owner, amount FROM sums WHERE 1"
+    database.execute(f"INSERT INTO sums {months} {_OR_ADD}", (WHOLE_MONTH,))
+
+
+def has_table(database: sqlite3.Connection, name: str) -> bool:
+    return database.execute("SELECT 1 FROM sqlite_master WHERE name = ?", (name,)).fetchone() is not None
+
+
+def _add_triggers(database: sqlite3.Connection, name: str, summed: _Sum) -> None:
+    def add(suffix: str, event: str, row: str, amount: str, condition: str) -> None:
+        trigger = f"CREATE TRIGGER IF NOT EXISTS {name}_{suffix} AFTER {event} ON {summed.table}"
+        trigger += f" WHEN {condition} BEGIN"
+        for period in _PERIODS:
+            trigger += f" INSERT INTO sums VALUES ({period}, {summed.names}, {amount}) {_OR_ADD};"  # noqa: S608
+        database.execute(f"{trigger} END".replace("@", row))
+
+    old_amount = summed.amount.replace("@", "old")
+    add("insert", "INSERT", "new", summed.amount, summed.condition)
+    add("delete", "DELETE", "old", f"-{old_amount}", summed.condition)
+    is_changed = f"{summed.amount} != {old_amount} AND {summed.condition}"
+    add("update", "UPDATE", "new", f"{summed.amount} - {old_amount}", is_changed)
+    add("move_from", _MOVE, "old", f"-{old_amount}", summed.condition)
+    add("move_to", _MOVE, "new", old_amount, summed.condition)

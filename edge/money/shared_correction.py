@@ -1,0 +1,147 @@
+"""Correct one model's day for all gateways of a store, including those that are gone.
+
+No gateway's books change. The difference becomes the shares of one writer, which is named after the model.
+A later correction replaces them, wherever it is made, so repeating one changes nothing.
+
+The charges come from the breakdowns. Spend that has none, because 0.7.0 or earlier booked it, shows as the
+*rest* between them and the shares. Functions that take a database block.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections import defaultdict
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from edge.money import breakdowns
+from edge.money.bill import read_month
+from edge.money.charges import Basis, Charge, ChargeKey, Entries
+from edge.money.correction import Charges, Correction, Rule, own_charges, summarise
+from edge.money.schema import CORRECTION
+from edge.money.shares import NO_STORE, Breakdown, Item, Share, for_all_gateways, gains_from
+from edge.money.usage_file import DRIFT_USD, UsageFileError, UsageKey
+
+if TYPE_CHECKING:
+    import sqlite3
+
+
+class SharedDay:
+    """What all gateways have booked on one day. Only creating it uses the file, which it may add to.
+
+    Attributes:
+        news: The breakdowns that were added for this file's earlier charges. The store needs them.
+    """
+
+    def __init__(self, database: sqlite3.Connection, prefix: str, day: str) -> None:
+        self._day = day
+        known = breakdowns.read_all(database, prefix, day, day)
+        self._corrections = [each for each in known if each.writer.startswith(CORRECTION)]
+        self._booked = breakdowns.total(each for each in known if not each.writer.startswith(CORRECTION))
+        month = read_month(database, prefix, day[:7])
+        self._rest: dict[Item, float] = defaultdict(float)
+        for item, amount in for_all_gateways(month.own, month.elsewhere, {}).items():
+            if item.day == day:
+                self._rest[item] = amount
+        self._explain(self._booked)
+        self.news = self._break_down_own_rest(database)
+
+    def correct(
+        self, model: str, rule: Rule, wall: float, *, is_total: bool, is_running: bool
+    ) -> tuple[Correction, list[Share | Breakdown]]:
+        """Return the result of *rule*, and the shares that make it count. Raises UsageFileError.
+
+        Args:
+            is_total: The rule fits the day to a total, and so needs no tokens.
+            is_running: Requests still run, and their ends will take their estimates back.
+        """
+        writer = CORRECTION + model
+        earlier = [each for each in self._corrections if each.writer == writer]
+        changes = breakdowns.total(earlier)
+        current = Entries()
+        current.add(self._booked)
+        current.add(changes)
+        if is_total:
+            current.add(self._rest_as_charges(model))
+        charges: Charges = {}
+        for key, charge in current.charges.items():
+            if (
+                key.usage.model == model
+                and not charge.is_empty
+                and not (is_running and key.basis is Basis.RUNNING)
+            ):
+                charges[key] = charge
+        rest_usd = 0.0 if is_total else sum(self._rest_by_upstream(model).values())
+        if not charges and not rest_usd:
+            raise UsageFileError(f"no gateway has a paid request for {model!r} on {self._day}")
+        corrected = rule(charges)
+        for key, charge in corrected.items():
+            changes.charge(key, charges[key], -1)
+            changes.charge(key, charge)
+
+        # The clock lets it win over a correction that an emptied store has yet to get back.
+        version = max([int(wall * 1e6), *(each.version + 1 for each in earlier)])
+        shares: list[Share | Breakdown] = []
+        amounts = dict.fromkeys(gains_from(self._day, breakdowns.total(earlier)), 0.0)
+        for item, amount in (amounts | gains_from(self._day, changes)).items():
+            shares.append(Share(item, writer, version, amount))
+        for item, entries in breakdowns.by_key(changes).items():
+            shares.append(Breakdown(item, writer, version, breakdowns.encode(entries)))
+        return summarise(charges, corrected)._replace(elsewhere_usd=rest_usd), shares
+
+    def _explain(self, entries: Entries) -> None:
+        for item, amount in gains_from(self._day, entries).items():
+            self._rest[item] -= amount
+
+    def _break_down_own_rest(self, database: sqlite3.Connection) -> list[Breakdown]:
+        """Add breakdowns for this file's charges that lack one, unless a copy of the file has done so."""
+        recorded = breakdowns.total(breakdowns.read(database, NO_STORE, self._day, self._day)).charges
+        # A correction that has already divided a model's rest must find the same rest again.
+        corrected = breakdowns.total(self._corrections).charges
+        divided = {key.usage.model for key in corrected if key not in self._booked.charges}
+        entries = Entries()
+        paid_models = "SELECT DISTINCT model FROM usage WHERE day = ? AND (is_paid OR usd > 0)"
+        for (model,) in database.execute(paid_models, (self._day,)).fetchall():
+            for key, charge in own_charges(database, self._day, model).items():
+                rest = replace(charge)
+                rest.add(recorded.get(key, Charge()), -1)
+                if model not in divided and not rest.is_empty:
+                    entries.charges[key] = rest
+        gains = gains_from(self._day, entries)
+        lacking = {item: self._rest[item] for item in gains if item.kind != "account"}
+        if any(gains[item] > amount + DRIFT_USD for item, amount in lacking.items()):
+            return []
+        self._booked.add(entries)
+        self._explain(entries)
+        # Two copies that do this at the same time choose the same name.
+        writer = hashlib.sha256(repr((entries, lacking)).encode()).hexdigest()[:16]
+        return breakdowns.record(database, writer, entries)
+
+    def _rest_of(self, kind: str) -> dict[Item, float]:
+        return {item: usd for item, usd in self._rest.items() if item.kind == kind and abs(usd) > DRIFT_USD}
+
+    def _rest_by_upstream(self, model: str) -> dict[str, float]:
+        return {item.detail: usd for item, usd in self._rest_of("upstream").items() if item.name == model}
+
+    def _rest_as_charges(self, model: str) -> Entries:
+        """Divide the model's rest among the tenants. Their totals decide that for one model or one tenant."""
+        entries = Entries()
+        upstreams = self._rest_by_upstream(model)
+        if not upstreams:
+            return entries
+        tenants = {item.name: usd for item, usd in self._rest_of("tenant").items() if not item.detail}
+        models = {item.name for item in self._rest_of("upstream")}
+        if min(tenants.values(), default=0) <= 0 or (len(tenants) > 1 and len(models) > 1):
+            raise UsageFileError(
+                f"nothing was changed, because it is unknown who spent {sum(upstreams.values()):.4f} USD "
+                f"on {model!r} at gateways of 0.7.0 or earlier: upgrade those, and repeat this there "
+                "or with their files as --usage-file"
+            )
+        accounts = {key.billed_as: key.account for key in self._booked.charges if key.usage.model == model}
+        tenants_usd = sum(tenants.values())
+        for billed_as, upstream_usd in upstreams.items():
+            for tenant, usd in tenants.items():
+                row = UsageKey(self._day, tenant, "", model, is_paid=True)
+                key = ChargeKey(row, billed_as, accounts.get(billed_as, ""), Basis.SHARE)
+                entries.charge(key, Charge(usd=upstream_usd * usd / tenants_usd))
+        return entries

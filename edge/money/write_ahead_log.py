@@ -1,0 +1,75 @@
+"""Keep SQLite's log from spoiling a backup or a restore of the usage file.
+
+SQLite applies whatever log lies beside a file, even if a backup has since replaced that file. So every
+transaction empties the log. A reader's open query or a kill can prevent that. Transactions are therefore
+numbered in the file's header, which shows whether a log continues the file beside it.
+
+Every function blocks.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+import struct
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    import sqlite3
+
+# See https://www.sqlite.org/fileformat2.html.
+_LOG_HEADER: Final = struct.Struct(">8xI4x8s8x")  # page size, salt
+_FRAME: Final = struct.Struct(">I4x8s8x68xI")  # page number, salt, and the application ID if it is page 1
+_FRAME_HEADER_BYTES: Final = 24
+_NUMBERS: Final = 2**31
+
+
+def companion(file: Path, suffix: str) -> Path:
+    """Return the path of SQLite's `-wal`, `-shm` or `-journal` file."""
+    return Path(os.path.realpath(file) + suffix)
+
+
+def has_content(file: Path) -> bool:
+    """Return whether the log of *file* may have transactions."""
+    try:
+        return companion(file, "-wal").stat().st_size > 0
+    except OSError:
+        return False
+
+
+def last_number(database: sqlite3.Connection) -> int:
+    """Return the number of the last transaction; 0 if only releases up to 0.7.0 have written."""
+    return int(database.execute("PRAGMA application_id").fetchone()[0])
+
+
+def number_transaction(database: sqlite3.Connection) -> None:
+    database.execute(f"PRAGMA application_id = {(last_number(database) + 1) % _NUMBERS}")
+
+
+def first_logged_number(file: Path) -> int:
+    """Return the number of the first transaction in the log of *file*; 0 if it has none."""
+    with suppress(OSError, struct.error), companion(file, "-wal").open("rb") as log:
+        page_bytes, salt = _LOG_HEADER.unpack(log.read(_LOG_HEADER.size))
+        while True:
+            page, frame_salt, number = _FRAME.unpack_from(log.read(_FRAME_HEADER_BYTES + page_bytes))
+            if page == 1 and frame_salt == salt:
+                return int(number)
+    return 0
+
+
+def empty(database: sqlite3.Connection) -> bool:
+    """Merge the log into the file, and return whether it is now empty. *database* must not wait for locks."""
+    try:
+        return not database.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]
+    except database.Error:  # the transactions are safe in the log
+        return False
+
+
+def copy_permissions(file: Path, status: os.stat_result) -> None:
+    """Give the log the mode and the group in *status*, so that whoever may read the file can open it."""
+    for suffix in ("-wal", "-shm"):
+        with suppress(OSError):
+            os.chown(companion(file, suffix), -1, status.st_gid)
+            companion(file, suffix).chmod(stat.S_IMODE(status.st_mode))

@@ -1,0 +1,54 @@
+"""Go on sharing the month that has ended, since that is when its bill is read and corrected.
+
+No cap depends on it, so it runs beside the usage saver, and no request waits for its exchanges.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from contextlib import closing, suppress
+from itertools import count
+from pathlib import Path
+from typing import Final
+
+from edge.money.connection import UsageConnection, UsageFileError
+from edge.money.shares import Item, Share, Sharing
+from edge.money.transaction import commit_past_month
+from edge.server.spend_link import SpendLink
+from edge.store.connection import StoreFailure
+from edge.store.settings import StorePlan
+
+_INTERVAL_S: Final = 10.0
+
+
+async def share_past_month(file: Path, plan: StorePlan, month: str) -> None:
+    """Run until cancelled. The saver meets the same failures, and reports them."""
+    link = SpendLink(plan, month)
+    writer = secrets.token_hex(8)
+    credited: dict[Item, float] = {}
+    try:
+        with closing(UsageConnection(file)) as connection:
+            for version in count(1):
+                await asyncio.sleep(_INTERVAL_S)
+                if not await asyncio.to_thread(file.exists):  # the saver must be the one to notice that
+                    continue
+                with suppress(StoreFailure, UsageFileError):
+                    await link.exchange()
+                    sharing = Sharing(
+                        link.prefix,
+                        writer,
+                        version,
+                        link.received,
+                        sends_all=link.needs_all,
+                        credited=credited,
+                    )
+                    news = await asyncio.to_thread(commit_past_month, connection, month, sharing)
+                    for each in news:
+                        if isinstance(each, Share) and each.writer == writer:
+                            credited[each.item] = each.amount
+                    link.on_saved(news)
+                    if link.has_unsent:
+                        await link.exchange()
+    finally:
+        await link.close()

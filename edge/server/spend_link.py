@@ -1,0 +1,196 @@
+"""Send and receive one month's shares and reservations.
+
+A month has three keys, which start with `PREFIX:spend:MONTH:`.
+
+shares    a hash of the shares that `edge.money.shares` explains, and of each session's latest exchange number
+changes   a sorted set of the shares' names in the order of their last change, so that a reader can resume
+reserved  a hash of each process's reservations and claims. They lapse by the store's clock
+
+A store that does not know a session's latest exchange was emptied or restored. It gets every share again, in
+a session with a new name, since a backup that is restored later has a high number under the old one.
+"""
+
+from __future__ import annotations
+
+import json
+import secrets
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from itertools import islice
+from typing import Final
+
+from pydantic import NonNegativeFloat, TypeAdapter, ValidationError
+
+from edge.money.caps import Reservation
+from edge.money.shares import Breakdown, Item, Share, item_of
+from edge.store.connection import StoreConnection, StoreFailure
+from edge.store.settings import StorePlan
+
+_PAGE: Final = 1000
+_LEASE_S: Final = 15
+_KEEP_S: Final = 35 * 86_400
+
+# ARGV: session, last answered exchange, cursor, process, its reservations, and a share on each line.
+# A share is [item, writer, version, amount], and its name is [item, writer].
+_SCRIPT: Final = f"""
+local shares, changes, reserved = KEYS[1], KEYS[2], KEYS[3]
+if redis.call('EXISTS', shares, changes) < 2 then
+  redis.call('DEL', shares, changes)
+  redis.call('ZADD', changes, 0, '')
+end
+local is_lost = (tonumber(redis.call('HGET', shares, ARGV[1])) or 0) < tonumber(ARGV[2])
+if is_lost then return 'null' end
+redis.call('HSET', shares, ARGV[1], ARGV[2] + 1)
+local cursor, news = ARGV[3], {{}}
+local found = redis.call('ZRANGEBYSCORE', changes, '(' .. cursor, '+inf', 'WITHSCORES', 'LIMIT', 0, {_PAGE})
+for i = 1, #found, 2 do
+  news[#news + 1] = redis.call('HGET', shares, found[i]) or ''
+  cursor = found[i + 1]
+end
+for share in string.gmatch(ARGV[6], '[^\\n]+') do
+  local name, version = string.match(share, '^(.*), (%d+),[^,]*$')
+  name = name .. ']'
+  local stored = string.match(redis.call('HGET', shares, name) or '', '(%d+),[^,]*$')
+  if (tonumber(stored) or -1) < tonumber(version) then
+    local change = redis.call('HINCRBY', shares, 'changes', 1)
+    redis.call('ZADD', changes, change, name)
+    redis.call('HSET', shares, name, share)
+    if #news < {_PAGE} then cursor = change end
+  end
+end
+local now, others = tonumber(redis.call('TIME')[1]), {{}}
+local leases = redis.call('HGETALL', reserved)
+for i = 1, #leases, 2 do
+  local renewed, held = string.match(leases[i + 1], '^(%d+) (.*)')
+  if leases[i] == ARGV[4] or math.abs(now - (renewed or 0)) > {_LEASE_S} then
+    redis.call('HDEL', reserved, leases[i])
+  else
+    others[leases[i]] = held
+  end
+end
+if ARGV[5] ~= '' then redis.call('HSET', reserved, ARGV[4], now .. ' ' .. ARGV[5]) end
+for _, key in ipairs(KEYS) do redis.call('EXPIRE', key, {_KEEP_S}) end
+return cjson.encode({{cursor, news, others}})
+"""
+
+_Held = list[tuple[Item, NonNegativeFloat, NonNegativeFloat]]
+"""The reserved USD of each item, and the part of them that is already booked."""
+_RUNNING_AND_CLAIMED: Final = TypeAdapter(tuple[_Held, _Held])
+_SHARE: Final = TypeAdapter(Share)
+_BREAKDOWN: Final = TypeAdapter(Breakdown)
+# A place in a queue is sent as an item of this kind, whose name has the real item and the time of arrival.
+# 0.7.0 takes it for an unknown tenant's, whereas it would refuse a further field.
+_WAITING: Final = "waiting"
+_PLACE: Final = TypeAdapter(tuple[Item, NonNegativeFloat])
+
+
+class SpendLink:
+    """One process's connection to a month's keys.
+
+    Attributes:
+        prefix: The store's `key_prefix`.
+        received: What has arrived since `on_saved`.
+        others: The reservations and claims of the other processes.
+        has_rival: Set when another process has claims.
+        needs_all: The store may lack any of the file's shares.
+    """
+
+    def __init__(self, plan: StorePlan, month: str, process: int = 0) -> None:
+        self.prefix = plan.settings.options.key_prefix
+        self.received: list[Share | Breakdown] = []
+        self.others: dict[int, list[Reservation]] = {}
+        self.has_rival = False
+        self.needs_all = True
+        self._process = process
+        self._connection = StoreConnection(plan.settings)
+        self._keys = [plan.key(f"spend:{month}:{name}") for name in ("shares", "changes", "reserved")]
+        self._session = secrets.token_hex(8)
+        self._exchanges = 0
+        self._cursor = 0
+        self._unsent: dict[tuple[Item, str], Share | Breakdown] = {}
+        self._is_refill = False
+
+    @property
+    def has_unsent(self) -> bool:
+        return bool(self._unsent)
+
+    def on_saved(self, news: Iterable[Share | Breakdown]) -> None:
+        """Note that the file has what was received, and send *news* with the next exchange."""
+        in_store = set(self.received) if self.needs_all and not self._is_refill else set()
+        for each in news:
+            if each not in in_store:
+                self._unsent[each.item, each.writer] = each
+        self.received = []
+        self.needs_all = False
+
+    def rewind(self) -> None:
+        """Receive everything again."""
+        self._cursor = 0
+
+    async def exchange(self, held: Sequence[Reservation] = (), claimed: Sequence[Reservation] = ()) -> None:
+        """Send and receive all news, and replace this process's reservations. Raises StoreFailure."""
+        text = json.dumps([_totals(held), _totals(claimed)]) if held or claimed else ""
+        try:
+            while await self._exchange_page(text):
+                pass
+        except ValueError:
+            raise StoreFailure("protocol") from None
+
+    async def close(self) -> None:
+        self.others = {}
+        await self._connection.close()
+
+    async def _exchange_page(self, held: str) -> bool:
+        """Make one round trip, and return whether another is needed."""
+        command: list[bytes | str | int] = ["EVAL", _SCRIPT, len(self._keys), *self._keys]
+        command += self._session, self._exchanges, self._cursor, self._process, held
+        page = list(islice(self._unsent.items(), _PAGE))
+        command.append("\n".join([json.dumps(share) for _, share in page]))
+        (reply,) = await self._connection.execute([command])
+        if reply is None:
+            raise StoreFailure("write_refused")
+        answer = json.loads(reply)
+        if answer is None:
+            if not self._exchanges:
+                raise StoreFailure("protocol")
+            self._session = secrets.token_hex(8)
+            self._exchanges = 0
+            self._cursor = 0
+            self.needs_all = True
+            self._is_refill = True
+            return True
+        cursor, news, others = answer
+        self._exchanges += 1
+        self._cursor = int(cursor)
+        for name, _ in page:
+            del self._unsent[name]
+        for text in news:
+            with suppress(ValidationError):  # one damaged share must not hide the rest
+                is_breakdown = text.endswith('"]')
+                self.received.append(
+                    _BREAKDOWN.validate_json(text) if is_breakdown else _SHARE.validate_json(text)
+                )
+        self.others = {}
+        for process, text in dict(others).items():
+            running, claimed = _RUNNING_AND_CLAIMED.validate_json(text)
+            self.has_rival |= bool(claimed)
+            self.others[int(process)] = [_reservation(*each) for each in running + claimed]
+        return bool(self._unsent) or len(news) == _PAGE
+
+
+def _reservation(item: Item, reserved_usd: float, charged_usd: float) -> Reservation:
+    since = 0.0
+    if item.kind == _WAITING:
+        item, since = _PLACE.validate_json(item.name)
+    return Reservation(item.day, item.scope, reserved_usd, charged_usd, since)
+
+
+def _totals(reservations: Sequence[Reservation]) -> _Held:
+    totals: dict[Item, tuple[float, float]] = {}
+    for each in reservations:
+        item = item_of(each.scope, each.day)
+        if each.since:
+            item = Item(_WAITING, json.dumps([item, each.since]), "", each.day)
+        reserved_usd, charged_usd = totals.get(item, (0.0, 0.0))
+        totals[item] = (reserved_usd + each.reserved_usd, charged_usd + each.charged_usd)
+    return [(item, *amounts) for item, amounts in totals.items()]
