@@ -41,6 +41,9 @@ class ServerView(Protocol):
     def connections(self) -> Mapping[str, int]:
         """Return the number of open connections per listener; empty if none is listening."""
 
+    def lacks_shared_state(self) -> bool:
+        """Return whether the gateway is new, and has yet to get the keys or the spend from its store."""
+
 
 @dataclass(frozen=True, slots=True)
 class RouteHealth:
@@ -127,6 +130,7 @@ class Readiness:
             draining=self.server.draining,
             certificates_valid=self.certificates.is_valid(now),
             secrets_present=not self.missing_secrets
+            and not self.server.lacks_shared_state()  # earlier operators refuse an unknown reason
             and all(
                 auth.has_keys() or auth.options.allow_api_keys for auth in jwt_filters(self.server.config)
             ),

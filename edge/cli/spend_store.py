@@ -58,4 +58,4 @@ def exchange(store: StoreOptions, month: str, news: Iterable[Share | Breakdown] 
     except (FilterConfigError, StoreConfigError) as unusable:
         raise StoreUnusable(unusable.why) from None
     except StoreFailure as error:
-        raise StoreUnusable(f"the store cannot be used ({error})") from None
+        raise StoreUnusable(f"the store cannot be used ({error.describe()})") from None

@@ -32,6 +32,10 @@ _STAMP: Final = "return redis.call('HGET', KEYS[1], 'stamp') or ''"
 _RECORDS: Final = r"return table.concat(redis.call('HVALS', KEYS[1]), '\n')"
 
 
+class OtherSecret(KeysUnchanged):
+    """The store has records, and this gateway can verify none of them."""
+
+
 @dataclass(slots=True)
 class _Stored:
     """The store's content.
@@ -75,9 +79,17 @@ class SharedKeys:
         """Return a value that changes with the store's records. Raises StoreFailure."""
         return await self._call(("EVAL", _STAMP, 1, self._key))
 
-    async def sync(self) -> list[str]:
-        """Merge in both directions, and return warnings. Raises StoreFailure or KeysUnchanged."""
+    async def sync(self, *, is_new: bool = False) -> list[str]:
+        """Merge in both directions, and return warnings. Raises StoreFailure or KeysUnchanged.
+
+        A gateway that *is_new* must verify some record. Any other may be the first to get a new secret.
+        """
         stored = await asyncio.to_thread(self._verify, await self._call(("EVAL", _RECORDS, 1, self._key)))
+        if is_new and stored.ignored and not stored.keys and not stored.revoked:
+            raise OtherSecret(
+                f"no record in {self._key.decode()} has this gateway's signature: copy the other gateways' "
+                "store.keys_secret_file, or delete that key in the store if you have replaced the secret"
+            )
         self.revoked.update(map(bytes.fromhex, stored.revoked))
         warnings = []
         try:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from edge.filters.api_key_auth.key_file import revocations_file
 from edge.keys.key_store import KeysUnchanged, list_keys
+from edge.server.first_sync import FirstSync
 from edge.server.key_revocation import api_key_filters
 from edge.server.runtime_config import RuntimeConfig
 
@@ -35,6 +36,27 @@ class KeySync:
         self._imported: set[str] = set()
         self._warnings: list[str] = []
         self._lock = asyncio.Lock()
+        self._first: FirstSync | None = None
+        self._is_new = False
+        self._awaits_reload = False
+
+    def await_shared_keys(self, config: RuntimeConfig, *, has_never_served: bool) -> None:
+        """At the start, note whether the gateway is new. A site that joins brings one key of its own."""
+        file = _shared_file(config)
+        if file is not None:
+            self._first = FirstSync(Path(file))
+            self._is_new = self._first.is_awaited or has_never_served
+
+    def lacks_shared_keys(self, config: RuntimeConfig | None) -> bool:
+        """Whether a new gateway has yet to get the store's keys, or to load them."""
+        if self._first is None or config is None or _shared_file(config) is None:
+            return False
+        if self._awaits_reload:
+            missing = set(self._listed)
+            for auth in api_key_filters(config).values():
+                missing.difference_update(digest.hex()[:8] for digest in auth.file_digests)
+            self._awaits_reload = bool(missing)
+        return self._first.is_awaited or self._awaits_reload
 
     async def run(self, current: Callable[[], RuntimeConfig]) -> None:
         """Follow the configuration in force, until cancelled."""
@@ -63,7 +85,7 @@ class KeySync:
         if plan.keys_file is None:
             store.note_failure(self, None)
             return
-        from edge.keys.sharing import SharedKeys
+        from edge.keys.sharing import OtherSecret, SharedKeys
         from edge.store.connection import StoreFailure
 
         if self._shared is None:
@@ -77,6 +99,8 @@ class KeySync:
             self._synced = state
             store.note_failure(self, None)
         except (StoreFailure, KeysUnchanged) as error:
+            if isinstance(error, OtherSecret) and self._first is not None:
+                self._first.begin()
             self._synced = None
             warnings = [error.describe() if isinstance(error, StoreFailure) else str(error)]
             store.note_failure(self, str(error))
@@ -90,8 +114,12 @@ class KeySync:
     async def _merge(self, shared: SharedKeys) -> list[str]:
         """Return the warnings. A missing line is no revocation, since the file may be an old backup."""
         missing = self._listed - await asyncio.to_thread(_key_ids, shared.file)
-        warnings = await shared.sync()
+        warnings = await shared.sync(is_new=self._is_new)
         self._listed = await asyncio.to_thread(_key_ids, shared.file)
+        if self._is_new and self._first is not None:
+            self._is_new = False
+            self._awaits_reload = True
+            self._first.end()
         for key_id in sorted(missing & self._listed):
             warnings.append(f"key {key_id} was put back into {shared.file}: use `praxis-edge key revoke`")
         if shared.import_file is not None:

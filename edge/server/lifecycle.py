@@ -84,6 +84,9 @@ class Server:
             process.state.health, process.metrics, self.engine.connector, process.now, self._has_short_form
         )
 
+    def lacks_shared_state(self) -> bool:
+        return self._usage_saver.lacks_shared_spend or self._key_sync.lacks_shared_keys(self.config)
+
     def _has_short_form(self) -> bool:
         return self.config is not None and isinstance(self.config.loaded.document, ExpandedDocument)
 
@@ -102,6 +105,8 @@ class Server:
         if self.process.state.shared is None:  # otherwise the supervisor keeps the totals
             restore_usage(config, self.process.metrics.usage)
         self._usage_saver.follow(config)
+        self._usage_saver.await_shared_spend()
+        self._key_sync.await_shared_keys(config, has_never_served=self._usage_saver.has_never_served)
         self._group.create_task(self._usage_saver.run())
         self._syncing_keys = self._group.create_task(self._key_sync.run(lambda: self.config or config))
         try:

@@ -148,7 +148,7 @@ class SpendLink:
         command.append("\n".join([json.dumps(share) for _, share in page]))
         (reply,) = await self._connection.execute([command])
         if reply is None:
-            raise StoreFailure("write_refused")
+            raise StoreFailure("write_refused", self._connection.refusal)
         answer = json.loads(reply)
         if answer is None:
             if not self._exchanges:

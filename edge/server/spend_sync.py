@@ -64,6 +64,11 @@ class SpendSync:
         return self._link.has_rival
 
     @property
+    def is_up(self) -> bool:
+        """Whether the last exchange succeeded."""
+        return self._is_up
+
+    @property
     def is_behind(self) -> bool:
         """Whether the store needs another exchange, even if no request comes."""
         return self._has_news or self._link.needs_all or not self._is_up
@@ -154,7 +159,7 @@ class SpendSync:
         except StoreFailure as error:
             reason = str(error)
             if self._is_up:
-                log.warning("spend is not being shared", extra={"reason": reason})
+                log.warning("spend is not being shared", extra={"reason": reason, "cause": error.cause})
             self._store.metrics.store_failures.add(reason)
             self._is_up = False
             self._store.note_failure(self, reason)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import calendar
 import logging
+import os
 import random
 import time
 from collections.abc import Callable, Iterator
@@ -21,6 +22,7 @@ from edge.money.periods import month_before
 from edge.money.transaction import CommitResult, commit
 from edge.money.usage_file import UsageFileError, read_totals
 from edge.money.usage_ledger import UsageLedger
+from edge.server.first_sync import FirstSync
 from edge.server.runtime_config import RuntimeConfig
 from edge.server.spend_report import SpendReporter
 from edge.store.client import Store
@@ -52,6 +54,7 @@ class UsageSaver:
         self._syncs: dict[Journal, SpendSync] = {}
         self._needing_store: set[Journal] = set()
         self._started: set[Journal] = set()
+        self._first_syncs: dict[Journal, FirstSync] = {}
         self._failing: set[Path] = set()
         self._logged: set[str] = set()
         self._is_stopped = False
@@ -71,6 +74,23 @@ class UsageSaver:
             usage.journal.tariffs += usage.tariffs.values()
             if usage.journal not in self._journals:
                 self._journals.append(usage.journal)
+
+    def await_shared_spend(self) -> None:
+        """At the start, note which files under a limit are new."""
+        for journal in self._journals:
+            if self._store and journal.file is not None and any(each.has_cap for each in journal.tariffs):
+                self._first_syncs[journal] = FirstSync(journal.file)
+
+    @property
+    def lacks_shared_spend(self) -> bool:
+        awaited = [journal for journal, first in self._first_syncs.items() if first.is_awaited]
+        return self._store is not None and any(journal.tariffs for journal in awaited)
+
+    @property
+    def has_never_served(self) -> bool:
+        """Whether the gateway keeps usage files, and none exists yet."""
+        files = [journal.file for journal in self._journals if journal.file is not None]
+        return bool(files) and not any(map(os.path.lexists, files))
 
     def _log_news(self, config: RuntimeConfig) -> None:
         """Log the warnings and the published prices that the last configuration did not have."""
@@ -148,6 +168,8 @@ class UsageSaver:
             self._failing.discard(file)
             self._reporter.warn_of_lost_spend(journal, statement, has_store=sync is not None)
             journal.on_saved(statement)
+            if journal in self._first_syncs and sync is not None and sync.is_up:
+                self._first_syncs[journal].end()
         if sync is not None:
             sync.after(batch, statement)
             await self._publish(journal, sync, statement)

@@ -80,6 +80,9 @@ class Server:
     draining: bool = False
     listeners: Mapping[str, int] = field(default_factory=lambda: {"main": 0})
 
+    def lacks_shared_state(self):
+        return False
+
     def connections(self) -> Mapping[str, int]:
         return self.listeners
 

@@ -21,6 +21,7 @@ from edge.money.usage_file import Amounts, UsageKey, add_usage, writing
 from tests.edge.kit.redis_servers import PATIENT, USES_100, front, quota_config, redis_server
 from tests.kit.backends import backend
 from tests.kit.eventually import soon
+from tests.kit.guides import blocks
 
 pytestmark = pytest.mark.slow
 
@@ -56,7 +57,10 @@ class Service(AsyncExitStack):
         }
         if is_alone:
             del config["store"]
-        return front(folder, json.dumps(config | settings))
+        config |= settings
+        if config["usd_per_month"] is None:
+            del config["usd_per_month"]
+        return front(folder, json.dumps(config))
 
     async def start(self, names, **settings):
         return [await self.enter_async_context(self.gateway(name, **settings)) for name in names]
@@ -396,3 +400,41 @@ async def test_a_damaged_file_stops_the_start(service, tmp_path, file, why):
     (tmp_path / file).write_text("short")
     with pytest.raises(ConfigRejected, match=why):
         await service.enter_async_context(gateway)
+
+
+async def test_only_a_new_gateway_with_limits_waits_for_the_spend(service):
+    async with service.gateway("old") as old:
+        await soon(lambda: not old.edge.server.lacks_shared_state(), "it has the spend")
+    service.store.kill()
+    rows = [("old", 100, False), ("unlimited", None, False), ("new", 100, True), ("new", 100, True)]
+    for name, budget, waits in rows:
+        async with service.gateway(name, usd_per_month=budget, admin={"address": "127.0.0.1:0"}) as gateway:
+            assert await gateway.statuses(1) == [200]
+            assert (await gateway.admin("/readyz")).status_code == (503 if waits else 200), name
+    service.store.start()
+    async with service.gateway("new") as new:
+        await soon(lambda: not new.edge.server.lacks_shared_state(), "it has the spend")
+
+
+async def test_only_a_new_gateway_waits_for_keys_that_it_can_verify(service):
+    (service.folder / "other").write_text("o" * 32)
+    other = {"keys_secret_file": str(service.folder / "other")}
+    async with service.gateway("old", store=SHARED_KEYS) as old:
+        assert await old.statuses(1) == [200]
+    rows = [("new", other, True), ("new", other, True), ("new", SHARED_KEYS, False), ("old", other, False)]
+    for name, store, waits in rows:
+        async with service.gateway(name, store=store) as gateway:
+            assert await gateway.statuses(1) == [200]
+            assert gateway.edge.server.lacks_shared_state() is waits, name
+
+
+async def test_the_guides_acl_allows_everything_that_is_shared(service):
+    (rules,) = blocks("docs/guides/gateway/several-gateways.md#choose-a-store", "text")
+    service.store.call("ACL", "SETUSER", "edge", "on", ">word", *rules.split())
+    password = service.folder / "password"
+    password.write_text("word")
+    store = {"url": service.store.url.replace("//", "//edge@"), "password_file": str(password), **SHARED_KEYS}
+    async with service.gateway("one", store=store, tokens_per_day=1000) as gateway:
+        assert (await gateway.ask(session="one")).status_code == 200
+        await gateway.sees_store(up=True)
+    assert service.store.call("ACL LOG") == []

@@ -1,0 +1,42 @@
+"""Remember that a new gateway's file has yet to get its content from the store.
+
+Until then the gateway is not ready, since it would refuse everybody's key or admit used-up budgets. An empty
+file `NAME.joining` keeps that true across a restart. A gateway without one stays ready in an outage.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from contextlib import suppress
+from pathlib import Path
+
+log = logging.getLogger("edge.store")
+
+
+class FirstSync:
+    """Create it before anything writes *file*.
+
+    Attributes:
+        is_awaited: The file still lacks what the store has.
+    """
+
+    def __init__(self, file: Path) -> None:
+        self._file = file
+        self._marker = Path(f"{file}.joining")
+        self.is_awaited = False
+        if not os.path.lexists(file) or os.path.lexists(self._marker):
+            self.begin()
+
+    def begin(self) -> None:
+        if not self.is_awaited:
+            log.info("not ready until the store has filled a new file", extra={"file": str(self._file)})
+        self.is_awaited = True
+        with suppress(OSError):  # whoever writes the file reports that
+            self._marker.touch()
+
+    def end(self) -> None:
+        if self.is_awaited:
+            self.is_awaited = False
+            with suppress(OSError):
+                self._marker.unlink()
