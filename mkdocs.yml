@@ -80,6 +80,7 @@ nav:
       - Guides:
           - guides/troubleshooting.md
           - upgrading.md
+          - support.md
           - performance.md
       - Reference:
           - reference/commands.md

@@ -1,7 +1,7 @@
 """Build upstream clusters from the configuration, reusing unchanged ones across reloads.
 
-A cluster can be defined at the top level, inside a `load_balancer`, or in both with the same endpoints. The
-reference implementation's files use both, with the health check at the top level.
+A cluster can be defined at the top level, inside a `load_balancer`, or in both with the same endpoints.
+Praxis AI's files use both, with the health check at the top level.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The gateway's Prometheus metrics and their allowed label values.
 
-Names follow the reference implementation. There is no `route` label, since a route is its cluster, and no
+Names follow Praxis AI. There is no `route` label, since a route is its cluster, and no
 `endpoint` label, since addresses do not belong in series. Unknown label values become `other`.
 """
 

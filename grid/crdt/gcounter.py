@@ -14,7 +14,7 @@ LIMIT = 2**63 - 1
 """The largest signed 64-bit integer, so that other languages and databases can read the value."""
 
 MAX_ORIGINS = 256
-"""Maximum slots per counter, as in the reference implementation. A typical mesh has tens of sites."""
+"""Maximum slots per counter, as in praxis-proxy's Grid. A typical mesh has tens of sites."""
 
 
 @dataclass(frozen=True, slots=True)

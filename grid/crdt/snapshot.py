@@ -23,7 +23,7 @@ MAX_SHARES = 1024
 MAX_PROVIDERS = 4096
 """Maximum providers per share, including tombstones."""
 MAX_TENANTS = 1024
-"""Maximum spend counters per share, as in the reference implementation."""
+"""Maximum spend counters per share, as in praxis-proxy's Grid."""
 
 ShareKey = tuple[str, str]
 """Identifies a share as (network, origin)."""

@@ -16,7 +16,7 @@ MAX_EXCHANGE: Final = 8 * 1024 * 1024
 MAX_OFFER: Final = 1024 * 1024
 """Maximum bytes in a push/pull request: 1,024 members and 4,096 digests with the longest names."""
 MAX_MEMBERS: Final = 1024
-"""Membership list capacity, including this node and tombstones, as in the reference implementation."""
+"""Membership list capacity, including this node and tombstones, as in praxis-proxy's Grid."""
 MAX_PAYLOAD: Final = 1024 * 1024
 """Maximum bytes in one fact: a thousand provider records."""
 MAX_INLINE: Final = 900

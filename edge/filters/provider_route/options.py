@@ -60,7 +60,7 @@ class CredentialRef(StrictModel):
     """
 
     strategy: Literal["bearer_token", "api_key"] = "bearer_token"
-    secretRef: SecretRef  # noqa: N815  # the reference implementation's spelling
+    secretRef: SecretRef  # noqa: N815  # Praxis AI's spelling
 
 
 class RouteOptions(StrictModel):

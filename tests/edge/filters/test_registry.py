@@ -1,4 +1,4 @@
-"""Building filter chains, including the reference implementation's configurations."""
+"""Building filter chains, including Praxis AI's configurations."""
 
 from __future__ import annotations
 
@@ -212,7 +212,7 @@ def test_a_cluster_defined_in_two_places_is_merged(tmp_path: Path) -> None:
     assert live.cluster.caps.connections == 7
 
 
-# Expected errors for the reference implementation's files. Unlisted files must load.
+# Expected errors for Praxis AI's files. Unlisted files must load.
 UNSUPPORTED = {
     "ai/anthropic_unified-gateway.yaml": "anthropic_messages_format",
     "ai/cpex-policy.yaml": "plugins",
