@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 from enum import Enum, auto
 
@@ -36,6 +37,7 @@ class Clock:
     Attributes:
         quiet_at: From then on, nothing new has come up that a crashing program may have lacked.
         installed_at: Likewise for a missing image or executable, which only a command can supply.
+        other_started_at: When the newest of the lab's other ready programs started.
     """
 
     now: float
@@ -43,6 +45,7 @@ class Clock:
     timeout_at: float
     quiet_at: float = 0.0
     installed_at: float = 0.0
+    other_started_at: float = -math.inf
 
 
 class Decision(Enum):
@@ -84,7 +87,10 @@ def _decide_down(verdict: Verdict, expected: Expectation, clock: Clock) -> Decis
     if verdict.cause is Cause.CANNOT_START:
         return Decision.FAIL if clock.now >= clock.installed_at else Decision.WAIT
     is_start_unknown = bool(verdict.pod) and not verdict.started_at  # its node has dropped the last run
-    has_tried_again = is_start_unknown or verdict.started_at >= clock.quiet_at
+    supplied_at = clock.quiet_at
+    if verdict.is_slow_crash:  # it may time out on a database that looks ready, but is still loading
+        supplied_at = max(supplied_at, clock.other_started_at + PATIENCE_S)
+    has_tried_again = is_start_unknown or verdict.started_at >= supplied_at
     # A kubelet's back-off grows to five minutes, which only a program that the run has changed is worth.
     is_overdue = expected.patience_s < PATIENCE_S and clock.now > clock.quiet_at + PATIENCE_S
     if verdict.cause is Cause.KEEPS_EXITING and (has_tried_again or (is_overdue and not verdict.is_at_work)):

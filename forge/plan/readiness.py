@@ -98,6 +98,7 @@ class Verdict:
         remark: What the user should know, although it fails nothing.
         is_judged: False if nothing shows whether it works. Its cause is then NONE.
         is_at_work: It runs, so its outcome is still open: after a crash, or as a Job that is not awaited.
+        is_slow_crash: It is down after a run that was long enough to count as ready.
     """
 
     cause: Cause = Cause.NONE
@@ -107,6 +108,7 @@ class Verdict:
     remark: str = ""
     is_judged: bool = True
     is_at_work: bool = False
+    is_slow_crash: bool = False
 
     @property
     def state(self) -> State:
@@ -162,6 +164,8 @@ def judge(
             since = max(crashes_since, program.reloaded_at)
             by_history = _judge_restarts(container, uptime_s, min_uptime_s, since)
             verdict = max(verdict, by_history, key=_severity)
+        if verdict.is_down and container.ended_runs:
+            verdict = replace(verdict, is_slow_crash=container.ended_runs[-1].seconds >= MIN_UPTIME_S)
         verdicts.append(_of_pod(verdict, container.pod))
     return max((*verdicts, program.controller), key=_severity)
 

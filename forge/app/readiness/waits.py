@@ -88,6 +88,7 @@ class Waits:
         self._installed_at = 0.0
         self.workload_ready_at = 0.0
         self._busy: set[object] = set()
+        self._first_starts: dict[str, float] = {}
 
     @contextmanager
     def acting(self, *, runs_command: bool) -> Iterator[None]:
@@ -131,7 +132,7 @@ class Waits:
                     self._note_progress(min(asked_at, began + PATIENCE_S))
             clock = Clock(time.time(), began, began + timeout_s, self._quiet_at, self._installed_at)
             for one in awaited:
-                one.decision = decide(one.verdict, one.expected, clock)
+                one.decision = decide(one.verdict, one.expected, self._clock_for(one, clock))
 
         def pending() -> str:
             unready = [one for one in awaited if one.decision is not Decision.DONE or one.verdict.is_at_work]
@@ -166,6 +167,13 @@ class Waits:
                     one.verdict, reason=f"not ready within {timeout_s:g} s (--timeout): {one.verdict.reason}"
                 )
 
+    def _clock_for(self, one: Awaited, clock: Clock) -> Clock:
+        if not one.verdict.is_down:
+            return clock
+        others = self._first_starts.copy()  # other waits add to it
+        others.pop(str(one.target), None)
+        return replace(clock, other_started_at=max(others.values(), default=-math.inf))
+
     def _record(self, one: Awaited, program: Program, verdict: Verdict) -> None:
         """Keep a new verdict, and note the progress that it shows."""
         now = time.time()
@@ -182,7 +190,11 @@ class Waits:
         if was_at_work or (was_waiting and containers):  # a Job or a custom resource has no containers
             self._note_progress(now)
         for container in containers:
-            if container.phase is Phase.RUNNING and container.probe is Probe.NONE and not container.restarts:
+            if container.phase is not Phase.RUNNING or container.restarts:
+                continue
+            name = str(one.target)
+            self._first_starts[name] = max(container.started_at, self._first_starts.get(name, 0.0))
+            if container.probe is Probe.NONE:
                 self._note_progress(container.started_at + self._loading_s)
 
     def _note_progress(self, at: float) -> None:

@@ -194,8 +194,10 @@ class ContainerHost:
         self._inspected[container.id] = (time.monotonic(), container)
         if self._engine.is_podman:
             container = infer_podman_status(container, time.time())
-        exits = self._engine.exits(container.id) if container.is_up and container.restarts else []
-        observed = observe_service(key, container, network_ids, exits[-1].code if exits else None)
+        is_active = container.is_up or container.status == "restarting"
+        exits = self._engine.exits(container.id) if is_active and container.restarts else []
+        last_code = exits[-1].code if exits and container.is_up else None
+        observed = observe_service(key, container, network_ids, last_code)
         return replace(observed, ended_runs=ended_runs(container, exits))
 
     def listeners(self, service: Key) -> None:  # noqa: ARG002 - an engine does not know them

@@ -12,9 +12,9 @@ from forge.app.monitor.operands import other_verdicts
 from forge.app.readiness import waits
 from forge.app.readiness.single_look import Look
 from forge.app.status import status
-from forge.plan.patience import Expectation
-from forge.plan.readiness import Cause, ContainerState, Program
-from forge.plan.values import Key, Phase
+from forge.plan.patience import Decision, Expectation
+from forge.plan.readiness import Cause, ContainerState, Program, Verdict
+from forge.plan.values import EndedRun, Key, Phase
 from tests.forge.kit import operands
 from tests.forge.kit.fake_adapters import FakeClusterLab
 from tests.forge.kit.fake_host import FakeHost, Machine
@@ -167,3 +167,43 @@ def test_a_slow_answer_is_no_uptime(monkeypatch):
     one = waits.Awaited(SimpleNamespace(owner=Key("service", "a"), observe=observe), Expectation())
     waits.Waits(threading.Event()).wait([one], 600, 4.0, lambda: None)
     assert one.verdict.cause is Cause.ENDED
+
+
+@pytest.mark.parametrize(
+    ("run_s", "database_started_at", "mended_at", "decision"),
+    [
+        pytest.param(5, 1000, 1040, Decision.DONE, id="its database loads for 40 s"),
+        pytest.param(5, 1000, 1080, Decision.FAIL, id="it still crashes after a minute"),
+        pytest.param(5, 100, 1040, Decision.FAIL, id="its database has long been up"),
+        pytest.param(1, 1000, 1040, Decision.FAIL, id="it crashes at once"),
+    ],
+)
+def test_a_slow_crash_beside_a_database(monkeypatch, run_s, database_started_at, mended_at, decision):
+    clock = SimpleNamespace(now=1000)
+    monkeypatch.setattr(waits, "time", SimpleNamespace(time=lambda: clock.now))
+
+    def poll_each_second(pending, *_, **__):
+        while pending():
+            clock.now += 1
+
+    def web():
+        *earlier, started_at = range(1000, min(clock.now, mended_at) + 1, run_s + 1)
+        runs = [EndedRun(at, run_s) for at in earlier]
+        state = ContainerState(Phase.RUNNING, started_at=started_at, restarts=len(runs), ended_runs=runs)
+        if started_at + run_s == clock.now < mended_at:
+            state = replace(state, phase=Phase.STARTING, ended_runs=[*runs, EndedRun(started_at, run_s)])
+        return Program([state])
+
+    def port():
+        return Program(controller=Verdict(Cause.STARTING if clock.now < 1015 else Cause.NONE))
+
+    def database():
+        return Program([ContainerState(Phase.RUNNING, started_at=database_started_at)])
+
+    monkeypatch.setattr(waits, "poll_until", poll_each_second)
+    awaited = [
+        waits.Awaited(SimpleNamespace(owner=Key("service", one.__name__), observe=one), Expectation())
+        for one in (web, port, database)
+    ]
+    waits.Waits(threading.Event()).wait(awaited, 600, 4.0, lambda: None, crashes_since=0.0)
+    assert awaited[0].decision is decision
