@@ -7,6 +7,8 @@ from dataclasses import dataclass
 
 from forge.plan.resources import PortBinding, ServiceResource
 
+DOES_NOT_LISTEN = "it does not listen on its published port"
+
 
 @dataclass(frozen=True, slots=True)
 class Listener:

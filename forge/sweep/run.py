@@ -33,10 +33,11 @@ from forge.plan import readiness
 from forge.plan.crashes import ServiceRun
 from forge.plan.faults import FaultMode
 from forge.plan.lifetimes import IF_A_JOB
+from forge.plan.listeners import DOES_NOT_LISTEN
 from forge.plan.renewal import Renewal
 from forge.plan.reports.status import Health
 from forge.plan.service_graph import ServiceGraph
-from forge.plan.values import Phase
+from forge.plan.values import Key, Phase
 from forge.sweep.carryover import Layout, may_need_setup, with_carryover_judged
 from forge.sweep.intervals import Interval, Period, count_intervals
 from forge.sweep.outcomes import Outcome, Row, judge, of_both_tries
@@ -106,6 +107,7 @@ class Sweep:
         self._min_uptime_s = configured_uptime_s()
         self._periods = [Period("the baseline", 0.0)]
         self._tries: list[Period] = []  # those of the row that is being made
+        self._with_unused_ports: set[Key] = set()  # such as a worker that publishes a debugger's port
         self._is_first_fault = True
         self._has_met_a_fault = False  # since the lab was last prepared
         self._least_quiet_s = 0.0  # raised for good once a new lab has failed on requests that came too early
@@ -319,7 +321,11 @@ class Sweep:
         """Name a part that is down although requests succeed. The next fault would be blamed for it."""
         asked_at = time.time()
         for row in self._lab.status().rows:
-            if row.health is Health.UNHEALTHY:
+            is_silent = row.health_detail.startswith(DOES_NOT_LISTEN)
+            if is_silent and not self._has_met_a_fault:
+                self._with_unused_ports.add(row.key)
+            is_as_before = is_silent and row.key in self._with_unused_ports
+            if row.health is Health.UNHEALTHY and not is_as_before:
                 return self._mask(f"{row.key} is unhealthy: {row.health_detail}")
             if row.key.kind != "service" or row.live is None:
                 continue

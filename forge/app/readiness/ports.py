@@ -7,7 +7,7 @@ from collections.abc import Collection
 
 from forge.errors import Unhealthy
 from forge.plan.interfaces.host import Host
-from forge.plan.listeners import Listener, mix_up, unserved
+from forge.plan.listeners import DOES_NOT_LISTEN, Listener, mix_up, unserved
 from forge.plan.readiness import Cause, Program, Verdict
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Key
@@ -48,7 +48,7 @@ class PortsTarget:
             self._listening_since = self._listening_since or time.monotonic()
             if time.monotonic() - self._listening_since >= self._patience_s:
                 return Program()
-        reason = f"it does not listen on its published port {missing[0].container}"
+        reason = f"{DOES_NOT_LISTEN} {missing[0].container}"
         return Program(controller=Verdict(Cause.STARTING, reason))
 
     def failure(self, verdict: Verdict) -> Unhealthy:

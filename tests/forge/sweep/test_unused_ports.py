@@ -1,0 +1,29 @@
+"""A sweep tells a port that is never used from one that a fault has closed."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from forge.app.status import status
+from forge.plan.listeners import Listener
+from forge.sweep.run import Sweep, Timing
+from tests.forge.kit.fake_host import FakeHost
+from tests.forge.kit.fake_lab import FakeLab, file
+
+ADDRESS = ("127.0.0.1", 80)
+
+
+@pytest.mark.parametrize(("at_first", "is_damaged"), [([], False), ([Listener(80, ADDRESS, ADDRESS)], True)])
+def test_a_service_that_does_not_listen_after_a_fault(tmp_path, monkeypatch, at_first, is_damaged):
+    lab = FakeLab(tmp_path)
+    lab.write(file("name: a, ports: [{host: 18080, container: 80}]"))
+    lab.up()
+    api = SimpleNamespace(status=lambda: status(lab.lab, print, lab.request), masker=lambda: str)
+    rounds = SimpleNamespace(lab=api, facts=SimpleNamespace(services={}))
+    sweep = Sweep(rounds, SimpleNamespace(_sender=None), Timing(1, 1, 1, 1), print, "")
+    monkeypatch.setattr(FakeHost, "listeners", lambda *_: at_first)
+    assert sweep._unhealthy() == ""
+
+    sweep._has_met_a_fault = True
+    monkeypatch.setattr(FakeHost, "listeners", lambda *_: ())
+    assert ("does not listen" in sweep._unhealthy()) is is_damaged
