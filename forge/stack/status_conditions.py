@@ -71,4 +71,27 @@ def _is_behind(report: Object, obj: Object) -> bool:
     seen = report.get("observedGeneration")
     metadata = obj.get("metadata")
     generation = metadata.get("generation") if isinstance(metadata, dict) else None
-    return isinstance(seen, int) and isinstance(generation, int) and seen < generation
+    if not isinstance(seen, int) or not isinstance(generation, int):
+        return False
+    if seen + 1 == generation and _has_status_raised_generation(obj):
+        return False
+    return seen < generation
+
+
+def _has_status_raised_generation(obj: Object) -> bool:
+    """Whether the last write was the operator's report, to a CRD without a status subresource.
+
+    The API server counts that write as a generation, so a current report is always one behind.
+    """
+    reported_at = ""
+    edited_at = ""
+    for entry in obj["metadata"].get("managedFields") or ():
+        fields = entry.get("fieldsV1") or {}
+        written_at = entry.get("time") or ""
+        is_report = not {"f:conditions", "f:observedGeneration"}.isdisjoint(fields.get("f:status") or ())
+        if is_report and not entry.get("subresource"):
+            reported_at = max(reported_at, written_at)
+        elif "f:spec" in fields:
+            edited_at = max(edited_at, written_at)
+    may_be_custom = "." in obj.get("apiVersion", "")
+    return may_be_custom and bool(reported_at) and reported_at >= edited_at

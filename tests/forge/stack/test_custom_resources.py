@@ -95,3 +95,21 @@ def test_a_false_condition_beside_ready(reason, state):
     status = having(Ready="True", Other="False")
     status["conditions"][1]["reason"] = reason
     assert judge_resource({"metadata": {}, "status": status}).state == state
+
+
+@pytest.mark.parametrize(
+    ("subresource", "generation", "edited_at", "state"),
+    [
+        pytest.param("", 2, "10:00", "ready", id="the report itself raised the generation"),
+        pytest.param("", 3, "10:00", "not ready", id="so did an edit"),
+        pytest.param("", 2, "10:01", "not ready", id="the edit came last"),
+        pytest.param("status", 2, "10:00", "not ready", id="a subresource raises none"),
+    ],
+)
+def test_a_crd_without_a_status_subresource(subresource, generation, edited_at, state):
+    edit = {"time": f"2026-01-01T{edited_at}:00Z", "fieldsV1": {"f:spec": {}}}
+    report = {"time": "2026-01-01T10:00:00Z", "fieldsV1": {"f:status": {"f:conditions": {}}}}
+    managers = [edit, report | {"subresource": subresource}]
+    resource = database("db") | {"status": true_at(Ready=1)}
+    resource["metadata"] |= {"generation": generation, "managedFields": managers}
+    assert judge_resource(resource).state == state
