@@ -31,9 +31,7 @@ def lab_subnet(project: Project) -> str | None:
             if option in _OPEN_VALUES and str(value).lower() not in _OPEN_VALUES[option]:
                 project.refuse(("networks", name, "driver_opts", option), "ignoring it would widen access")
         driver = network.get("driver", "bridge")
-        if driver == "overlay":
-            project.leave_out(("networks", name, "driver"), "the lab's network is a bridge")
-        elif driver not in ("bridge", "default"):  # macvlan, for one, publishes no port on this machine
+        if driver not in ("bridge", "default"):  # macvlan, for one, publishes no port on this machine
             project.refuse(("networks", name, "driver"), "the lab's network is a bridge")
         if nested(network, "ipam.driver") not in (None, "default"):
             project.leave_out(("networks", name, "ipam", "driver"), "Forge assigns the addresses")
