@@ -39,7 +39,7 @@ class Gateway(ExitStack):
     def spent(self, key):
         url = f"http://127.0.0.1:{self.port}/v1/spend"
         reply = httpx.get(url, headers={"Authorization": f"Bearer {key}"}, timeout=60, verify=False)
-        return reply.json()["month"]["usd"]
+        return reply.json()["month"]["usd"] if reply.is_success else None
 
     def ask(self, key):
         url = f"http://127.0.0.1:{self.port}/v1/chat/completions"
@@ -67,7 +67,9 @@ def upgrade(folder, settings):
         alice, bob = (one.key(released, "create", name) for name in ("alice", "bob"))
         one.restart(released)
         two.restart(released)
+        until(lambda: two.spent(alice) == 0, "it has loaded the keys, which 0.7.0 does after it is ready")
         assert [one.ask(alice), two.ask(alice), two.ask(bob)] == [200, 200, 200]
+        until(lambda: one.spent(alice) == two.spent(alice) == 2, "the spend is saved before the kill")
 
         one.restart(release.ROOT)
         one.key(release.ROOT, "revoke", "bob")

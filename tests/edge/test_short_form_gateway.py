@@ -110,11 +110,15 @@ async def test_https_is_verified_by_the_systems_cas(team, monkeypatch, is_system
     assert len(team.paid.received) == is_system_ca
 
 
+async def refuse_all_but_probes(request, wire):
+    await wire.send(OK if request.fields.get(b"user-agent") == b"praxis-edge-probe" else response(400))
+
+
 @pytest.mark.parametrize(
     ("answers", "settings", "statuses", "paid"),
     [
         pytest.param([None, OK], {}, [200] * 6, 0, id="one server is left"),
-        pytest.param([response(400)], {}, [400] * 6, 0, id="bad requests"),
+        pytest.param([refuse_all_but_probes], {}, [400] * 6, 0, id="bad requests"),
         pytest.param([response(429, b"retry-after: 60")], {}, [429] * 6, 0, id="busy"),
         pytest.param([response(429, b"retry-after: 60")], {"fallback_when_busy": True}, [429, 200], 1, id="may spill"),
         pytest.param([response(500)], {}, [500] * 5 + [200], 1, id="broken"),
