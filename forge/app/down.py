@@ -32,6 +32,7 @@ from forge.plan.data import is_named_volume
 from forge.plan.deletion_policy import CLUSTER_DELETE, DOWN, DeletionPolicy
 from forge.plan.diff import removal
 from forge.plan.interfaces.progress import Cancel
+from forge.plan.lifetimes import ran_as_jobs
 from forge.plan.order import removal_order
 from forge.plan.reports.run import RunOutcome
 from forge.plan.runtimes import traits_of
@@ -39,7 +40,7 @@ from forge.plan.teardown import with_teardown_order
 from forge.plan.values import Change, Key, Observed, Plan, Verb
 from forge.scheduler import SchedulerCallbacks, apply
 from forge.stack import undo
-from forge.state import location, registry
+from forge.state import location, past_runs, registry
 from forge.state.lock import sweep as sweep_directory
 from forge.state.model import State
 from forge.threads import IMPORT_LOCK
@@ -89,6 +90,7 @@ def down(
         state = _with_moved_volumes(lab, journal.state)
         plan, observed = _plan(lab, state, factories)
         _announce(lab, state, plan, listener)
+        past_runs.remember(lab.root, ran_as_jobs(observed, state.resources))
         return plan, _run(lab, state, plan, observed, listener, cancel, parallel, factories)
 
 

@@ -93,6 +93,31 @@ def is_repeat(desired: Desired, live: Observed, record: Recorded, verb: Verb) ->
     return record.is_repeat or live.phase is Phase.COMPLETED
 
 
+def has_run_as_job(lifetime: Lifetime, live: Observed | None, record: Recorded | None) -> bool:
+    """Whether starting a service of an existing lab may repeat a job. *live* has its exit judged."""
+    if lifetime is Lifetime.JOB:
+        return live is not None or record is not None
+    if lifetime is Lifetime.SERVER or (record is not None and (record.has_listened or record.resume)):
+        return False
+    if live is None:  # `docker container prune` removes finished containers
+        return record is not None and record.left_as is not Phase.RUNNING
+    return live.phase is Phase.COMPLETED or (record is not None and record.is_repeat)
+
+
+def ran_as_jobs(observed: Mapping[Key, Observed], records: Mapping[Key, Recorded]) -> dict[str, bool]:
+    """Return whether each service has run as a job. One that has only failed or is gone is left out."""
+    found = {}
+    for key, live in observed.items():
+        record = records.get(key)
+        if key.kind != "service" or record is None:
+            continue
+        if has_run_as_job(Lifetime.UNKNOWN, live, record):
+            found[key.name] = True
+        elif live.is_active or record.resume or record.has_listened:
+            found[key.name] = False
+    return found
+
+
 def command_to_run(jobs: Collection[str]) -> str:
     return f"`praxis-forge service start {' '.join(sorted(jobs))}`"
 

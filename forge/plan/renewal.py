@@ -15,8 +15,7 @@ from enum import StrEnum
 from forge.plan.data import is_named_volume
 from forge.plan.folders import LAB_FOLDER, writable_sources
 from forge.plan.service_graph import ServiceGraph
-from forge.plan.values import Key, Observed, Phase, Plan, Recorded, Verb
-from forge.spec.lifetime import Lifetime
+from forge.plan.values import Key, Observed, Plan, Verb
 from forge.spec.services import Service
 
 
@@ -158,17 +157,6 @@ def _has_lasting_mount(service: Service, facts: LabFacts) -> bool:
     has_volume = any(mount.name and not mount.read_only for mount in service.volumes)
     has_images_volume = any(name.startswith(f"{service.name}/") for name in facts.volumes)
     return has_volume or has_images_volume or not set(writable_sources(service)).isdisjoint(facts.written)
-
-
-def has_run_as_job(lifetime: Lifetime, live: Observed | None, record: Recorded | None) -> bool:
-    """Whether starting a service of an existing lab may repeat a job. *live* has its exit judged."""
-    if lifetime is Lifetime.JOB:
-        return live is not None or record is not None
-    if lifetime is Lifetime.SERVER or (record is not None and (record.has_listened or record.resume)):
-        return False
-    if live is None:  # `docker container prune` removes finished containers
-        return record is not None and record.left_as is not Phase.RUNNING
-    return live.phase is Phase.COMPLETED or (record is not None and record.is_repeat)
 
 
 def repeated_jobs(plan: Plan, jobs: Collection[str]) -> list[str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Iterator, Sequence
+from functools import partial
 
 from forge.app.lab import Lab
 from forge.app.listening import ports_of
@@ -11,15 +12,22 @@ from forge.app.live_services import observe_services
 from forge.app.run_options import RunOptions
 from forge.app.up import plan
 from forge.app.user_folders import folder_in_use
+from forge.errors import UsageError
+from forge.host.data_folders import holds_data
 from forge.host.mount_writes import MountWatch, changed_files
 from forge.host.written_files import is_scratch
 from forge.plan.deletion_policy import DeletionPolicy
+from forge.plan.first_runs import RiskyStart, risky_starts
 from forge.plan.folders import writable_sources
-from forge.plan.renewal import LabFacts, has_run_as_job, written_volumes
+from forge.plan.lifetimes import has_run_as_job
+from forge.plan.renewal import LabFacts, written_volumes
+from forge.plan.service_graph import ServiceGraph
 from forge.plan.step_traits import runs_a_command
+from forge.plan.values import Key
 from forge.spec.lifetime import Lifetime
 from forge.spec.model import EnvironmentSpec
 from forge.spec.services import Service
+from forge.state import past_runs
 
 
 def data_in_memory(service: Service) -> str:
@@ -42,19 +50,52 @@ def find_facts(lab: Lab, request: RunOptions) -> LabFacts:
     facts.volumes = [key.name for key in written_volumes(services, observed)]
     facts.clusters = [key.name for key in observed if key.traits.is_cluster]
     facts.tmpfs = {one.name: data_in_memory(one) for one in services if data_in_memory(one)}
+    new: dict[str, Lifetime] = {}
     for key, desired in prepared.desired_state.resources.items():
         if runs_a_command(desired):
             facts.commands.append(str(key))
         if key.kind != "service":
             continue
         live = observed.get(key)
+        if live is None and key not in records and desired.start:
+            new[key.name] = desired.lifetime
         if has_run_as_job(desired.lifetime, live, records.get(key)):
             facts.jobs.add(key.name)
         if live is not None and live.is_active:
             facts.running.add(key.name)
         if live is not None and prepared.host.written_files(live, with_temporary=True):
             facts.with_files.add(key.name)
+    older_data = partial(_older_data, lab, observed)
+    risky = list(risky_starts(ServiceGraph(services), new, past_runs.recall(lab.root), older_data))
+    if risky:
+        raise _refusal(risky)
     return facts
+
+
+def _older_data(lab: Lab, existing: Collection[Key], service: Service) -> str:
+    volumes = written_volumes([service], existing)
+    if volumes:
+        return f"volume {volumes[0].name}"
+    for mount in service.volumes:
+        if mount.source and not mount.read_only and holds_data(lab.root / mount.source, mount.target):
+            return f"the mounted path {mount.source}"
+    if not service.image and holds_data(lab.root, ""):
+        return "a database in the lab's folder"
+    return ""
+
+
+def _refusal(risky: Sequence[RiskyStart]) -> UsageError:
+    hint = "if that is safe, run `praxis-forge up`, and then sweep again"
+    if all(one.data.startswith("volume ") for one in risky):
+        hint += ". To sweep a second lab with new volumes, add `--name swept`"
+    if not all(one.is_known_job for one in risky):
+        hint += ". Give a service that keeps running `job: false` in forge.yaml"
+    reasons = []
+    for one in risky:
+        verb = "is" if one.is_known_job else "may be"
+        reasons.append(f"{one.service} {verb} a job, and can reach {one.data}")
+    message = "the sweep does not start a job on data that it did not make"
+    return UsageError("FG0874", message, why="; ".join(reasons), hint=hint, changed=False)
 
 
 def watch_mounts(lab: Lab, services: Sequence[Service]) -> dict[str, MountWatch]:

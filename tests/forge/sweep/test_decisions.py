@@ -9,11 +9,11 @@ import pytest
 from forge.app.faults.kinds import KINDS
 from forge.host.mount_writes import MountWatch
 from forge.plan.faults import Fault, FaultMode, FaultTarget, TargetType
+from forge.plan.lifetimes import has_run_as_job
 from forge.plan.renewal import (
     LabFacts,
     Renewal,
     StaleSetup,
-    has_run_as_job,
     services_to_end,
     stale_setups,
     survey_of,

@@ -36,11 +36,13 @@ def test_finds_only_the_users_fault(lab):
 """
 HANGING = """
 import signal
+import time
 
 def test_hangs(lab):
     with lab.traffic(signal.pause, timeout="1h"), lab.fault.pause("primary"):
         print("injected", flush=True)
-        signal.pause()
+        while True:  # `pause` would miss a signal that comes just before it, or goes to another thread
+            time.sleep(0.1)
 """
 ALONE = """
 import pytest

@@ -1,0 +1,35 @@
+"""Tell a mounted folder that holds a server's data from one with source code or settings."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+
+_DATA_PATH = re.compile(r"^/(var/lib|bitnami)/|(data|/db|/storage|/store)(/|$)")
+_DATABASE_FILE = re.compile(r"PG_VERSION|ibdata1|WiredTiger|.*\.(rdb|aof|db|sqlite3?|duckdb)")
+_NO_DATA = re.compile(r"\.git.*|\.keep|\.forge|\.?venv|node_modules|[._].*cache_*")
+_DEPTH = 4
+
+
+def holds_data(path: Path, target: str) -> bool:
+    """Whether a path has a database's files, or any files if it is mounted at a *target* such as /data."""
+    return _has_data(path, _DEPTH, is_any_file_data=_DATA_PATH.search(target) is not None)
+
+
+def _has_data(path: Path, depth: int, *, is_any_file_data: bool) -> bool:
+    try:
+        names = os.listdir(path)  # noqa: PTH208 - `iterdir` raises only later
+    except NotADirectoryError:
+        return is_any_file_data or _DATABASE_FILE.fullmatch(path.name) is not None
+    except PermissionError:  # a container's database closes its folder to other users
+        return True
+    except OSError:
+        return False
+    if depth == 0:
+        return is_any_file_data
+    return any(
+        _has_data(path / name, depth - 1, is_any_file_data=is_any_file_data)
+        for name in names
+        if not _NO_DATA.fullmatch(name)
+    )

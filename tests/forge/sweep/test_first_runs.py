@@ -1,0 +1,112 @@
+"""A sweep starts no job on the data that a lab left when it went down."""
+
+import pytest
+
+from forge.host.data_folders import holds_data
+from forge.plan.first_runs import risky_starts
+from forge.plan.lifetimes import ran_as_jobs
+from forge.plan.service_graph import ServiceGraph
+from forge.plan.values import Key, Observed, Phase, Recorded, RecordPhase
+from forge.spec.lifetime import Lifetime
+from forge.spec.services import Service
+from forge.state import past_runs
+from tests.forge.kit.compose import write_files
+from tests.forge.kit.sweeps import embedded_lab
+from tests.kit.eventually import eventually
+
+STARTS = {
+    "a declared job": (Lifetime.JOB, None, ["db"], "db", [True]),
+    "a job without older data": (Lifetime.JOB, None, ["db"], "", []),
+    "a job that seeds through the application": (Lifetime.JOB, None, ["app"], "db", [True]),
+    "a job of another server": (Lifetime.JOB, None, ["cache"], "db", []),
+    "a job that names no server": (Lifetime.JOB, None, [], "db", [True]),
+    "a job with its own volume": (Lifetime.JOB, None, ["cache"], "it", [True]),
+    "a job that once was a server": (Lifetime.JOB, False, ["db"], "db", [True]),
+    "a one-off that has ended before": (Lifetime.UNKNOWN, True, ["db"], "db", [True]),
+    "a worker that has run before": (Lifetime.UNKNOWN, False, ["db"], "db", []),
+    "either of them": (Lifetime.UNKNOWN, None, ["app"], "app db", [False]),
+    "a database without a port": (Lifetime.UNKNOWN, None, [], "it db", []),
+    "a declared server": (Lifetime.SERVER, True, ["db"], "db", []),
+}
+
+
+@pytest.mark.parametrize(("lifetime", "was_job", "needs", "with_data", "known"), STARTS.values(), ids=STARTS)
+def test_what_a_sweep_may_not_start(lifetime, was_job, needs, with_data, known):
+    lab = {"db": [], "cache": [], "app": ["db"], "it": needs}
+    graph = ServiceGraph(
+        [Service.model_validate({"name": one, "image": "x", "dependsOn": lab[one]}) for one in lab]
+    )
+    new = {"app": Lifetime.SERVER, "cache": Lifetime.UNKNOWN, "it": lifetime}
+    past = {"cache": False} if was_job is None else {"cache": False, "it": was_job}
+    found = risky_starts(graph, new, past, lambda one: "rows" if one.name in with_data.split() else "")
+    assert [one.is_known_job for one in found] == known
+
+
+@pytest.mark.parametrize(
+    ("phase", "recorded", "expected"),
+    [
+        (Phase.COMPLETED, {}, {"a": True}),
+        (Phase.FAILED, {"is_repeat": True}, {"a": True}),
+        (Phase.RUNNING, {}, {"a": False}),
+        (Phase.STOPPED, {"resume": True}, {"a": False}),
+        (Phase.COMPLETED, {"has_listened": True}, {"a": False}),
+        (Phase.FAILED, {}, {}),
+    ],
+)
+def test_what_down_learns(phase, recorded, expected):
+    keys = [Key("volume", "v"), Key("service", "a")]
+    observed = {key: Observed(key, None, None, phase) for key in [Key("service", "unrecorded"), *keys]}
+    assert (
+        ran_as_jobs(observed, {key: Recorded(key, RecordPhase.CREATED, **recorded) for key in keys})
+        == expected
+    )
+
+
+def test_past_runs_add_up_until_their_folder_or_their_file_is_gone(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    past_runs.remember(tmp_path / "deleted", {"seed": True})
+    past_runs.remember(tmp_path, {"seed": False, "web": False})
+    past_runs.remember(tmp_path, {"seed": True})
+    assert past_runs.recall(tmp_path) == {"seed": True, "web": False}
+    (file,) = tmp_path.rglob("*.json")
+    file.write_text("[")
+    assert past_runs.recall(tmp_path) == {}
+
+
+@pytest.mark.parametrize(
+    ("file", "target", "expected"),
+    [
+        ("rows", "/data", True),
+        ("a/b/c/d/e/rows", "/var/lib/store", True),
+        (".gitkeep", "/data", False),
+        ("tmp/pg/17/PG_VERSION", "", True),
+        ("db.sqlite3", "/app", True),
+        ("manage.py", "/app", False),
+        ("01.sql", "/docker-entrypoint-initdb.d", False),
+        (".mypy_cache/cache.db", "", False),
+    ],
+)
+def test_which_folders_hold_data(tmp_path, file, target, expected):
+    write_files(tmp_path, {file: "x"})
+    assert holds_data(tmp_path, target) == expected
+    assert not holds_data(tmp_path / "missing", target)
+
+
+@pytest.mark.slow
+def test_after_down_a_seed_is_refused_and_a_worker_is_not(tmp_path):
+    services = [
+        {"name": "db", "command": "sleep 600", "job": False},
+        {"name": "worker", "command": "sleep 600", "dependsOn": ["db"]},
+        {"name": "seed", "command": "sh -c ': >rows.db'", "dependsOn": ["db"]},
+    ]
+    with embedded_lab(tmp_path, {"services": services}, {}) as forge:
+        forge("up")
+        eventually(
+            lambda: forge("status", check=None).stdout, lambda text: "completed" in text or "exited" in text
+        )
+        (tmp_path / "rows.db").write_text("mine")
+        forge("down")
+        refusal = forge("fault", "sweep", "--command=true", check=2).stderr
+    assert "seed is a job" in refusal
+    assert "worker" not in refusal
+    assert (tmp_path / "rows.db").read_text() == "mine"
