@@ -86,18 +86,16 @@ compiled: $(TOOLS) ## compile the gateway into .native, for test-compiled and fo
 
 test-compiled: compiled ## run the gateway's tests against the compiled build: TESTED=tests/edge/wire for a part
 	cd $(NATIVE) && $(CURDIR)/$(BIN)/python -m edge --version | grep compiled
-	cd $(NATIVE) && $(CURDIR)/$(BIN)/python -m tests.run -q -n $(JOBS) --dist loadscope -m 'not long' $(TESTED)
+	cd $(NATIVE) && $(CURDIR)/$(BIN)/python -m tests.run -q $(PARALLEL) -m 'not long' $(TESTED)
 
 # ARGS go to pytest: make test ARGS='tests/grid -k gossip'
 PYTEST   := $(BIN)/python -m tests.run $(ARGS)
-PARALLEL := -n $(JOBS) --dist loadscope
+PARALLEL := -n $(JOBS) --dist loadgroup --no-loadscope-reorder
 REAL     := docker or kind or apiserver or llama
 # In a network namespace with no way out; a missing tool is a failure, not a skip.
 ISOLATED := PRAXIS_TEST_SKIPS=fail tests/real/isolated $(PYTEST)
 # This lab needs the whole machine.
 GRID_LAB := tests/e2e/test_grid_edge_kind.py
-# The seeds of these share nothing, so they run in parallel.
-MODELS   := tests/real/convergence tests/forge/data_safety
 
 test: $(TOOLS) ## run the quick tests, which a bare pytest selects too, with no second try
 	$(BIN)/python -m pytest $(ARGS) $(PARALLEL) --quick-modules -m 'not (long or slow or $(REAL))'
@@ -126,16 +124,12 @@ test-floors: $(TOOLS) ## run test with the lowest declared version of each depen
 	$(UV_ENV) $(BIN)/uv pip install --quiet --python $(FLOORS) -r $(FLOORS)/lowest.txt
 	$(MAKE) VENV=$(FLOORS) test
 
-test-long: $(TOOLS) ## run test, test-slow and the exhaustive tests
-	$(PYTEST) $(PARALLEL) --hypothesis-profile random -m 'not ($(REAL))'
+test-long: $(TOOLS) ## run the exhaustive tests; PARTS='gateway grid' selects from tests/long.py
+	$(BIN)/python -m tests.long $(or $(PARTS),long) -- $(ARGS)
 
-test-real-long: real-tools ## run the real-component tests that CI has no time for (as root)
+test-real-long: real-tools ## run the real-component tests that CI has no time for (as root); takes PARTS too
 	$(BIN)/python -m tests.kind.fetch long
-	$(BIN)/python -m tests.real.vm
-	$(BIN)/python -m tests.real.stock_kernel
-	$(ISOLATED) --modules-marked=docker,kind,apiserver,llama -m 'long and ($(REAL))' $(addprefix --ignore=,$(MODELS))
-	$(ISOLATED) -n $(JOBS) -m 'long and ($(REAL))' $(MODELS)
-	$(UV_ENV) $(PYTEST) -m long tests/real/walk_readme.py
+	$(UV_ENV) $(BIN)/python -m tests.long $(or $(PARTS),real-long) -- $(ARGS)
 
 coverage: $(TOOLS) ## run test and test-slow, and report the lines that they and their child processes cover
 	$(BIN)/coverage erase

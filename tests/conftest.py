@@ -21,11 +21,11 @@ pytest.register_assert_rewrite(
 from tests.kind.fixtures import kind  # noqa: E402
 from tests.kit.docker_engine import docker  # noqa: E402
 from tests.kit.podman_engine import podman  # noqa: E402
-from tests.plugins.spread import pytest_xdist_make_scheduler  # noqa: E402
+from tests.plugins.spread import pytest_collection_modifyitems  # noqa: E402
 from tests.real.control_plane import control_plane  # noqa: E402
 from tests.real.llama_cpp import llama_cpp  # noqa: E402
 
-__all__ = ["control_plane", "docker", "kind", "llama_cpp", "podman", "pytest_xdist_make_scheduler"]
+__all__ = ["control_plane", "docker", "kind", "llama_cpp", "podman", "pytest_collection_modifyitems"]
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -160,7 +160,7 @@ def lab():
 @pytest.mark.parametrize("host", ["localhost", "::1", "fd00::1"])
 def test_it(lab, host): ...
 """
-    code, output = run(tmp_path, tests, "-pxdist", "-ptests.plugins.spread", "-n2", "--dist=loadscope")
+    code, output = run(tmp_path, tests, "-pxdist", "-ptests.plugins.spread", "-n2", "--dist=loadgroup")
     assert code == 0, output
 
 

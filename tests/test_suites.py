@@ -10,11 +10,11 @@ import tomllib
 import pytest
 
 from tests.kit.guides import ROOT
+from tests.long import PARTS, selection
 
 pytestmark = pytest.mark.needs("make")
 
 IN_CI = ("test", "test-slow", "test-real")
-LONG = ("test-long", "test-real-long")
 
 
 def pytest_runs(*targets):
@@ -25,7 +25,7 @@ def pytest_runs(*targets):
 
 
 def paths_of(run):
-    return tuple(argument for argument in run if argument.startswith("tests/"))
+    return tuple(argument for argument in run if argument.startswith("tests"))
 
 
 def values_of(flag, run):
@@ -33,7 +33,7 @@ def values_of(flag, run):
 
 
 def selects(run, path, has_marker):
-    if not path.startswith(paths_of(run) or "tests/") or path.startswith(values_of("--ignore", run)):
+    if not path.startswith(paths_of(run) or "tests") or path.startswith(values_of("--ignore", run)):
         return False
     for markers in values_of("--modules-marked", run):
         if not any(has_marker[name] for name in markers.split(",")):
@@ -44,7 +44,9 @@ def selects(run, path, has_marker):
 def test_every_test_belongs_to_a_suite():
     options = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pytest"]["ini_options"]
     markers = [line.partition(":")[0] for line in options["markers"]]
-    in_ci, long = pytest_runs(*IN_CI), pytest_runs(*LONG)
+    markers.append("hypothesis")
+    in_ci = pytest_runs(*IN_CI)
+    long = [selection(part) for part in PARTS.values()]
     paths = {"tests/test_any.py"}
     for run in (*in_ci, *long):
         paths.update(paths_of(run), values_of("--ignore", run))

@@ -31,11 +31,4 @@ jobs:
       python: ${{ matrix.python }}
   nightly:
     if: github.event_name == 'schedule'
-    uses: ./.github/workflows/stage.yml
-    strategy:
-      fail-fast: false
-      matrix:
-        stage: [long, real-long]
-    with:
-      stage: ${{ matrix.stage }}
-      python: "3.12"
+    uses: ./.github/workflows/long.yml

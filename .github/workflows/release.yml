@@ -9,10 +9,12 @@ jobs:
     uses: ./.github/workflows/stage.yml
     strategy:
       matrix:
-        stage: [lint, test, slow, real, long, real-long]
+        stage: [lint, test, slow, real]
     with:
       stage: ${{ matrix.stage }}
       python: "3.11"
+  long:
+    uses: ./.github/workflows/long.yml
   sdist-and-pure-wheel:
     runs-on: ubuntu-24.04
     steps:
@@ -26,7 +28,7 @@ jobs:
           name: sdist-and-pure-wheel
           path: dist
   draft:
-    needs: [tests, sdist-and-pure-wheel]
+    needs: [tests, long, sdist-and-pure-wheel]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

@@ -6,6 +6,10 @@ on:
         description: An argument of .ci/run
         type: string
         required: true
+      parts:
+        description: The parts of a long stage; all if empty
+        type: string
+        default: ""
       python:
         type: string
         required: true
@@ -21,6 +25,7 @@ jobs:
       options: --privileged --cgroupns host --init --volume /tmp
     env:
       STAGE: ${{ inputs.stage }}
+      PARTS: ${{ inputs.parts }}
       PRAXIS_TEST_REPEAT_PERCENT: ${{ github.event_name == 'schedule' && '100' || '10' }}
       PRAXIS_TEST_RETRY: ${{ github.ref_type == 'tag' && '0' || '1' }}
     steps:

@@ -1,16 +1,14 @@
-"""An xdist scheduler that starts the slowest modules first.
+"""Groups and order for `--dist loadgroup --no-loadscope-reorder`: whole modules, the slowest first.
 
 pytest-xdist orders modules by their number of tests. The slowest have few, so they would run last, beside idle workers.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Final
 
 import pytest
-from xdist.remote import Producer
-from xdist.scheduler import LoadScopeScheduling
-from xdist.workermanage import WorkerController
 
 SLOWEST_FIRST: Final = (
     "tests/real/one_node/",
@@ -79,24 +77,24 @@ ON_ONE_WORKER: Final = (
 """Groups of modules, by the start of their paths. SLOWEST_FIRST names a group by its first entry."""
 
 
-class Spread(LoadScopeScheduling):
-    """Each module runs on one worker. Unlisted modules follow in xdist's order."""
-
-    def _split_scope(self, nodeid: str) -> str:
-        without_parameters = nodeid.partition("[")[0]  # xdist would split at the `::` of an IPv6 address
-        for prefixes in ON_ONE_WORKER:
-            if nodeid.startswith(prefixes):
-                return prefixes[0]
-        return super()._split_scope(without_parameters)
-
-    def _assign_work_unit(self, node: WorkerController) -> None:
-        self.workqueue.move_to_end(min(self.workqueue, key=_priority), last=False)
-        super()._assign_work_unit(node)
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Put each module or class in a group. Unlisted ones follow the listed, the largest first."""
+    if not hasattr(config, "workerinput"):
+        return
+    groups = {item: _group(item.nodeid) for item in items}
+    sizes = Counter(groups.values())
+    for item, group in groups.items():
+        item.add_marker(pytest.mark.xdist_group(group))
+    items.sort(key=lambda item: (_priority(groups[item]), -sizes[groups[item]], groups[item]))
 
 
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Spread | None:
-    return Spread(config, log) if config.getvalue("dist") == "loadscope" else None
+def _group(nodeid: str) -> str:
+    for prefixes in ON_ONE_WORKER:
+        if nodeid.startswith(prefixes):
+            return prefixes[0]
+    without_parameters = nodeid.partition("[")[0]  # an IPv6 address has `::` too
+    return without_parameters.rpartition("::")[0]
 
 
 def _priority(scope: str) -> int:

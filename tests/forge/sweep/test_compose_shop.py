@@ -13,8 +13,9 @@ from tests.forge.kit.server_images import nginx_image, postgres_image, redis_ima
 from tests.forge.kit.sweeps import outcome_by_hand
 from tests.kit import praxis_image, wheelhouse
 from tests.kit.guides import blocks
+from tests.kit.repeats import some_of
 
-pytestmark = [pytest.mark.docker, pytest.mark.long]
+pytestmark = pytest.mark.docker
 
 SURVIVED = ("unaffected", "recovered")
 FAULTS = ("pause", "partition", "kill")
@@ -68,7 +69,8 @@ def test_the_application_never_reconnects_and_a_tmpfs_is_spared(forge):
     assert "status 500" in output
 
 
-@pytest.mark.parametrize("run", range(5))
+@pytest.mark.long
+@pytest.mark.parametrize("run", some_of(range(5)))
 def test_the_readmes_sweep(forge, run):
     output, outcomes = sweep(forge, "--url", "http://127.0.0.1:8080/")
     assert len(outcomes) == 15
@@ -91,6 +93,7 @@ def swept(docker, environ, tmp_path_factory):
     return outcomes
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("service", SERVICES)
 @pytest.mark.parametrize("fault", FAULTS)
 def test_each_row_is_that_fault_alone_on_a_new_lab(swept, forge, fault, service):

@@ -1,0 +1,134 @@
+"""Run named parts of the long suites, and print the result and the time of each.
+
+    python -m tests.long PART... [-- PYTEST_ARGUMENT...]
+
+`long` stands for all parts that need no root, and `real-long` for the others. Split a part that takes more
+than 30 minutes on two cores.
+"""
+
+import json
+import os
+import subprocess
+import sys
+import time
+from dataclasses import dataclass
+
+REAL = "(docker or kind or apiserver or llama)"
+EMBEDDED = f"long and not {REAL}"
+SERVERS = f"long and {REAL} and not kind"
+KIND = "long and kind"
+
+
+@dataclass(frozen=True)
+class Part:
+    """The tests below `paths` that have the `markers`, less the paths of other parts with the same markers.
+
+    Attributes:
+        workers: How many modules run at a time.
+        installers: The modules that install what only this part needs.
+    """
+
+    markers: str
+    paths: str
+    workers: int = 1
+    installers: tuple[str, ...] = ()
+
+
+LONG = {
+    "gateway": Part(EMBEDDED, "tests/edge", 3),
+    "interpreted": Part(f"not long and not {REAL}", "tests/edge", 4),
+    "properties": Part(f"hypothesis and not long and not {REAL}", "tests", 2),
+    "grid": Part(EMBEDDED, "tests/grid", 3),
+    "scenarios": Part(EMBEDDED, "tests/e2e", 2),
+    "sabotage": Part(EMBEDDED, "tests/e2e/test_sabotage.py"),
+    "fleet": Part(EMBEDDED, "tests/e2e/test_grid_fleet.py"),
+    "fleet-sabotage": Part(EMBEDDED, "tests/e2e/test_fleet_sabotage.py"),
+    "faults": Part(EMBEDDED, "tests/forge/contract tests/forge/sweep tests/forge/data_safety", 3),
+    "forge": Part(EMBEDDED, "tests/forge", 3),
+    "releases": Part(EMBEDDED, "tests", 3),
+}
+REAL_LONG = {
+    "engines": Part(SERVERS, "tests/forge/host", 2),
+    "docker-faults": Part(SERVERS, "tests/forge/contract tests/forge/data_safety", 2),
+    "docker-sweeps": Part(SERVERS, "tests/forge/sweep"),
+    "docker-forge": Part(SERVERS, "tests/forge", 2),
+    "servers": Part(SERVERS, "tests/real", 2),
+    "docker-releases": Part(SERVERS, "tests", 2),
+    "kind-labs": Part(
+        KIND,
+        "tests/forge/test_two_clusters_kind.py tests/forge/test_hub_spoke_kind.py tests/forge/test_etcd_regions_kind.py",
+    ),
+    "kind-forge": Part(KIND, "tests/forge"),
+    "kind-grid": Part(KIND, "tests/e2e"),
+    "kind-fleet": Part(KIND, "tests/e2e/test_grid_fleet_kind.py"),
+    "kind-guides": Part(KIND, "tests/real"),
+    "kind-releases": Part(KIND, "tests"),
+    "kernel": Part(
+        KIND,
+        "tests/real/test_stock_kernel.py tests/real/test_netem.py",
+        1,
+        ("tests.real.vm", "tests.real.stock_kernel"),
+    ),
+    "readme": Part("long", "tests/real/walk_readme.py"),
+}
+PARTS = LONG | REAL_LONG
+SUITES = {"long": LONG, "real-long": REAL_LONG}
+
+
+def selection(part):
+    """Return the arguments of pytest that select a part."""
+    paths = part.paths.split()
+    folders = tuple(f"{path}/" for path in paths)
+    arguments = ["-m", part.markers, *paths]
+    for other in PARTS.values():
+        if other.markers == part.markers:
+            arguments += [f"--ignore={path}" for path in other.paths.split() if path.startswith(folders)]
+    return arguments
+
+
+def run(part, arguments):
+    for module in part.installers:
+        subprocess.run([sys.executable, "-m", module], check=True)
+    command = [sys.executable, "-m", "tests.run", *selection(part)]
+    environ = dict(os.environ)
+    if part.workers > 1:
+        command += [f"-n{part.workers}", "--dist=loadgroup", "--no-loadscope-reorder"]
+    if part.markers in (SERVERS, KIND):
+        command = ["tests/real/isolated", *command, "--modules-marked=docker,kind,apiserver,llama"]
+        environ["PRAXIS_TEST_SKIPS"] = "fail"
+    else:
+        command.append("--hypothesis-profile=random")
+    return subprocess.run([*command, *arguments], env=environ, check=False).returncode
+
+
+def matrix():
+    """Return one job of GitHub's workflow for each part."""
+    jobs = []
+    for stage, parts in SUITES.items():
+        jobs += [{"stage": stage, "part": name} for name in parts]
+    return jobs
+
+
+def main(argv):
+    if argv == ["--matrix"]:
+        print(json.dumps(matrix()))  # noqa: T201
+        return
+    split = argv.index("--") if "--" in argv else len(argv)
+    names = []
+    for name in argv[:split]:
+        names += SUITES.get(name, [name])
+    if not names or set(names) - PARTS.keys():
+        sys.exit(f"name some of these parts: {' '.join([*SUITES, *PARTS])}")
+    failed = []
+    for name in names:
+        started_at = time.monotonic()
+        code = run(PARTS[name], argv[split + 1 :])
+        print(f"== {name}: exit code {code} after {time.monotonic() - started_at:.0f} s", flush=True)  # noqa: T201
+        if code != 0:
+            failed.append(name)
+    if failed:
+        sys.exit(f"these parts failed: {' '.join(failed)}")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
