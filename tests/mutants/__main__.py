@@ -6,26 +6,42 @@ arithmetic operator alone has eleven mutants. Annotations and decorators are lef
 
 import argparse
 import ast
-import compileall
+import difflib
+import multiprocessing
 import os
 import random
-import shlex
+import resource
 import shutil
 import sys
 import tempfile
 import tomllib
 from contextlib import chdir
+from importlib import import_module
 from importlib.util import cache_from_source
+from itertools import chain
 from pathlib import Path
+from typing import NamedTuple
 
-from cosmic_ray.commands import init
-from cosmic_ray.mutating import mutate_and_test
-from cosmic_ray.work_db import use_db
-from cosmic_ray.work_item import TestOutcome, WorkerOutcome
+import pytest
+from cosmic_ray.ast import ast_nodes, get_ast
+from cosmic_ray.mutating import use_mutation
+from cosmic_ray.plugins import get_operator, operator_names
 
 ROOT = Path(__file__).parents[2]
 GOAL = 0.9
-TIMEOUT_S = 120
+TIMEOUT_S = 300
+CPU_LIMIT_S = 40
+QUICK = "not (long or slow or docker or kind or apiserver or llama)"
+LIBRARIES = (
+    "hypothesis.strategies",
+    "pytest_asyncio",
+    "pydantic.main",
+    "yaml",
+    "httpx",
+    "aiohttp.web",
+    "psutil",
+    "cryptography.x509",
+)
 
 
 def read_decisions():
@@ -47,39 +63,68 @@ def declarations(module):
     return spans
 
 
-def draw(modules, count, seed):
-    with use_db("mutants.sqlite") as database:
-        init([Path(module) for module in modules], database, {})
-        mutations = [item.mutations[0] for item in database.work_items]
-    skipped = {module: declarations(module) for module in modules}
+class Mutant(NamedTuple):
+    module: str
+    line: int
+    operator: str
+    occurrence: int
+
+
+def ranked_mutants(module, seed):
+    """Yield a random rank and one mutant for each place. An edit of other lines changes neither."""
+    source = Path(module).read_text()
+    lines = source.splitlines()
+    nodes = list(ast_nodes(get_ast(source)))
+    skipped = declarations(module)
     by_place = {}
-    for mutation in sorted(mutations, key=lambda each: (each.operator_name, each.occurrence)):
-        module = str(mutation.module_path)
-        if not any(start <= mutation.start_pos < end for start, end in skipped[module]):
-            by_place.setdefault((module, mutation.start_pos), []).append(mutation)
-    chance = random.Random(seed)
-    places = chance.sample(sorted(by_place), min(count, len(by_place)))
-    return [chance.choice(by_place[place]) for place in sorted(places)]
+    for name in sorted(operator_names()):
+        if get_operator(name).arguments():
+            continue
+        positions = chain.from_iterable(map(get_operator(name)().mutation_positions, nodes))
+        for occurrence, (place, _) in enumerate(positions):
+            if not any(start <= place < end for start, end in skipped):
+                by_place.setdefault(place, []).append(Mutant(module, place[0], name, occurrence))
+    for (line, column), mutants in by_place.items():
+        chance = random.Random(f"{seed} {module} {lines[line - 1]} {column}")
+        yield chance.random(), chance.choice(mutants)
 
 
-def survives(mutations, tests):
-    """Return whether the tests pass, and the mutant's diff."""
-    for mutation in mutations:  # a mutant may have its source's size and time
-        Path(cache_from_source(mutation.module_path)).unlink(missing_ok=True)
-    flags = [
-        "-x",
-        "--assert=plain",
-        "-p",
-        "pytest_asyncio.plugin",
-        "-m",
-        "not (long or slow or docker or kind)",
-    ]
-    result = mutate_and_test(
-        mutations, shlex.join([sys.executable, "-m", "pytest", *flags, *tests]), TIMEOUT_S
-    )
-    if result.worker_outcome != WorkerOutcome.NORMAL or result.test_outcome == TestOutcome.INCOMPETENT:
-        sys.exit(result.output)
-    return result.test_outcome == TestOutcome.SURVIVED, result.diff
+def draw(modules, count, seed):
+    ranked = sorted(chain.from_iterable(ranked_mutants(module, seed) for module in modules))
+    return sorted(mutant for _, mutant in ranked[:count])
+
+
+def run_pytest(tests):
+    resource.setrlimit(resource.RLIMIT_CPU, (CPU_LIMIT_S, CPU_LIMIT_S))
+    for stream in (sys.stdout, sys.stderr):
+        os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
+    sys.path.insert(0, str(Path.cwd()))
+    del sys.modules["tests"]
+    flags = ["-x", "--assert=plain", "--tb=no", "-p", "pytest_asyncio.plugin", "--basetemp=.temporary"]
+    os._exit(pytest.main([*flags, "-m", QUICK, *tests]))
+
+
+def passes(tests):
+    """Run pytest in a fork of this process, which has imported the libraries and none of the product."""
+    process = multiprocessing.get_context("fork").Process(target=run_pytest, args=(tests,))
+    process.start()
+    process.join(TIMEOUT_S)
+    process.kill()
+    process.join()
+    return process.exitcode == 0
+
+
+def is_killed(mutant, tests):
+    """Test a mutant, and print it if it survives."""
+    bytecode = Path(cache_from_source(mutant.module))
+    bytecode.unlink(missing_ok=True)  # a mutant may have its source's size and time
+    with use_mutation(Path(mutant.module), get_operator(mutant.operator)(), mutant.occurrence) as texts:
+        has_survived = passes(tests)
+    bytecode.unlink(missing_ok=True)
+    if has_survived:
+        changes = list(difflib.unified_diff(*map(str.splitlines, texts), n=0))[3:]
+        print(f"{mutant.module}:{mutant.line}", *changes, sep="\n", flush=True)
+    return not has_survived
 
 
 def main():
@@ -88,25 +133,24 @@ def main():
     parser.add_argument("modules", nargs="*", help="default: all of decisions.toml")
     parser.add_argument("--count", type=int, default=300)
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--again", type=Path, help="test only the survivors in this saved output")
     args = parser.parse_args()
     modules = args.modules or list(decisions)
     if unknown := set(modules) - decisions.keys():
         parser.error(f"not in decisions.toml: {', '.join(sorted(unknown))}")
     os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
+    sample = draw(modules, args.count, args.seed)
+    if args.again:
+        places = args.again.read_text().splitlines()
+        sample = [mutant for mutant in sample if f"{mutant.module}:{mutant.line}" in places]
+    for library in LIBRARIES:
+        import_module(library)
     with tempfile.TemporaryDirectory() as copy, chdir(copy):
         shutil.copytree(ROOT, copy, symlinks=True, dirs_exist_ok=True, ignore=shutil.ignore_patterns(".*"))
-        compileall.compile_dir(copy, quiet=2)
-        for tests in {tuple(decisions[module]) for module in modules}:
-            if not survives([], tests)[0]:
-                sys.exit(f"these fail without a mutant: {' '.join(tests)}")
-        sample = draw(modules, args.count, args.seed)
-        killed = 0
-        for mutation in sample:
-            has_survived, diff = survives([mutation], decisions[str(mutation.module_path)])
-            if has_survived:
-                print(diff, flush=True)
-            else:
-                killed += 1
+        for tests in {tuple(decisions[mutant.module]) for mutant in sample}:
+            if not passes(tests):
+                sys.exit(f"these fail without a mutant, or take too long: {' '.join(tests)}")
+        killed = sum(is_killed(mutant, decisions[mutant.module]) for mutant in sample)
     print(f"{killed} of {len(sample)} mutants were killed")
     return 0 if killed >= GOAL * len(sample) else 1
 
