@@ -55,6 +55,11 @@ nav:
       - Reference:
           - reference/forge-yaml.md
           - reference/python.md
+          - reference/lifecycle.md
+          - reference/clusters.md
+          - reference/templates.md
+          - reference/runtimes.md
+          - reference/faults.md
   - Gateway:
       - Guides:
           - guides/gateway/standalone-gateway.md
@@ -67,6 +72,9 @@ nav:
           - reference/gateway-short-form.md
           - reference/gateway-config.md
           - reference/filters.md
+          - reference/spending.md
+          - reference/gateway-requests.md
+          - reference/gateway-operations.md
   - Grid:
       - Guides:
           - guides/grid/without-kubernetes.md
@@ -76,6 +84,7 @@ nav:
           - guides/grid/labs.md
       - Reference:
           - reference/crds.md
+          - reference/sites.md
   - General:
       - Guides:
           - guides/troubleshooting.md
@@ -86,6 +95,7 @@ nav:
           - reference/commands.md
           - reference/environment.md
           - reference/metrics.md
+          - reference/limits.md
   - Internals:
       - architecture/overview.md
       - architecture/forge.md
