@@ -28,6 +28,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+from edge.routing.refusals import BadRequests, RefusalRun
+
 # Grid notices a failure within 3 s; a recovered provider should get traffic almost at once.
 BRIEFLY_S: Final = 1.0
 _AFTER_ERRORS_S: Final = 5.0
@@ -36,9 +38,6 @@ _AFTER_CONTROLS_S: Final = 30.0
 _MAX_TRIAL_S: Final = 10.0
 _ERRORS_IN_A_ROW: Final = 5
 _ABANDONED_IN_A_ROW: Final = 3
-_REFUSALS_IN_A_ROW: Final = 3
-_REFUSING_FOR_S: Final = 2.0
-_REFUSALS_EXPIRE_S: Final = 300.0
 
 
 class State(StrEnum):
@@ -88,28 +87,6 @@ class AttemptReport:
     retry_after_s: float = 0.0
     is_only_tenant: bool = False
     may_be_working: bool = False
-
-
-class RefusalRun:
-    """A count of refusals in a row. It starts again after a long pause."""
-
-    def __init__(self) -> None:
-        self._count = 0
-        self._first_at = 0.0
-        self._last_at = 0.0
-
-    def add(self, now: float) -> None:
-        if self._count == 0 or now - self._last_at > _REFUSALS_EXPIRE_S:
-            self._count = 0
-            self._first_at = now
-        self._count += 1
-        self._last_at = now
-
-    def reset(self) -> None:
-        self._count = 0
-
-    def is_long(self, now: float) -> bool:
-        return self._count >= _REFUSALS_IN_A_ROW and now - self._first_at >= _REFUSING_FOR_S
 
 
 @dataclass(slots=True)
@@ -163,9 +140,7 @@ class ServerHealth:
         self._erring_tenant: str | None = None
         self._several_tenants_erred = False
         self._refusals = RefusalRun()
-        self._bad_requests = 0
-        self._refused_tenants: set[str | None] = set()
-        self._has_refused_controls = False
+        self._bad_requests = BadRequests()
 
     @property
     def is_troubled(self) -> bool:
@@ -181,7 +156,7 @@ class ServerHealth:
     @property
     def awaits_client(self) -> bool:
         """Whether it is failing for refused control requests, which a client's success may yet refute."""
-        return self._has_refused_controls and self.state is State.FAILING
+        return self._bad_requests.include_controls and self.state is State.FAILING
 
     def unconfirmed_failure(self, tenant: str | None, now: float) -> UnconfirmedFailure | None:
         failure = self.unconfirmed.get(tenant)
@@ -225,10 +200,10 @@ class ServerHealth:
         if is_complete:
             self._errors = 0
             self._refusals.reset()
-            self._bad_requests = 0
+            self._bad_requests.restart_count()
             self.suspicion = None
             self.refuses_probes = False
-            self._forget_refusals()
+            self._bad_requests.refute()
         if self.unconfirmed:
             self.drop_unconfirmed(sent_at)
         if self.state is State.SERVING:
@@ -255,28 +230,23 @@ class ServerHealth:
         self.passed_probes.add(path)
         self._refusals.reset()
         self.refuses_probes = False
-        self._forget_refusals()
+        self._bad_requests.refute()
         self.clear("passed a probe")
 
     def controls_refused(self, failure: AttemptReport, now: float) -> None:
         """Avoid a server that seems to refuse everybody. One witness among several moves only itself."""
-        if not self._refused_tenants:  # it has answered meanwhile
+        if not self._bad_requests.tenants:  # it has answered meanwhile
             return
         self.refuses_probes = True
-        self._has_refused_controls = True
-        if failure.is_only_tenant or len(self._refused_tenants) > 1:
+        self._bad_requests.include_controls = True
+        if failure.is_only_tenant or len(self._bad_requests.tenants) > 1:
             self.unconfirmed.clear()
             self._avoid(State.FAILING, failure, now, _AFTER_CONTROLS_S)
             return
-        for tenant in self._refused_tenants:
+        for tenant in self._bad_requests.tenants:
             self.unconfirmed[tenant] = UnconfirmedFailure(
                 now, now + _AFTER_SILENCE_S, _AFTER_SILENCE_S, is_final=True
             )
-
-    def _forget_refusals(self) -> None:
-        if self._refused_tenants:
-            self._refused_tenants.clear()
-        self._has_refused_controls = False
 
     def probe_failed(self, failure: AttemptReport, now: float) -> None:
         """Take the failure of the gateway's own probe, which no client can have caused."""
@@ -335,16 +305,14 @@ class ServerHealth:
 
     def _observe_bad_request(self, report: AttemptReport, now: float) -> None:
         """Ask for a probe after several in a row, since the server may be refusing everybody."""
-        self._bad_requests += 1
-        if len(self._refused_tenants) < 2:
-            self._refused_tenants.add(report.tenant)
-        if self._has_refused_controls:
+        self._bad_requests.add(report.tenant)
+        if self._bad_requests.include_controls:
             self.controls_refused(report, now)
             return
         if self.refuses_probes and now - self._probe_refused_at < _AFTER_ERRORS_S:
             return
-        if report.can_probe and self.suspicion is None and self._bad_requests >= _REFUSALS_IN_A_ROW:
-            self._bad_requests = 0
+        if report.can_probe and self.suspicion is None and self._bad_requests.call_for_probe:
+            self._bad_requests.restart_count()
             self.suspicion = Result.REFUSED
 
     def _probe_refused(self, now: float) -> None:
