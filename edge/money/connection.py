@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from edge.money import schema, write_ahead_log
-from edge.money.write_ahead_log import companion
+from edge.money.write_ahead_log import Header, companion
 
 if TYPE_CHECKING:
     import sqlite3
@@ -26,6 +26,7 @@ _LOCK_WAIT_MS: Final = 5000
 _VERSION_AND_TABLES: Final = (
     "SELECT user_version, (SELECT count(*) FROM sqlite_master) FROM pragma_user_version"
 )
+_DEFINITIONS: Final = "SELECT sql FROM sqlite_master ORDER BY name"
 _UPSTREAMS_GOT_MORE: Final = "SELECT (SELECT total(usd) FROM spending) > total(usd) + 0.001 FROM usage"
 
 
@@ -213,19 +214,35 @@ def _refuse_foreign_log(file: Path) -> None:
     if not write_ahead_log.has_content(file) or not file.stat().st_size:
         return
     is_foreign = False
-    first = write_ahead_log.first_logged_number(file)
+    first = write_ahead_log.first_logged_header(file)
     with suppress(sqlite3.Error), closing(_connect(file, "immutable=1")) as without_log:
         last = write_ahead_log.last_number(without_log)
-        if first or last:
-            is_foreign = first > last + 1
+        if first.number or last:
+            is_foreign = first.number > last + 1 or _is_backup_made_by_sqlite(file, without_log, first)
         else:  # nothing is numbered, so only books that contradict each other can tell
             with closing(_connect(file, "mode=ro")) as with_log:
                 (is_foreign,) = with_log.execute(_UPSTREAMS_GOT_MORE).fetchone()
-    if is_foreign:
+    if is_foreign and first == write_ahead_log.first_logged_header(file):  # or a writer has moved on
         raise UsageFileError(
             f"{file} is older than the log beside it, as after a restore: stop all that has it open, "
             f"and delete {companion(file, '-wal')} to get the backup's books"
         )
+
+
+def _is_backup_made_by_sqlite(file: Path, without_log: sqlite3.Connection, first: Header) -> bool:
+    """Return whether the log, which begins with *first*, cannot follow from the file's schema version.
+
+    `VACUUM INTO` gives its backup the next version, and `.backup` counts from 1.
+    """
+    if not first.number:
+        return False
+    version = int(without_log.execute("PRAGMA schema_version").fetchone()[0])
+    if version > first.schema_version:  # a part of the file's own log may have been merged
+        return all(version > each.schema_version for each in write_ahead_log.logged_headers(file))
+    if first.schema_version <= version + 1:  # a `VACUUM` or a `.restore` in the log adds one
+        return False
+    with closing(_connect(file, "mode=ro")) as with_log:  # an upgrade adds more, with its tables
+        return with_log.execute(_DEFINITIONS).fetchall() == without_log.execute(_DEFINITIONS).fetchall()
 
 
 def _data_version(database: sqlite3.Connection) -> int:

@@ -2,7 +2,8 @@
 
 SQLite applies whatever log lies beside a file, even if a backup has since replaced that file. So every
 transaction empties the log. A reader's open query or a kill can prevent that. Transactions are therefore
-numbered in the file's header, which shows whether a log continues the file beside it.
+numbered in the file's header, which shows whether a log continues the file beside it. A backup from the
+time of the log has a fitting number, but SQLite gives it a schema version of its own.
 
 Every function blocks.
 """
@@ -12,18 +13,26 @@ from __future__ import annotations
 import os
 import stat
 import struct
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
     import sqlite3
 
 # See https://www.sqlite.org/fileformat2.html.
 _LOG_HEADER: Final = struct.Struct(">8xI4x8s8x")  # page size, salt
-_FRAME: Final = struct.Struct(">I4x8s8x68xI")  # page number, salt, and the application ID if it is page 1
+_FRAME: Final = struct.Struct(">I4x8s8x40xI24xI")  # page number, salt, and if it is page 1, the `Header`
 _FRAME_HEADER_BYTES: Final = 24
 _NUMBERS: Final = 2**31
+
+
+class Header(NamedTuple):
+    """What the file's first page says about its state."""
+
+    number: int
+    schema_version: int
 
 
 def companion(file: Path, suffix: str) -> Path:
@@ -48,15 +57,20 @@ def number_transaction(database: sqlite3.Connection) -> None:
     database.execute(f"PRAGMA application_id = {(last_number(database) + 1) % _NUMBERS}")
 
 
-def first_logged_number(file: Path) -> int:
-    """Return the number of the first transaction in the log of *file*; 0 if it has none."""
+def logged_headers(file: Path) -> Iterator[Header]:
+    """Yield each version of the header in the log of *file*, oldest first."""
     with suppress(OSError, struct.error), companion(file, "-wal").open("rb") as log:
         page_bytes, salt = _LOG_HEADER.unpack(log.read(_LOG_HEADER.size))
         while True:
-            page, frame_salt, number = _FRAME.unpack_from(log.read(_FRAME_HEADER_BYTES + page_bytes))
+            frame = log.read(_FRAME_HEADER_BYTES + page_bytes)
+            page, frame_salt, schema_version, number = _FRAME.unpack_from(frame)
             if page == 1 and frame_salt == salt:
-                return int(number)
-    return 0
+                yield Header(number, schema_version)
+
+
+def first_logged_header(file: Path) -> Header:
+    """Return the oldest header in the log of *file*; zeros if it has none."""
+    return next(logged_headers(file), Header(0, 0))
 
 
 def empty(database: sqlite3.Connection) -> bool:

@@ -103,6 +103,49 @@ def test_a_backup_that_is_copied_into_place_gives_its_books_or_a_refusal(
     assert books.buy().spend[PAYEE].month == usd(books.file) == 2
 
 
+def open_query(file):
+    viewer = sqlite3.connect(f"{file.as_uri()}?mode=ro", uri=True)
+    viewer.execute("BEGIN")
+    viewer.execute("SELECT * FROM usage").fetchall()
+    return closing(viewer)
+
+
+@pytest.mark.needs("sqlite3")
+@pytest.mark.parametrize("logged_requests", [0, 1, 3])
+@pytest.mark.parametrize("command", ["VACUUM INTO 'backup.db'", ".backup backup.db"])
+def test_a_backup_from_the_time_of_the_log_is_refused_beside_it(books, tmp_path, command, logged_requests):
+    books.buy()
+    with open_query(books.file):
+        for _ in range(logged_requests):
+            books.buy()
+        subprocess.run(["sqlite3", books.file, command], cwd=tmp_path, check=True)
+        books.buy()
+        books.close()
+    shutil.copy(tmp_path / "backup.db", books.file)
+    with pytest.raises(UsageFileError, match=r"delete .*usage\.db-wal"):
+        books.buy()
+    Path(f"{books.file}-wal").unlink()
+    assert usd(books.file) == 1 + logged_requests
+
+
+@pytest.mark.parametrize("is_partly_merged", [False, True])
+@pytest.mark.parametrize("logged_requests", [0, 1])
+@pytest.mark.parametrize("sql", ["VACUUM", "ANALYZE", "BEGIN; CREATE TABLE a(x); CREATE TABLE b(x); COMMIT"])
+def test_the_files_own_log_may_change_its_schema(books, sql, logged_requests, is_partly_merged):
+    books.buy()
+    with open_query(books.file) as viewer:
+        for _ in range(logged_requests):
+            books.buy()
+        with closing(sqlite3.connect(books.file)) as administrator:
+            administrator.executescript(sql)
+        with open_query(books.file):
+            if is_partly_merged:
+                viewer.rollback()
+            books.buy()
+            books.close()
+    assert usd(books.file) == 2 + logged_requests
+
+
 @pytest.mark.needs("sqlite3")
 def test_the_guides_backup_and_restore_work_beside_an_old_log(books, tmp_path):
     guide = (ROOT / "docs/guides/gateway/operations.md").read_text()
