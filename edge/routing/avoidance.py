@@ -121,7 +121,7 @@ def _find_troubles(route: Route, query: RouteQuery, registry: HealthRegistry, no
     for candidate in route.candidates:
         key = candidate.stable_id
         state = registry.avoided_as(candidate.cluster, now)
-        if state is State.SERVING:
+        if state is State.SERVING and not registry.wants_opinion_of(key, query.tenant):
             state = registry.avoided_as(key, now)
         failure = registry.unconfirmed_failure(key, query.tenant, now)
         if failure is not None and failure.is_final and state is not State.DOWN:

@@ -141,6 +141,7 @@ class ServerHealth:
         self._several_tenants_erred = False
         self._refusals = RefusalRun()
         self._bad_requests = BadRequests()
+        self._has_one_witness = False
 
     @property
     def is_troubled(self) -> bool:
@@ -157,6 +158,10 @@ class ServerHealth:
     def awaits_client(self) -> bool:
         """Whether it is failing for refused control requests, which a client's success may yet refute."""
         return self._bad_requests.include_controls and self.state is State.FAILING
+
+    def wants_opinion_of(self, tenant: str | None) -> bool:
+        """Whether it is failing only for the refusals of another tenant, which was the only one then."""
+        return self._has_one_witness and self.awaits_client and tenant not in self._bad_requests.tenants
 
     def unconfirmed_failure(self, tenant: str | None, now: float) -> UnconfirmedFailure | None:
         failure = self.unconfirmed.get(tenant)
@@ -242,6 +247,7 @@ class ServerHealth:
         if failure.is_only_tenant or len(self._bad_requests.tenants) > 1:
             self.unconfirmed.clear()
             self._avoid(State.FAILING, failure, now, _AFTER_CONTROLS_S)
+            self._has_one_witness = len(self._bad_requests.tenants) == 1
             return
         for tenant in self._bad_requests.tenants:
             self.unconfirmed[tenant] = UnconfirmedFailure(
@@ -389,6 +395,7 @@ class ServerHealth:
             self.suspicion = report.result
 
     def _avoid(self, state: State, report: AttemptReport, now: float, default_s: float) -> None:
+        self._has_one_witness = False
         self._asked_for_time = report.retry_after_s > 0
         self._avoid_s = report.retry_after_s or default_s
         self._failed_at = now

@@ -101,6 +101,10 @@ class HealthRegistry:
         server = self.troubled.get(key)
         return None if server is None else server.unconfirmed_failure(tenant, now)
 
+    def wants_opinion_of(self, key: str, tenant: str | None) -> bool:
+        server = self.troubled.get(key)
+        return server is not None and server.wants_opinion_of(tenant)
+
     def holds_requests(self, key: str) -> bool:
         server = self.troubled.get(key)
         return server is not None and server.holds_requests

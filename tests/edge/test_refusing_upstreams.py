@@ -240,6 +240,21 @@ async def test_a_sound_server_with_one_wording_for_all_errors(tmp_path, accepts,
     assert "good" not in prompts(paid)
 
 
+@pytest.mark.parametrize(("is_sound", "first", "paid_for"), [(True, 200, 0), (False, 400, 3)])
+@in_virtual_time
+async def test_a_second_tenant_tries_the_server_that_refused_the_first(tmp_path, is_sound, first, paid_for):
+    async def answer(request, wire):
+        is_good = request.line.startswith(b"GET") or (is_sound and b"good" in request.body)
+        await wire.send(OK if is_good else response(400, body=b"Bad request"))
+
+    async with Office(tmp_path) as office:
+        bob = create_key(tmp_path / "keys.json", "bob")
+        _, paid = await start(office, answer)
+        await ask_in_turn(office, [office.key], "bad", 6)
+        assert await ask_in_turn(office, [bob], "good", 4) == [first, 200, 200, 200]
+    assert prompts(paid).count("good") == paid_for
+
+
 KEY = b"sk-first/second"
 ECHO = b'{"error": {"message": "Bad key %b."}}' % KEY
 ECHOES = {
