@@ -37,6 +37,9 @@ _NO_MODEL: Final = re.compile(
     rb'|model_not_found|DeploymentNotFound|(?:no such|unknown) model|"model: ',
     re.IGNORECASE,
 )
+_MODEL_IS_GONE: Final = re.compile(
+    rb'(?:^|(?<=")(?<!\\"))(?:the )?model(?: \S{1,300})? (?:is )?not (?:loaded|found)', re.IGNORECASE
+)
 _BLAMES_A_FIELD: Final = re.compile(rb'"param"\s*:\s*"(?!model"|None"|")')
 _LOADING: Final = re.compile(rb"loading model|model is (?:currently |still )?loading", re.IGNORECASE)
 _CODE: Final = re.compile(rb'"code"\s*:\s*"?([45][0-9][0-9])\b')
@@ -75,6 +78,11 @@ def _bad_request_result(status: int, text: bytes, request_body: bytes | bytearra
     if _says(_NO_CREDIT, text, request_body):
         return Result.NO_CREDIT
     return Result.UNAUTHORIZED if _says(_BAD_KEY, text, request_body) else Result.REFUSED
+
+
+def says_model_is_gone(text: bytes, request_body: bytes | bytearray) -> bool:
+    """Return whether an error opens with the lack of the model, as llama.cpp's 400 does."""
+    return not _BLAMES_A_FIELD.search(text) and _says(_MODEL_IS_GONE, text, request_body)
 
 
 def _says(wording: re.Pattern[bytes], text: bytes, request_body: bytes | bytearray) -> bool:

@@ -297,3 +297,23 @@ async def test_an_echo_of_the_clients_words_moves_nobody_on_a_route_without_prob
         for key in [office.key, bob] * 4:
             await office.ask(key=key, path=b"/v1/audio/speech", voice=words)
     assert prompts(paid) == []
+
+
+@pytest.mark.parametrize(
+    ("message", "voice", "paid_for"),
+    [
+        ("model is not loaded", "amy", 3),
+        ("model 'llama' not found", "amy", 3),
+        ("Voice model 'amy' not found", "amy", 0),
+        ("The input is too long for this model", "amy", 0),
+        ("model is not loaded: no such voice", "model is not loaded", 0),
+    ],
+)
+@in_virtual_time
+async def test_a_speech_server_is_believed_that_its_model_is_gone(tmp_path, message, voice, paid_for):
+    async with Office(tmp_path) as office:
+        bob = create_key(tmp_path / "keys.json", "bob")
+        _, paid = await start(office, response(400, body=b'{"error": {"message": "%b"}}' % message.encode()))
+        for key in [office.key, bob] * 4:
+            await office.ask(key=key, path=b"/v1/audio/speech", voice=voice)
+    assert len(prompts(paid)) == paid_for

@@ -12,7 +12,7 @@ from edge.filters.grid_route.probe_request import ProbeTarget, api_of
 from edge.filters.grid_route.prober import Prober
 from edge.money.token_usage import read_answer
 from edge.routing.avoidance import is_own
-from edge.routing.error_text import event_result, status_result
+from edge.routing.error_text import event_result, says_model_is_gone, status_result
 from edge.routing.health import AttemptReport, Result, State
 from edge.routing.health_registry import HealthRegistry
 from edge.routing.load import Load
@@ -182,6 +182,8 @@ class OutlierDetector:
     def _record_refusal(self, exchange: Exchange, reply: Reply, result: Result) -> None:
         if reply.status == 404 and exchange.mcp is not None:  # it is about a session
             result = Result.REFUSED
+        elif reply.status == 400 and result is Result.REFUSED and _lacks_media_model(exchange):
+            result = Result.ERROR
         retry_after_s = parse_retry_after(reply.get(b"retry-after") or b"", self._wall())
         cause = f"status {reply.status}" if reply.status >= 300 else "error event"
         self._record(exchange, result, cause, retry_after_s or 0.0)
@@ -295,3 +297,10 @@ class OutlierDetector:
         prober.target = target
         prober.load = self.load
         prober.wake()
+
+
+def _lacks_media_model(exchange: Exchange) -> bool:
+    """Routes for audio and images have no probe, so only the server's words can show that it is at fault."""
+    if api_of(exchange.probe_path) or not runs_model(exchange.request, exchange.model):
+        return False
+    return says_model_is_gone(exchange.excerpt, exchange.request.body)
