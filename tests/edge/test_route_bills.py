@@ -240,6 +240,27 @@ def test_who_is_asked_for_the_usage_of_streams(tmp_path, server, without_budget,
         assert usage.options["upstreams"][0].get("request_usage", True) is is_asked
 
 
+SEARCH = {"data_sources": [{"type": "azure_search"}]}
+
+
+@pytest.mark.parametrize(
+    ("vendor", "fields", "budget", "is_asked"),
+    [
+        (AZURE, SEARCH, {}, False),
+        (AZURE, {"user": "data_sources"}, {}, True),
+        (AZURE, SEARCH, {"usd_per_day": 5}, True),
+        ("https://api.openai.com/v1", SEARCH, {}, True),
+    ],
+)
+@in_virtual_time
+async def test_azures_search_is_not_asked_for_usage(tmp_path, monkeypatch, vendor, fields, budget, is_asked):
+    monkeypatch.setattr("edge.config.short_billing._api_url", lambda _: vendor)  # only to look up prices
+    async with Office(tmp_path) as office:
+        api = await start(office, reporting(), {"model": "gpt-4o"}, **budget)
+        await office.ask(stream=True, **fields)
+    assert (b"stream_options" in api.received[0].body) is is_asked
+
+
 REASONED = {"completion_tokens_details": {"reasoning_tokens": 900}}
 LONG_WRITES = {"prompt_tokens_details": {"cache_write_tokens": 100, "cache_write_tokens_details": {"ttl_12h_tokens": 100}}}  # fmt: skip
 

@@ -61,6 +61,11 @@ def with_usage(body: bytes | bytearray) -> bytes | None:
         return None
 
 
+def has_member(body: bytes | bytearray, name: str) -> bool:
+    """Return whether the JSON object in *body* has *name* at its top level."""
+    return name in _members(body)
+
+
 def _is_dense(body: bytes | bytearray) -> bool:
     if len(body) <= 2 * _MAX_CONTAINERS:
         return False

@@ -20,7 +20,7 @@ from typing import ClassVar, Final
 
 from edge.chain import WAIT, Chain, Exchange, Response, Traits, recheck, refuse
 from edge.filters.context import FilterConfigError, FilterContext
-from edge.filters.metering.fields import with_usage
+from edge.filters.metering.fields import has_member, with_usage
 from edge.filters.metering.meter import TokenMeter
 from edge.filters.metering.pricing import add_to_spend, final_charges, most_usd, running_charge, total_usd
 from edge.filters.metering.usage_event import UsageEventRemover
@@ -171,7 +171,7 @@ class Usage(_FilterMetadata):
         if exchange.is_external and not self.options.request_external_usage:
             return
         is_listed = "*" in self._asked or exchange.cluster in self._asked
-        if meter.can_ask and (is_listed if tariff is None else tariff.request_usage):
+        if meter.can_ask and (is_listed if tariff is None else _may_ask_for_usage(tariff, request.body)):
             body = with_usage(request.body)
             if body is not None:
                 request.body = body
@@ -320,6 +320,14 @@ def _is_openais(tariff: Tariff | None) -> bool:
     if tariff is None or tariff.prices.listing is None:
         return False
     return tariff.request_usage and tariff.prices.listing.vendor in ("openai", "azure")
+
+
+def _may_ask_for_usage(tariff: Tariff, body: bytes | bytearray) -> bool:
+    """Azure refuses `stream_options` beside `data_sources`. Under a limit, no client may opt out that way."""
+    listing = tariff.prices.listing
+    if tariff.has_cap or listing is None or listing.vendor != "azure":
+        return tariff.request_usage
+    return tariff.request_usage and not has_member(body, "data_sources")
 
 
 def _open_journal(file: Path | None, wall: float) -> Journal:
