@@ -225,7 +225,7 @@ def _refuse_foreign_log(file: Path) -> None:
     if is_foreign and first == write_ahead_log.first_logged_header(file):  # or a writer has moved on
         raise UsageFileError(
             f"{file} is older than the log beside it, as after a restore: stop all that has it open, "
-            f"and delete {companion(file, '-wal')} to get the backup's books"
+            f"then delete {companion(file, '-wal')} and restore the backup again"
         )
 
 

@@ -128,6 +128,25 @@ def test_a_backup_from_the_time_of_the_log_is_refused_beside_it(books, tmp_path,
     assert usd(books.file) == 1 + logged_requests
 
 
+@pytest.mark.needs("sqlite3")
+def test_the_refusals_advice_also_fits_a_restore_that_is_still_in_the_log(books, tmp_path):
+    def sqlite(command):
+        subprocess.run(["sqlite3", books.file, command], cwd=tmp_path, check=True)
+
+    for name in ("early", "middle", "late"):
+        books.buy()
+        sqlite(f"VACUUM INTO '{name}'")
+    books.close()
+    sqlite(".restore early")
+    with open_query(books.file):
+        sqlite(".restore late")
+    with pytest.raises(UsageFileError, match="db-wal and restore the backup again"):
+        books.buy()
+    Path(f"{books.file}-wal").unlink()
+    sqlite(".restore late")
+    assert usd(books.file) == 3
+
+
 @pytest.mark.parametrize("is_partly_merged", [False, True])
 @pytest.mark.parametrize("logged_requests", [0, 1])
 @pytest.mark.parametrize("sql", ["VACUUM", "ANALYZE", "BEGIN; CREATE TABLE a(x); CREATE TABLE b(x); COMMIT"])
