@@ -44,7 +44,9 @@ _Charge = tuple[str, bool, str, str, Basis, tuple[int, int, int, int, int, float
 _DECODE: Final = msgspec.json.Decoder(tuple[list[_Row], list[_Charge]]).decode
 
 
-def record(database: sqlite3.Connection, writer: str, *booked: Entries) -> list[Breakdown]:
+def record(
+    database: sqlite3.Connection, writer: str, *booked: Entries, version_step: int = 1
+) -> list[Breakdown]:
     """Add what *writer* has *booked* in this file, and return the breakdowns whose charges changed."""
     whole = Entries()
     for each in booked:
@@ -56,7 +58,7 @@ def record(database: sqlite3.Connection, writer: str, *booked: Entries) -> list[
         version, text = database.execute(_READ_ONE, key).fetchone() or (0, "")
         if text:
             entries.add(_decode(item, text))
-        breakdown = Breakdown(item, writer, version + 1, encode(entries))
+        breakdown = Breakdown(item, writer, version + version_step, encode(entries))
         database.execute(_UPSERT, (*key, breakdown.version, breakdown.text))
         if has_charges:
             changed.append(breakdown)

@@ -152,7 +152,8 @@ def correct(file: Path, day: str, model: str, rule: Rule) -> Correction:
     """Correct the books of a gateway without a store. `shared_correction` is for the others."""
     try:
         with writing(file) as database, closing(LivenessLock(file)) as liveness_lock:
-            charges = own_charges(database, day, model)
+            itemise_earlier_releases(database, day, model)
+            charges = read_charges(database, day, model)
             live = reservations.read_live(database, liveness_lock)
             if is_running(live, day, model):  # their ends take these charges back
                 charges = {key: charge for key, charge in charges.items() if key.basis is not Basis.RUNNING}
@@ -186,13 +187,7 @@ def is_running(by_process: Mapping[int, list[Reservation]], day: str, model: str
     return False
 
 
-def own_charges(database: sqlite3.Connection, day: str, model: str) -> Charges:
-    """Return the charges that make up this file's USD for the model on *day*."""
-    _itemise_earlier_releases(database, day, model)
-    return _read_charges(database, day, model)
-
-
-def _read_charges(database: sqlite3.Connection, day: str, model: str) -> Charges:
+def read_charges(database: sqlite3.Connection, day: str, model: str) -> Charges:
     """Return the model's charges on *day*, without those that were taken back."""
     charges = {}
     for row in database.execute(_CHARGES, (day, model)):
@@ -204,7 +199,7 @@ def _read_charges(database: sqlite3.Connection, day: str, model: str) -> Charges
     return charges
 
 
-def _itemise_earlier_releases(database: sqlite3.Connection, day: str, model: str) -> None:
+def itemise_earlier_releases(database: sqlite3.Connection, day: str, model: str) -> None:
     """Add charges for the totals that have none, such as those of releases before 0.6.0. No total changes.
 
     Nothing says whether those USD were reported or computed, so they all get the basis SHARE.
@@ -215,7 +210,7 @@ def _itemise_earlier_releases(database: sqlite3.Connection, day: str, model: str
         row.usd = usd
         rows[UsageKey(day, tenant, key, model, bool(is_paid))] = row
     by_payee: dict[str, float] = dict(database.execute(_PAYEES, (day, model)).fetchall())
-    itemised = _read_charges(database, day, model)
+    itemised = read_charges(database, day, model)
     has_no_costs = not itemised and all(row.usd <= ROUNDING_USD for row in rows.values())
     for charge_key, charge in itemised.items():
         rows[charge_key.usage].add(charge, -1)

@@ -9,17 +9,16 @@ The charges come from the breakdowns. Spend that has none, because 0.7.0 or earl
 
 from __future__ import annotations
 
-import hashlib
 from collections import defaultdict
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from edge.money import breakdowns
 from edge.money.bill import read_month
 from edge.money.charges import Basis, Charge, ChargeKey, Entries
-from edge.money.correction import Charges, Correction, Rule, own_charges, summarise
+from edge.money.correction import Charges, Correction, Rule, itemise_earlier_releases, summarise
+from edge.money.earlier_charges import break_down, without_breakdown
 from edge.money.schema import CORRECTION
-from edge.money.shares import NO_STORE, Breakdown, Item, Share, for_all_gateways, gains_from
+from edge.money.shares import UNPRICED_REQUESTS, Breakdown, Item, Share, for_all_gateways, gains_from
 from edge.money.usage_file import DRIFT_USD, UsageFileError, UsageKey
 
 if TYPE_CHECKING:
@@ -35,16 +34,13 @@ class SharedDay:
 
     def __init__(self, database: sqlite3.Connection, prefix: str, day: str) -> None:
         self._day = day
-        known = breakdowns.read_all(database, prefix, day, day)
-        self._corrections = [each for each in known if each.writer.startswith(CORRECTION)]
-        self._booked = breakdowns.total(each for each in known if not each.writer.startswith(CORRECTION))
         month = read_month(database, prefix, day[:7])
-        self._rest: dict[Item, float] = defaultdict(float)
-        for item, amount in for_all_gateways(month.own, month.elsewhere, {}).items():
-            if item.day == day:
-                self._rest[item] = amount
-        self._explain(self._booked)
+        shared = for_all_gateways(month.own, month.elsewhere, {})
+        self._shared = {item: amount for item, amount in shared.items() if item.day == day}
+        self._read_breakdowns(database, prefix)
         self.news = self._break_down_own_rest(database)
+        if self.news:
+            self._read_breakdowns(database, prefix)
 
     def correct(
         self, model: str, rule: Rule, wall: float, *, is_total: bool, is_running: bool
@@ -74,6 +70,10 @@ class SharedDay:
         rest_usd = 0.0 if is_total else sum(self._rest_by_upstream(model).values())
         if not charges and not rest_usd:
             raise UsageFileError(f"no gateway has a paid request for {model!r} on {self._day}")
+        unpriced = self._unpriced_elsewhere(model)
+        tenants = {key.usage.tenant for key in charges}.union(unpriced)
+        if is_total and unpriced and len(tenants) > 1:
+            raise _needs_other_files("which part of the total is for unpriced requests")
         corrected = rule(charges)
         for key, charge in corrected.items():
             changes.charge(key, charges[key], -1)
@@ -87,35 +87,36 @@ class SharedDay:
             shares.append(Share(item, writer, version, amount))
         for item, entries in breakdowns.by_key(changes).items():
             shares.append(Breakdown(item, writer, version, breakdowns.encode(entries)))
-        return summarise(charges, corrected)._replace(elsewhere_usd=rest_usd), shares
+        result = summarise(charges, corrected)
+        unpriced_requests = result.unpriced_requests + round(sum(unpriced.values()))
+        return result._replace(elsewhere_usd=rest_usd, unpriced_requests=unpriced_requests), shares
 
-    def _explain(self, entries: Entries) -> None:
-        for item, amount in gains_from(self._day, entries).items():
+    def _read_breakdowns(self, database: sqlite3.Connection, prefix: str) -> None:
+        known = breakdowns.read_all(database, prefix, self._day, self._day)
+        self._corrections = [each for each in known if each.writer.startswith(CORRECTION)]
+        self._booked = breakdowns.total(each for each in known if not each.writer.startswith(CORRECTION))
+        self._rest: dict[Item, float] = defaultdict(float, self._shared)
+        for item, amount in gains_from(self._day, self._booked).items():
             self._rest[item] -= amount
 
     def _break_down_own_rest(self, database: sqlite3.Connection) -> list[Breakdown]:
         """Add breakdowns for this file's charges that lack one, unless a copy of the file has done so."""
-        recorded = breakdowns.total(breakdowns.read(database, NO_STORE, self._day, self._day)).charges
-        # A correction that has already divided a model's rest must find the same rest again.
-        corrected = breakdowns.total(self._corrections).charges
-        divided = {key.usage.model for key in corrected if key not in self._booked.charges}
-        entries = Entries()
         paid_models = "SELECT DISTINCT model FROM usage WHERE day = ? AND (is_paid OR usd > 0)"
         for (model,) in database.execute(paid_models, (self._day,)).fetchall():
-            for key, charge in own_charges(database, self._day, model).items():
-                rest = replace(charge)
-                rest.add(recorded.get(key, Charge()), -1)
-                if model not in divided and not rest.is_empty:
-                    entries.charges[key] = rest
-        gains = gains_from(self._day, entries)
-        lacking = {item: self._rest[item] for item in gains if item.kind != "account"}
-        if any(gains[item] > amount + DRIFT_USD for item, amount in lacking.items()):
-            return []
-        self._booked.add(entries)
-        self._explain(entries)
-        # Two copies that do this at the same time choose the same name.
-        writer = hashlib.sha256(repr((entries, lacking)).encode()).hexdigest()[:16]
-        return breakdowns.record(database, writer, entries)
+            itemise_earlier_releases(database, self._day, model)
+        entries = without_breakdown(database, self._day)
+        for item, amount in gains_from(self._day, entries).items():
+            if item.kind != "account" and amount > self._rest[item] + DRIFT_USD:
+                return []
+        return break_down(database, self._day, entries)
+
+    def _unpriced_elsewhere(self, model: str) -> dict[str, float]:
+        """Return each tenant's unpriced requests that have no breakdown, if *model* has lacked a price."""
+        booked = [charge for key, charge in self._booked.charges.items() if key.usage.model == model]
+        if not any(charge.unpriced_requests for charge in booked):
+            return {}
+        rest = self._rest_of("tenant")
+        return {item.name: count for item, count in rest.items() if item.detail == UNPRICED_REQUESTS}
 
     def _rest_of(self, kind: str) -> dict[Item, float]:
         return {item: usd for item, usd in self._rest.items() if item.kind == kind and abs(usd) > DRIFT_USD}
@@ -132,11 +133,7 @@ class SharedDay:
         tenants = {item.name: usd for item, usd in self._rest_of("tenant").items() if not item.detail}
         models = {item.name for item in self._rest_of("upstream")}
         if min(tenants.values(), default=0) <= 0 or (len(tenants) > 1 and len(models) > 1):
-            raise UsageFileError(
-                f"nothing was changed, because it is unknown who spent {sum(upstreams.values()):.4f} USD "
-                f"on {model!r} at gateways of 0.7.0 or earlier: upgrade those, and repeat this there "
-                "or with their files as --usage-file"
-            )
+            raise _needs_other_files(f"who spent {sum(upstreams.values()):.4f} USD on {model!r}")
         accounts = {key.billed_as: key.account for key in self._booked.charges if key.usage.model == model}
         tenants_usd = sum(tenants.values())
         for billed_as, upstream_usd in upstreams.items():
@@ -145,3 +142,10 @@ class SharedDay:
                 key = ChargeKey(row, billed_as, accounts.get(billed_as, ""), Basis.SHARE)
                 entries.charge(key, Charge(usd=upstream_usd * usd / tenants_usd))
         return entries
+
+
+def _needs_other_files(unknown: str) -> UsageFileError:
+    return UsageFileError(
+        f"nothing was changed, because it is unknown {unknown} at gateways of 0.7.0 or earlier: "
+        "upgrade those, and repeat this there or with their files as --usage-file"
+    )

@@ -20,6 +20,7 @@ from edge.money.caps import Admission, Claim, Costs, Reservation, Spend, decide,
 from edge.money.charges import Entries, book
 from edge.money.connection import UsageConnection
 from edge.money.copies import EarlierSpend, check_earlier_spend
+from edge.money.earlier_charges import break_down_month
 from edge.money.liveness_lock import LivenessLock
 from edge.money.month_totals import MonthTotals
 from edge.money.runs import start_run
@@ -122,6 +123,7 @@ def commit(
                 start_run(database, month, read_books(database, month, batch.payees))
                 if sharing is not None:
                     ShareTable(database, sharing, month).adopt_runs()
+                    break_down_month(database, month)
             book(database, batch.entries)
             if sharing is not None:
                 receive(database, sharing, month)

@@ -215,7 +215,8 @@ async def test_a_released_gateway_shares_the_store_and_its_days_can_be_corrected
     assert "it is unknown who spent" in await team.reprice("new", "n", total, code=1)
     await team.stop("old")
     await team.start("old")
-    for name in ("old", "new"):
+    await team.spend(team.gateways["old"])
+    for name in ("new", "old"):
         await team.reprice(name, "n", total)
         await team.check()
 
