@@ -103,7 +103,7 @@ def replace_trust(folder: GridFolder, site: str, trust: NetworkTrust) -> list[st
     folder.write(name, changed.encode())
     newly_revoked = [each for each in trust.revoked_sites if each not in before.revoked_sites]
     host_check.warn_of_unknown_sites(folder, site, newly_revoked, trust.domain)
-    return [revoked for revoked in trust.revoked_sites if revoked not in before.revoked_sites]
+    return newly_revoked
 
 
 def _undone(before: NetworkTrust, after: NetworkTrust) -> Iterator[str]:

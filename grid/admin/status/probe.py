@@ -33,6 +33,12 @@ _MEDIA_PATHS = ("/v1/audio/speech", "/v1/audio/transcriptions", "/v1/images/gene
 _INPUT_MISSED = (400, 415, 422)
 _OTHER_API = (400, 404, 405, 501)
 """How servers refuse a request for an API that the model does not have."""
+_CANNOT_SERVE = re.compile(
+    r"model.*(not found|not exist|not loaded|deprecated|decommissioned)|(invalid|unknown|no such) model"
+    r"|api.key|budget|credit|billing",
+    re.IGNORECASE,
+)
+"""Refusals that hold for every API. A media request would hide them, since its input is checked first."""
 _ABOUT_THE_CALLER = (
     "address_not_allowed",
     "budget_exhausted",
@@ -111,6 +117,8 @@ class EdgeClient:
             failures.append(failure)
             if status not in _OTHER_API:
                 return failures[0]
+        if _CANNOT_SERVE.search(failures[0].text):
+            return failures[0]
         for path in _MEDIA_PATHS:
             status, failure = self._post(path, {"model": model}, candidate)
             if failure is None or (status in _INPUT_MISSED and failure not in failures):
@@ -252,7 +260,9 @@ def _read_error(body: bytes) -> tuple[str, str]:
     except (ValueError, RecursionError):
         return "", ""
     code = ""
-    error = document.get("error") if isinstance(document, dict) else None
+    if not isinstance(document, dict):
+        return "", ""
+    error = document if document.get("object") == "error" else document.get("error")  # as older vLLM has it
     if isinstance(error, dict):
         code = str(error.get("code") or "")
         error = error.get("message") or error
