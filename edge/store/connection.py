@@ -26,6 +26,8 @@ _CAUSES = {
     "MISCONF": "it cannot save to its disk",
 }
 """By a pattern for the error's class and text. Errors inside a script have no class of their own."""
+_HUNG_UP = re.compile("reset by peer|broken pipe|connection (lost|closed)", re.IGNORECASE)
+"""TLS 1.3 refuses a client's certificate after the handshake, and the reset can overtake that alert."""
 
 
 class StoreFailure(Exception):
@@ -93,7 +95,8 @@ class StoreConnection:
 
     async def execute(self, commands: Sequence[Arguments], blocks_s: float = 0.0) -> list[Any]:
         """Return the replies, with None for a command that the server rejected. Raises StoreFailure."""
-        if self._connection is None or not self._connection.is_connected:
+        is_new = self._connection is None or not self._connection.is_connected
+        if is_new:
             self._renew()
         connection = self._connection
         self.refusal = ""
@@ -103,7 +106,10 @@ class StoreConnection:
                 return [await self._read() for _ in commands]
         except (exceptions.RedisError, OSError, ValueError) as error:
             await self.close()
-            raise StoreFailure(_reason(error), _cause(error)) from None
+            cause = _cause(error)
+            if not cause and is_new and isinstance(connection, SSLConnection) and _HUNG_UP.search(str(error)):
+                cause = "it closes new TLS connections; it may want another certificate in store.cert_file"
+            raise StoreFailure(_reason(error), cause) from None
 
     async def close(self) -> None:
         if self._connection is not None:

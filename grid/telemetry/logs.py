@@ -31,7 +31,7 @@ FIELDS = frozenset(
         "revision", "previous_revision", "digest", "generated_at", "valid_until", "age_s", "state",
         "previous_state", "phase", "previous_phase", "score", "candidates", "incarnation",
         "generation", "resource", "verb", "count", "attempt", "wait_s", "error", "fault", "places",
-        "signal", "version", "build", "problems", "size", "note",
+        "signal", "version", "build", "problems", "size", "note", "cause",
     }
 )  # fmt: skip
 

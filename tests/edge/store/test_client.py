@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import logging
 import tempfile
 from pathlib import Path
@@ -11,6 +12,7 @@ import pytest
 from edge.config.problems import ConfigRejected
 from edge.server.config_dump import dump
 from grid.contract.status import read_status
+from grid.telemetry.logs import JsonLines
 from tests.edge.kit.in_process_gateway import built, write
 from tests.edge.kit.redis_servers import PATIENT, USES_100, either_store, front, quota_config, redis_server
 from tests.kit.backends import backend
@@ -24,6 +26,12 @@ pytestmark = [pytest.mark.usefixtures("either_store"), pytest.mark.slow]
 
 PASSWORD = "hunter2-of-the-store"
 LIMIT = {"requests": 5}
+
+
+def logged_causes(caplog) -> str:
+    """The formatter drops every field that it does not know, so read what it prints."""
+    lines = [json.loads(JsonLines().format(record)) for record in caplog.records if record.msg == "store"]
+    return " ".join(line.get("cause", "") for line in lines)
 
 
 @pytest.mark.parametrize(
@@ -180,8 +188,18 @@ async def test_rotated_certificates_are_used_without_a_reload(tmp_path) -> None:
             await gateway.sees_store(up=True)
 
 
-@pytest.mark.parametrize(("name", "up"), [("127.0.0.1", True), ("another.test", False)])
-async def test_tls_verifies_the_servers_name(tmp_path, name, up) -> None:
+@pytest.mark.parametrize(
+    ("name", "left_out", "cause"),
+    [
+        ("127.0.0.1", (), ""),
+        ("another.test", (), "not for this name"),
+        ("127.0.0.1", ("ca_file",), "certificate is not trusted"),
+        ("127.0.0.1", ("cert_file", "key_file"), "store.cert_file"),
+    ],
+)
+async def test_tls_is_verified_and_the_log_names_why_it_fails(
+    tmp_path, caplog, name, left_out, cause
+) -> None:
     authority, port = Authority(tmp_path), free_port()
     leaf, own = authority.leaf(name, file="server"), authority.leaf("edge")
     files = (
@@ -194,10 +212,14 @@ async def test_tls_verifies_the_servers_name(tmp_path, name, up) -> None:
     )
     paths = {"ca_file": str(authority.path), "cert_file": str(own.certificate), "key_file": str(own.key)}
     store = {"url": f"rediss://127.0.0.1:{port}", **paths, **PATIENT}
+    for setting in left_out:
+        del store[setting]
     with redis_server(tmp_path, "--tls-port", str(port), *map(str, files)) as server:
         server.call("PING")
         async with front(tmp_path, quota_config(1, store, default=LIMIT)) as gateway:
-            await gateway.sees_store(up=up)
+            await gateway.sees_store(up=not cause)
+        if cause:
+            await soon(lambda: cause in logged_causes(caplog), "the log names the cause")
 
 
 @pytest.mark.parametrize("scheme", ["redis", "rediss"])
@@ -237,4 +259,4 @@ async def test_the_log_names_why_writes_are_refused(tmp_path, caplog, command, w
         server.call(*(word() if callable(word) else word for word in command))
         async with front(tmp_path, quota_config(1, {"url": server.url, **PATIENT}, default=LIMIT)) as gateway:
             await gateway.sees_store(up=False)
-    assert words in next(record.cause for record in caplog.records if record.msg == "store")
+    assert words in logged_causes(caplog)
