@@ -24,6 +24,7 @@ from edge.keys.key_store import (
     sharing_store,
 )
 from edge.keys.names import read_names
+from edge.server.first_sync import awaits_first_sync
 from edge.store.settings import StorePlan
 
 
@@ -55,9 +56,10 @@ def edit_keys(args: argparse.Namespace, config: Path) -> int:
     if args.action == "revoke":
         return _revoke(args, file, configs)
     expires = None if args.expires is None else expiry_time(args.expires, time.time())
+    is_new = awaits_first_sync(file)
     key = create_key(file, args.tenant, expires, args.models)
     sys.stderr.write(f"Added the key's hash to {file}. The key itself cannot be shown again.\n")
-    failure = _share(file, configs).failure
+    failure = _share(file, configs, is_new=is_new).failure
     if failure:
         _warn(f"{failure}; other gateways get the key once this one reaches the store")
     if args.models:
@@ -67,7 +69,8 @@ def edit_keys(args: argparse.Namespace, config: Path) -> int:
 
 def _revoke(args: argparse.Namespace, file: Path, configs: tuple[Path, ...]) -> int:
     """Revoke here in any case, and fail unless the other gateways will learn of it."""
-    before = _share(file, configs)  # the tenant may have keys that this file lacks
+    # The tenant may have keys that this file lacks.
+    before = _share(file, configs, is_new=awaits_first_sync(file))
     try:
         count = revoke_keys(file, args.tenant, args.id)
     except KeysUnchanged as error:
@@ -87,25 +90,28 @@ def _revoke(args: argparse.Namespace, file: Path, configs: tuple[Path, ...]) -> 
     return 0
 
 
-def _share(file: Path, configs: tuple[Path, ...]) -> _Outcome:
-    """Merge *file* with the store, if one of *configs* shares it."""
+def _share(file: Path, configs: tuple[Path, ...], *, is_new: bool = False) -> _Outcome:
+    """Merge *file* with the store, if one of *configs* shares it.
+
+    A file that *is_new* sends nothing under a wrong secret: its gateway would take that for the shared keys.
+    """
     try:
         for config in configs:
             plan = sharing_store(config, os.environ, file)
             if plan is not None:
-                return asyncio.run(_sync(plan, file))
+                return asyncio.run(_sync(plan, file, is_new=is_new))
     except KeysUnchanged as error:
         return _Outcome(is_shared=True, failure=f"the store was not updated ({error})")
     return _Outcome(is_shared=False)
 
 
-async def _sync(plan: StorePlan, file: Path) -> _Outcome:
+async def _sync(plan: StorePlan, file: Path, *, is_new: bool) -> _Outcome:
     from edge.keys.sharing import SharedKeys  # imports redis-py, which is slow
     from edge.store.connection import StoreFailure
 
     shared = SharedKeys(plan, file)
     try:
-        return _Outcome(is_shared=True, warnings=tuple(await shared.sync()))
+        return _Outcome(is_shared=True, warnings=tuple(await shared.sync(is_new=is_new)))
     except StoreFailure as error:
         return _Outcome(is_shared=True, failure=f"the store cannot be reached ({error.describe()})")
     finally:

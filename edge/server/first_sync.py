@@ -14,6 +14,14 @@ from pathlib import Path
 log = logging.getLogger("edge.store")
 
 
+def awaits_first_sync(file: Path) -> bool:
+    return not os.path.lexists(file) or os.path.lexists(_marker(file))
+
+
+def _marker(file: Path) -> Path:
+    return Path(f"{file}.joining")
+
+
 class FirstSync:
     """Create it before anything writes *file*.
 
@@ -23,9 +31,9 @@ class FirstSync:
 
     def __init__(self, file: Path) -> None:
         self._file = file
-        self._marker = Path(f"{file}.joining")
+        self._marker = _marker(file)
         self.is_awaited = False
-        if not os.path.lexists(file) or os.path.lexists(self._marker):
+        if awaits_first_sync(file):
             self.begin()
 
     def begin(self) -> None:

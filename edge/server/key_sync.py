@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from edge.filters.api_key_auth.key_file import revocations_file
 from edge.keys.key_store import KeysUnchanged, list_keys
+from edge.keys.names import read_names
 from edge.server.first_sync import FirstSync
 from edge.server.key_revocation import api_key_filters
 from edge.server.runtime_config import RuntimeConfig
@@ -45,6 +46,8 @@ class KeySync:
         file = _shared_file(config)
         if file is not None:
             self._first = FirstSync(Path(file))
+            if has_never_served and _has_only_a_sites_first_key(Path(file)):
+                self._first.begin()
             self._is_new = self._first.is_awaited or has_never_served
 
     def lacks_shared_keys(self, config: RuntimeConfig | None) -> bool:
@@ -149,6 +152,11 @@ def _key_ids(keys_file: Path) -> set[str]:
         return {key.id for key in list_keys(keys_file)}
     except KeysUnchanged:
         return set()
+
+
+def _has_only_a_sites_first_key(keys_file: Path) -> bool:
+    named = {digest[:8] for digest in read_names(keys_file)}
+    return len(named) == 1 and _key_ids(keys_file) == named
 
 
 def _versions(keys_file: Path) -> list[tuple[int, int, int]]:

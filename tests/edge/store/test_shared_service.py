@@ -438,3 +438,34 @@ async def test_the_guides_acl_allows_everything_that_is_shared(service):
         assert (await gateway.ask(session="one")).status_code == 200
         await gateway.sees_store(up=True)
     assert service.store.call("ACL LOG") == []
+
+
+@pytest.mark.parametrize(("secret", "waits"), [("s", False), ("o", True)])
+@pytest.mark.parametrize("has_started", [False, True])
+async def test_a_new_gateways_own_key_does_not_pass_for_the_shared_ones(service, secret, waits, has_started):
+    await service.start(["old"], store=SHARED_KEYS)
+    folder = service.folder / "new"
+    folder.mkdir()
+    (folder / "own").write_text(secret * 32)
+    store = {"keys_secret_file": "own"}
+    async with service.gateway("new", store=store):
+        pass
+    if not has_started:
+        for file in [*folder.glob("keys.json*"), *folder.glob("*.db")]:
+            file.unlink()
+    assert await asyncio.to_thread(main, ["key", "create", "carol", "-c", str(folder / "praxis.yaml")]) == 0
+    async with service.gateway("new", store=store, usd_per_month=None) as new:
+        assert new.edge.server.lacks_shared_state() is waits
+
+
+@pytest.mark.parametrize("has_other_keys", [False, True])
+async def test_a_joining_site_waits_for_a_store_that_is_down(service, has_other_keys):
+    service.store.kill()
+    site = service.gateway("west", store=SHARED_KEYS, usd_per_month=None)
+    (service.folder / "west/keys.json.names").write_text(f"{ACME['sha256']} west\n")
+    if has_other_keys:
+        create_key(service.folder / "west/keys.json", "alice", None, None)
+    async with site as west:
+        assert west.edge.server.lacks_shared_state() is not has_other_keys
+        service.store.start()
+        await soon(lambda: not west.edge.server.lacks_shared_state(), "it has the keys")
