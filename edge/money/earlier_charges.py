@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from edge.money import breakdowns
 from edge.money.charges import Charge, Entries
-from edge.money.correction import read_charges
+from edge.money.correction import Charges, read_charges
 from edge.money.schema import UNNAMED
 from edge.money.shares import NO_STORE, Breakdown
 from edge.money.usage_file import DRIFT_USD
@@ -39,13 +39,16 @@ def break_down_month(database: sqlite3.Connection, month: str) -> None:
 
 def without_breakdown(database: sqlite3.Connection, day: str) -> Entries:
     """Return the file's charges on *day* that are in none of its breakdowns."""
-    recorded = breakdowns.total(breakdowns.read(database, NO_STORE, day, day)).charges
-    entries = Entries()
+    charges: Charges = {}
     for (model,) in database.execute("SELECT DISTINCT model FROM charges WHERE day = ?", (day,)).fetchall():
-        for key, charge in read_charges(database, day, model).items():
-            charge.add(recorded.get(key, Charge()), -1)
-            if any(charge.token_counts) or charge.unpriced_requests or abs(charge.usd) > DRIFT_USD:
-                entries.charges[key] = charge
+        charges |= read_charges(database, day, model)
+    # A process of 0.7.0 on the same file may have taken back an estimate that was recorded.
+    for key, recorded in breakdowns.total(breakdowns.read(database, NO_STORE, day, day)).charges.items():
+        charges.setdefault(key, Charge()).add(recorded, -1)
+    entries = Entries()
+    for key, charge in charges.items():
+        if any(charge.token_counts) or charge.unpriced_requests or abs(charge.usd) > DRIFT_USD:
+            entries.charges[key] = charge
     return entries
 
 

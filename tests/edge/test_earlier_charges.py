@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from edge.money.bill import read_bill
-from edge.money.charges import Basis, Charge, ChargeKey, Entries
+from edge.money.charges import Basis, Charge, ChargeKey, Entries, book
 from edge.money.correction import to_total
 from edge.money.liveness_lock import LivenessLock
 from edge.money.shared_correction import SharedDay
@@ -146,3 +146,14 @@ def test_unpriced_requests_that_cannot_shift_the_total_do_not_stop_it(service, p
     service.serve_as_released("a", price, alice=1)
     service.serve_as_released("gone", None, **other)
     assert service.reprice("a", 10)["alice"] == 10
+
+
+def test_a_charge_that_a_released_process_takes_back_later_is_not_corrected(service):
+    service.serve_as_released("a", 2, alice=4, bob=1)
+    service.start("a")
+    entries = Entries()
+    key = ChargeKey(UsageKey(DAY, "bob", "key", "m", is_paid=True), "vendor", "", Basis.TOKENS)
+    entries.charge(key, Charge(output_tokens=1, usd=2.0), -1)
+    with writing(service.folder / "a") as database:
+        book(database, entries)
+    assert service.reprice("a", 4) == {"alice": 4}
