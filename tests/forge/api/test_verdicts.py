@@ -2,8 +2,9 @@
 
 import pytest
 
-from forge.api import Request, TimelineEvent, verdicts
-from forge.api.evidence import Recording
+from forge.api import CompareAndSet, Read, Request, TimelineEvent, Write, check_no_lost_writes, verdicts
+from forge.api.evidence import Recording, missed_rate, missing_evidence, undisturbed
+from forge.api.history.operations import Finding
 from forge.api.spans import spans_from_events
 
 KILL, RESTORE = TimelineEvent(10, "fault", "kill db", 1), TimelineEvent(20, "restore", "restore db", 1)
@@ -92,3 +93,88 @@ def test_a_test_may_expect_the_restore_to_bring_recovery(last, holds):
 def test_a_summary_has_no_part_of_a_secret():
     text = "x" * 490 + " s3cr3t-value-0123 's3cr...0123'\n- value-0123"
     assert verdicts.summary(text, lambda text: text.replace("s3cr3t-value-0123", "*")).endswith("x * ...")
+
+
+@pytest.mark.parametrize(
+    ("seen_at", "took_s", "spoils"),
+    [(9, 5, False), (10, 0, True), (15, 0, True), (23, 3, True), (24, 3, False)],
+)
+def test_only_a_crash_that_may_overlap_the_traffic_spoils_it(seen_at, took_s, spoils):
+    events = [TimelineEvent(15, "note", "x"), TimelineEvent(seen_at, "crash", "db exited", took_s)]
+    assert bool(missing_evidence(Recording([ok(11)], 10, 20, events=events))) == spoils
+
+
+@pytest.mark.parametrize(
+    ("call", "is_disturbed"),
+    [
+        (ok(12), False),
+        (bad(12), True),
+        (bad(5), False),
+        (ok(12, 0.4), False),
+        (ok(12, 0.45), True),
+        (Request(12, 0.1, "returned False"), True),
+        (Request(12, 0.1, "returned False", input=CompareAndSet("x", 1, 2)), False),
+    ],
+)
+def test_which_calls_a_fault_has_disturbed(call, is_disturbed):
+    assert (undisturbed([ok(1), call, ok(15)], spans_from_events([KILL])) == "") == is_disturbed
+
+
+@pytest.mark.parametrize(
+    ("sent", "refused", "problem"),
+    [
+        (16, 0, ""),
+        (20, 0, ""),
+        (15, 0, "1.43 requests a second instead of 2: this process"),
+        (16, 5, "5 calls were not sent"),
+    ],
+)
+def test_four_fifths_of_the_rate_must_be_sent(sent, refused, problem):
+    requests = [ok(5)] * sent + [Request(5, 0, "not sent")] * refused
+    found = missed_rate(Recording(requests, 3, 13.5, rate=2))
+    assert (problem in found, bool(found)) == (True, bool(problem)), found
+
+
+@pytest.mark.parametrize(("began", "ended"), [(0, 5), (30, 35)])
+def test_an_allowance_needs_a_fault_during_the_traffic(began, ended):
+    recording = Recording([ok(began)], began, ended, spans=spans_from_events([KILL, RESTORE]))
+    assert "none was in effect" in verdicts.failures(recording, 3, lambda: str)
+
+
+@pytest.mark.parametrize(
+    ("usual_s", "sent_at", "is_held"), [(0.1, 19, False), (0.1, 18.9, True), (3, 14, False), (3, 13.9, True)]
+)
+def test_a_request_was_held_if_it_had_waited_twice_the_usual_time_at_the_restore(usual_s, sent_at, is_held):
+    judged = verdicts.with_held_as_failed(
+        [ok(11, usual_s), ok(sent_at, 10)], spans_from_events([KILL, RESTORE])
+    )
+    assert [request.ok for request in judged] == [True, not is_held]
+
+
+WRITE = Request(12, 1, input=Write("x", 1))
+WRITES = Recording([WRITE], 2, 30, spans=spans_from_events([KILL]), name="east")
+LOST = Finding("violated", "lost", (WRITE,))
+
+
+@pytest.mark.parametrize(
+    ("finding", "recordings", "expected"),
+    [
+        (Finding("holds"), [WRITES], ""),
+        (Finding("holds"), [WRITES, Recording([])], "no request has finished"),
+        (Finding("undecided", "why"), [Recording([bad(1)]), WRITES], "undecided: why: 1 x OSError"),
+        (LOST, [WRITES], "lost, the first 2.00 s after `kill db`\n  10.000 to 11.000 s  Write("),
+        (LOST, [WRITES, Recording([], 5)], "11.000 s  east: Write("),
+        (Finding("violated", "lost", (WRITE,) * 43), [WRITES], "and 3 more"),
+    ],
+)
+def test_the_verdict_on_a_history(finding, recordings, expected):
+    found = verdicts.of_history(finding, recordings, lambda: str)
+    assert (expected in found, bool(found)) == (True, bool(expected)), found
+
+
+def test_a_read_is_no_write_and_a_write_no_read():
+    read = Request(13, 1, input=Read("x"))
+    assert check_no_lost_writes([WRITE, read], [1]).verdict == "holds"
+    assert "no read succeeded" in verdicts.of_history(
+        Finding("holds"), [WRITES], lambda: str, needs_reads=True
+    )

@@ -9,7 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from forge.errors import NotOurs
+from forge.plan.data import CACHE_VOLUMES
 from forge.plan.diff import diff, removal
+from forge.plan.lifetimes import EXITED
 from forge.plan.order import order
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Plan, Recorded, RecordPhase, Verb
 from tests.forge.kit.plans import ME, NET, OTHER, live, network, plan_text, record, service, svc
@@ -222,3 +224,39 @@ def _plan(desired: list[Desired], observed: list[Observed | None], recorded: lis
 
 def test_the_network_key_is_the_one_services_wait_for() -> None:
     assert Change(Verb.CREATE, NET, "not found").key in {n.key for n in service("x", on_network=True).needs}
+
+
+@pytest.mark.parametrize(
+    ("resume", "detail", "verb", "cause"),
+    [
+        (False, "", Verb.KEEP, "completed"),
+        (False, EXITED, Verb.KEEP, EXITED),
+        (True, "", Verb.START, "the lab is being restarted"),
+    ],
+)
+def test_a_completed_service_runs_again_only_with_its_lab(resume, detail, verb, cause):
+    job = replace(WEB, needs=())
+    found = replace(live(job), phase=Phase.COMPLETED, detail=detail)
+    (change,) = diff(ME, [job], {job.key: found}, {job.key: replace(record(job), resume=resume)})
+    assert (change.verb, change.cause) == (verb, cause)
+
+
+@pytest.mark.parametrize(
+    ("is_removed", "volume", "note"),
+    [
+        (True, "anonymous", "starts without the data at /data"),
+        (True, "lab_rows", ""),
+        (True, f"{CACHE_VOLUMES}hub", ""),
+        (False, "lab_rows", "the data now at /data is not copied"),
+        (False, "anonymous", ""),
+    ],
+)
+def test_a_plan_says_when_a_service_leaves_its_data_behind(is_removed, volume, note):
+    rows = Key("volume", "rows")
+    observed = {
+        rows: Observed(rows, ME, "", Phase.PRESENT, id="lab_rows"),
+        WEB.key: replace(live(WEB), volumes={"/data": volume}),
+    }
+    wanted = [] if is_removed else [replace(WEB, needs=())]
+    (cause,) = [change.cause for change in diff(ME, wanted, observed, {}) if change.key == WEB.key]
+    assert (note in cause, "/data" in cause) == (True, bool(note))

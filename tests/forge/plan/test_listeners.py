@@ -1,9 +1,19 @@
 """Which address a service has, and when another program on its port spoils a test."""
 
+from dataclasses import replace
+
 import pytest
 
-from forge.plan.listeners import Listener, OutsiderUse, is_test_misled, main_port, reachable_ports
-from forge.plan.resources import PortBinding
+from forge.plan.listeners import (
+    Listener,
+    OutsiderUse,
+    is_test_misled,
+    main_port,
+    mix_up,
+    port_warnings,
+    reachable_ports,
+)
+from forge.plan.resources import PortBinding, ServiceResource
 
 OWN = "127.9.1.1"
 
@@ -46,3 +56,21 @@ def test_an_image_has_only_its_published_ports_and_udp_needs_no_listener():
 )
 def test_another_program_on_a_services_port(use, is_misled):
     assert is_test_misled(use) is is_misled
+
+
+@pytest.mark.parametrize(
+    ("listeners", "said"),
+    [
+        ([], ""),
+        ([on(80)], ""),
+        ([on(81)], "it listens on port 81, and not on 80"),
+        ([on(80, "127.0.0.1")], "it listens only on localhost"),
+        ([replace(on(80), outsider="nginx")], "do not reach the service"),
+        ([replace(on(80), outsider="a lab", is_outsider_a_lab=True)], ""),
+        ([replace(on(80), outsider="nginx", misled=("app",))], "service/app has connected to that program"),
+    ],
+)
+def test_a_port_that_does_not_lead_to_the_service_is_named_once(listeners, said):
+    web = ServiceResource("web", "web", "", ports=(PortBinding("127.0.0.1", 8080, 80),), address=OWN)
+    found = list(filter(None, [*port_warnings(web, listeners), mix_up(listeners)]))
+    assert [said in line for line in found] == ([True] if said else [])

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from forge.plan.patience import PATIENCE_S, SHORT_PATIENCE_S, Clock, Decision, Expectation, decide
-from forge.plan.readiness import Cause, ContainerState, Probe, Program, Verdict, judge
+from forge.plan.readiness import Cause, ContainerState, Probe, Program, Verdict, are_judged, judge, not_judged
 from forge.plan.values import EndedRun, Phase
 
 NOW = 100.0
@@ -122,3 +122,34 @@ LATER = PATIENCE_S + 21
 def test_decisions(cause, started_at, expected, now, decision):
     clock = Clock(now, began=0, timeout_at=600, quiet_at=20, installed_at=10)
     assert decide(Verdict(cause, started_at=started_at), expected, clock) is decision
+
+
+@pytest.mark.parametrize(
+    ("parts", "expected"),
+    [
+        ([], False),
+        ([not_judged()], False),
+        ([Verdict(remark="restarted"), not_judged()], True),
+        ([Verdict(), not_judged("Accepted is False")], False),
+    ],
+)
+def test_a_whole_is_judged_by_evidence_and_without_doubt(parts, expected):
+    assert are_judged(parts) == expected
+
+
+@pytest.mark.parametrize(("code", "reason"), [(None, "out of memory"), (137, "exited with 137")])
+def test_an_exit_is_told_by_its_code_if_it_has_one(code, reason):
+    assert (
+        judge(Program([ContainerState(Phase.FAILED, detail="out of memory", exit_code=code)])).reason
+        == reason
+    )
+
+
+def test_a_look_without_a_clock_asks_for_no_uptime():
+    assert judge(Program([NEW])).state == "ready"
+
+
+@pytest.mark.parametrize(("seconds", "cause"), [(60, Cause.CRASHED), (61, Cause.STARTING)])
+def test_a_crash_after_over_a_minute_is_not_awaited_and_still_not_ready(seconds, cause):
+    crashing = replace(OLD, restarts=3, exit_code=1, ended_runs=[EndedRun(0, seconds)] * 3)
+    assert judge(Program([crashing]), NOW, 4.0, 0.0).cause is cause

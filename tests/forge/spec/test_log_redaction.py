@@ -63,3 +63,20 @@ def test_the_pieces_of_a_password_that_breaks_a_url_are_masked(name, mark):
     loaded = load_text(text, environ={name: "Zq7x@Kw9vMj3t#R5"})
     masked = known_values(loaded).redactor().text('no host "Kw9vMj3t", user me, password "Zq7x"')
     assert masked == 'no host "***", user me, password "***"'
+
+
+@pytest.mark.parametrize(
+    ("line", "masked"), [("abc abcd", "abc ***"), ("words, sword word.", "words, sword ***.")]
+)
+def test_short_values_do_not_garble_the_text(line, masked):
+    assert LogRedactor([b"abc", b"abcd"], ["word"]).text(line) == masked
+
+
+@pytest.mark.parametrize("user", [b"", b"a:", b"bob:"])
+def test_base64_is_masked_at_each_offset(user):
+    assert LogRedactor([b"walnut-7731"]).text(base64.b64encode(user + b"walnut-7731").decode()) == "***"
+
+
+def test_the_start_of_an_encoding_that_was_cut_short_is_masked():
+    secret = b"a secret of some length"
+    assert LogRedactor([secret]).text(secret.hex()[:16]) == "***"

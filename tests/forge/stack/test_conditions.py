@@ -14,6 +14,7 @@ from forge.stack.conditions import (
     evaluate_condition,
     parse_condition,
 )
+from forge.stack.status_conditions import is_status_stale
 
 WAITING, HOLDS, LOST = WaitState.WAITING, WaitState.MET, WaitState.FAILED
 
@@ -328,3 +329,10 @@ def test_a_busy_node_does_not_end_the_wait(reason, message, fails) -> None:
     }
     result = evaluate_condition(parse_condition("available"), [deployment()], [pod() | {"status": status}])
     assert result.state is (WaitState.FAILED if fails else WaitState.WAITING)
+
+
+@pytest.mark.parametrize(("seen", "is_stale"), [(1, True), (2, False), (3, False)])
+def test_only_a_status_of_an_older_generation_is_stale(seen, is_stale):
+    assert (
+        is_status_stale({"metadata": {"generation": 2}, "status": {"observedGeneration": seen}}) == is_stale
+    )

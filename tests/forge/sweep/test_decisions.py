@@ -14,12 +14,26 @@ from forge.plan.renewal import (
     LabFacts,
     Renewal,
     StaleSetup,
+    repeated_jobs,
     services_to_end,
     stale_setups,
     survey_of,
+    written_volumes,
 )
 from forge.plan.service_graph import ServiceGraph
-from forge.plan.values import Key, Observed, Phase, Recorded, RecordPhase
+from forge.plan.values import (
+    Action,
+    Change,
+    Desired,
+    Key,
+    Need,
+    Observed,
+    Phase,
+    Plan,
+    Recorded,
+    RecordPhase,
+    Verb,
+)
 from forge.spec.lifetime import Lifetime
 from forge.spec.services import Service
 from forge.sweep.carryover import Layout, may_need_setup, with_carryover_judged
@@ -200,3 +214,44 @@ def test_a_mount_is_data_once_it_is_written(tmp_path, action, name, since, expec
     mount = MountWatch(tmp_path, since)
     action(tmp_path / name)
     assert mount.is_written() == expected
+
+
+def test_only_the_volumes_that_services_write_are_theirs():
+    db = Service.model_validate({"name": "db", "image": "x", "volumes": ["data:/data", "seed:/seed:ro"]})
+    existing = [Key("volume", name) for name in ("data", "seed", "db", "db/var/lib", "other/var/lib")]
+    found = written_volumes([db], [*existing, Key("service", "db")])
+    assert [key.name for key in found] == ["data", "db/var/lib"]
+
+
+@pytest.mark.parametrize(
+    ("verb", "changing", "is_repeated"),
+    [
+        (Verb.CREATE, "service/db", True),
+        (Verb.START, "service/db", True),
+        (Verb.REPLACE, "service/db", True),
+        (Verb.UPDATE, "image/box", True),
+        (Verb.UPDATE, "service/db", False),
+        (Verb.WAIT, "image/box", False),
+    ],
+)
+def test_which_plans_repeat_a_job(verb, changing, is_repeated):
+    seed = Desired(
+        Key("service", "seed"), "", "", None, (Need(Key("image", "box")), Need(Key("service", "db")))
+    )
+    actions = (Action(Change(Verb.UPDATE, Key.parse(changing), "")), Action(Change(verb, seed.key, "")))
+    plan = Plan("lab", "docker", actions, desired={seed.key: seed})
+    assert repeated_jobs(plan, ["done", "seed"]) == (["seed"] if is_repeated else [])
+
+
+def test_files_carry_a_failover_only_in_a_service_that_chooses_among_others():
+    facts = LabFacts([*SHOP, service("cache")], with_files={"cache", "a", "proxy"})
+    assert survey_of(facts).remembering == {"db", "proxy"}
+
+
+@pytest.mark.parametrize(
+    ("image", "ports", "expected"),
+    [("other", {80}, {"b"}), ("other", {81}, set()), ("box", {81}, {"b"}), ("box", set(), set())],
+)
+def test_a_stand_in_has_the_same_port_or_the_same_program(image, ports, expected):
+    layout = Layout(ServiceGraph([service("a"), service("b", image=image)]), {"a": {80}, "b": ports})
+    assert layout.stand_ins("a") == expected

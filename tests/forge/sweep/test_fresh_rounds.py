@@ -7,9 +7,6 @@ import pytest
 
 from forge.api import open_lab
 from forge.host.system.container_ports import listening_ports
-from forge.plan.renewal import written_volumes
-from forge.plan.values import Key
-from forge.spec.services import Service
 from tests.forge.kit.sweeps import embedded_lab, service, sweep_rows
 
 QUICK = ("--hold=500ms", "--rest=200ms", "--rate=10", "--request-timeout=20s", "--url=http://proxy/")
@@ -101,13 +98,6 @@ def test_a_partition_that_only_spares_the_requests_is_no_evidence(tmp_path):
                 assert_survives("a", "a")
             assert_survives("a", "b")  # the request does not need it
             assert_survives("proxy", "proxy")  # it answers 502, but only because the fault cut its traffic
-
-
-def test_only_the_volumes_that_services_write_are_theirs():
-    db = Service.model_validate({"name": "db", "image": "x", "volumes": ["data:/data", "seed:/seed:ro"]})
-    existing = [Key("volume", name) for name in ("data", "seed", "db", "db/var/lib", "other/var/lib")]
-    found = written_volumes([db], [*existing, Key("service", "db")])
-    assert [key.name for key in found] == ["data", "db/var/lib"]
 
 
 def add_services(folder, *services):

@@ -193,3 +193,15 @@ def test_which_faults_delete_a_workloads_data(volume, mount, retention, losses):
     spec = {"template": {"spec": pod}, "persistentVolumeClaimRetentionPolicy": {"whenScaled": retention}}
     workload = {"metadata": {"name": "db"}, "spec": spec}
     assert [bool(loss_when_scaled_down(workload)), bool(loss_with_memory(workload))] == losses
+
+
+@pytest.mark.parametrize(("failures", "outcome"), [(5, Outcome.RECOVERED), (6, Outcome.DOWN)])
+def test_failures_after_the_restore_may_last_exactly_as_long_as_the_hold(failures, outcome):
+    recorded = recording("." * 16, "." + "x" * failures + "." * 8)
+    assert judge(KILL, recorded, damage="", mask=str, hold_s=1.0).outcome is outcome
+
+
+def test_the_latency_is_that_during_the_fault():
+    recorded = recording("." * 16)
+    recorded = replace(recorded, requests=[*recorded.requests, Request(6, 3)])
+    assert judge(KILL, recorded, damage="", mask=str, hold_s=1.0).slowest_s == 0.01

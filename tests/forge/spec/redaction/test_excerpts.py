@@ -144,3 +144,37 @@ def test_a_mistake_is_shown_unless_it_may_be_secret(written: str, is_shown: bool
     assert problem.excerpt is not None
     assert (written in problem.excerpt.text) == is_shown
     assert "open" not in problem.excerpt.text
+
+
+def test_the_caret_under_a_value_of_several_lines_ends_with_the_first():
+    assert shown("a: [one, two,\n  3]", ("a",)) == "a: [one, two,\n   ^^^^^^^^^^"
+
+
+def test_the_caret_ends_with_a_line_that_is_cut():
+    text, caret = shown(f"a: {'x' * 300}", ("a",)).splitlines()
+    assert len(caret) == len(text) == 160
+
+
+def test_a_column_inside_a_secret_points_at_its_mask():
+    text = "env: {A: a-long-secret}"
+    assert ExcerptMasker(lines_of(text), compose(text).root).excerpt(Span(1, 20, 1, 21)).column == 10
+
+
+@pytest.mark.parametrize("line", [0, 2])
+def test_a_line_outside_an_unparsed_file_has_no_excerpt(line):
+    assert unparsed_excerpt(("a: [",), line, 1) is None
+
+
+@pytest.mark.parametrize(
+    ("outer", "text"),
+    [
+        ("spec", "  name: [word"),
+        ("env", "  name: [****"),
+        ("values", "  name: [****"),
+        ("build", "  name: [****"),
+        ("typo", "  name: [****"),
+    ],
+)
+def test_an_unparsed_line_is_shown_only_below_ordinary_keys(outer, text):
+    known = {"spec", "env", "values", "build", "name"}
+    assert unparsed_excerpt((f"{outer}:", "", "  name: [word"), 3, 1, known).text == text

@@ -2,7 +2,9 @@
 
 import pytest
 
-from forge.spec.redaction.origins import KnownValues
+from forge.spec.load import load_text
+from forge.spec.redaction.origins import KnownValues, known_values
+from tests.forge.spec.reading import HEAD
 
 
 @pytest.mark.parametrize(
@@ -21,3 +23,30 @@ def test_only_a_port_number_is_shown(variables, shown):
     for name, value in variables.items():
         known.add(name, value)
     assert known.redactor().text(f"on localhost:{value}") == f"on localhost:{shown}"
+
+
+@pytest.mark.parametrize(
+    ("field", "value", "kind"),
+    [
+        ("env: {DB_PASSWORD: %s}", "walnut", "secret"),
+        ("env: {DB_PASSWORD: %s}", "/data/walnut", "secret"),
+        ("env: {URL: 'redis://:%s@cache'}", "walnut", "secret"),
+        ("env: {PASSWORD_FILE: %s}", "walnut", "doubtful"),
+        ("env: {DOOR: %s}", "walnut", "doubtful"),
+        ("env: {LOG_LEVEL: %s}", "two words", "doubtful"),
+        ("env: {LOG_LEVEL: %s}", "verbose", "shown"),
+        ("env: {STORE: %s}", "/data/rows", "shown"),
+        ("env: {DOOR: %s}", "store", "shown"),
+        ("args: [--token, %s]", "walnut", "doubtful"),
+        ("args: [%s]", "walnut", "shown"),
+        ("args: ['%s']", "{{ services.store.address }}", "shown"),
+    ],
+)
+def test_how_secret_a_value_of_the_file_is(field, value, kind):
+    service = f"{{name: store, image: box, network: environment, volumes: ['rows:/data'], {field % value}}}"
+    known = known_values(load_text(f"{HEAD}  volumes: [{{name: rows}}]\n  services: [{service}]\n"))
+    assert (value in known.texts(), value in known.texts(only_secret=True)) == (
+        kind != "shown",
+        kind == "secret",
+    )
+    assert known.has_secret(f"got {value}") == (kind == "secret")

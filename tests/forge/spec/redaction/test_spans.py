@@ -55,3 +55,20 @@ def test_a_long_value_is_hidden_in_each_of_its_lines() -> None:
 def test_an_aliased_value_is_masked_at_its_anchor() -> None:
     text = "{open: &x y, env: {A: *x}}"
     assert hidden_texts(text) == ["&x y"]
+
+
+@pytest.mark.parametrize(
+    ("text", "hidden"),
+    [("args: [word]", []), ("values: {args: [word]}", ["word"]), ("build: {args: [word]}", ["word"])],
+)
+def test_plain_arguments_are_masked_where_everything_is(text, hidden):
+    assert hidden_texts(text) == hidden
+    assert hidden_texts("args: [word]", ("args",)) == ["word"]
+
+
+def test_a_secret_is_masked_on_its_own_lines_only():
+    assert set(secret_spans(compose("a: 1\nenv: {A: 'x\n  y'}\nb: 2\n").root)) == {2, 3}
+
+
+def test_an_anchor_is_masked_if_a_repeated_key_uses_it():
+    assert "&s word" in hidden_texts("{a: &s word, env: {}, env: {A: *s}}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from forge.spec.redaction.values import without_secrets
+from forge.spec.redaction.values import doubtful_words, without_secrets
 
 
 @pytest.mark.parametrize(
@@ -82,3 +82,24 @@ def test_a_name_that_only_resembles_one_does_not(name):
 )
 def test_such_names_mask_arguments_too(words):
     assert "walnut" not in str(without_secrets(words))
+
+
+@pytest.mark.parametrize(
+    ("command", "doubtful"),
+    [
+        ("serve --port 80", set()),
+        ("mysql -p word", {2}),
+        ("sh -c word", set()),
+        ("run k3J9x0Qp", {1}),
+        ("--token word", {1}),
+    ],
+)
+def test_which_arguments_may_be_secret(command, doubtful):
+    assert doubtful_words(command.split()) == doubtful
+
+
+@pytest.mark.parametrize(
+    ("path", "shown"), [(("values", "secrets"), "***"), (("spec", "services", 0, "secrets"), "name")]
+)
+def test_only_the_labs_own_secrets_field_holds_names(path, shown):
+    assert without_secrets({"password": "name"}, path) == {"password": shown}
