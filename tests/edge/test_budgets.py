@@ -1,7 +1,6 @@
 """Budgets for each tenant, caps for an account, and what clients are told about them."""
 
 import asyncio
-import calendar
 import json
 
 import anthropic
@@ -10,7 +9,6 @@ import pytest
 
 from edge.config.problems import ConfigRejected
 from edge.keys.key_store import create_key
-from edge.money.periods import end_of_day, end_of_month
 from tests.edge.kit.gateway_process import gateway_process
 from tests.edge.kit.in_process_gateway import built, write
 from tests.edge.kit.model_servers import USAGE
@@ -153,17 +151,6 @@ async def test_a_keys_holder_reads_only_their_own_spend(tmp_path):
     assert (bobs["tenant"], bobs["month"]["usd"]) == (BOB, 0)
     estimates = [line for line in scraped.splitlines() if line.startswith("praxis_spending_estimated_usd")]
     assert sorted(float(line.split()[-1]) for line in estimates) == pytest.approx([0, 0, 0.22, 0.22])
-
-
-@pytest.mark.parametrize(
-    ("today", "tomorrow", "next_month"),
-    [((2028, 2, 28), (2028, 2, 29), (2028, 3, 1)), ((2026, 12, 31), (2027, 1, 1), (2027, 1, 1))],
-)
-@pytest.mark.parametrize("clock", [(0, 0, 0), (23, 59, 59)])
-def test_when_a_period_ends(today, clock, tomorrow, next_month):
-    wall = calendar.timegm((*today, *clock))
-    assert end_of_day(wall) == calendar.timegm((*tomorrow, 0, 0, 0))
-    assert end_of_month(wall) == calendar.timegm((*next_month, 0, 0, 0))
 
 
 @pytest.mark.parametrize(

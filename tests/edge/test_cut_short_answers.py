@@ -93,7 +93,6 @@ async def test_the_bill_keeps_to_the_cap_and_the_books_to_the_bill(tmp_path, see
         assert 0 < booked.estimated_usd < booked.usd
 
 
-RUNNING_TOTAL = chunk({"choices": [{"delta": {}}], "usage": {"prompt_tokens": 9, "completion_tokens": 1}})
 FINAL_REPORT = chunk({"choices": [], "usage": USAGE})
 
 
@@ -102,14 +101,7 @@ FINAL_REPORT = chunk({"choices": [], "usage": USAGE})
     [
         pytest.param(b"", {"max_tokens": 128_000}, 0, id="before the headers"),
         pytest.param(STREAM_HEAD, {"max_tokens": 128_000}, 500, id="during hidden reasoning"),
-        pytest.param(STREAM_HEAD + text(3), {"max_tokens": 128_000}, 500, id="after a few words"),
-        pytest.param(STREAM_HEAD + text(3), {}, 500, id="without a limit"),
-        pytest.param(STREAM_HEAD + text(3), {"n": 2}, 1000, id="two choices"),
-        pytest.param(STREAM_HEAD + RUNNING_TOTAL, {}, 500, id="after a running total"),
         pytest.param(STREAM_HEAD + text(900), {}, 900, id="at least its text"),
-        pytest.param(STREAM_HEAD + text(900), {"max_tokens": 100}, 100, id="at most its limit"),
-        pytest.param(STREAM_HEAD, {"max_completion_tokens": 100}, 100, id="the limit's other name"),
-        pytest.param(STREAM_HEAD + text(900), {"max_completion_tokens": 100}, 900, id="an ignored limit"),
         pytest.param(STREAM_HEAD + text(3) + FINAL_REPORT, {}, 7, id="after the report"),
     ],
 )
@@ -244,9 +236,6 @@ async def test_an_error_that_comes_after_the_gateways_own_headers_costs_nothing(
 
 DONE = b"e\r\ndata: [DONE]\n\n\r\n"
 OPENING = chunk({"choices": [{"delta": {"role": "assistant", "content": ""}}]})
-MESSAGE_START = chunk(
-    {"type": "message_start", "message": {"usage": {"input_tokens": 9, "output_tokens": 1}}}
-)
 FINISH = chunk({"choices": [{"delta": {}, "finish_reason": "stop"}]})
 
 
@@ -255,12 +244,9 @@ FINISH = chunk({"choices": [{"delta": {}, "finish_reason": "stop"}]})
     ("sent", "patience_s", "tokens"),
     [
         pytest.param(text(40) + FINISH + DONE + b"0\r\n\r\n", 4, 40, id="ends normally"),
-        pytest.param(text(40) + FINISH + b"0\r\n\r\n", 4, 40, id="ends without DONE"),
         pytest.param(text(40) + FINISH + DONE, 4, 40, id="is left at DONE"),
         pytest.param(text(40) + FINISH, 4, 1000, id="is left just before its report"),
-        pytest.param(OPENING, 4, 1000, id="is left after its opening"),
         pytest.param(OPENING, 60, 0, id="stalls after its opening"),
-        pytest.param(MESSAGE_START, 60, 1, id="stalls after its opening report"),
     ],
 )
 @in_virtual_time

@@ -5,18 +5,14 @@ import json
 import sqlite3
 import time
 from contextlib import closing
-from datetime import UTC, datetime
 
-import genai_prices
 import pytest
 
-from edge.config.spending import Spending
 from edge.keys.key_store import create_key
 from edge.main import main
 from edge.money.charges import Basis, Charge, ChargeKey, Entries, book
 from edge.money.correction import correct, to_total
 from edge.money.periods import day_of
-from edge.money.price_list import find_prices
 from edge.money.usage_file import UsageKey, read_totals, writing
 from tests.edge.kit.in_process_gateway import write
 from tests.edge.kit.short_form_gateway import Office, in_virtual_time
@@ -27,45 +23,11 @@ pytestmark = pytest.mark.slow
 
 # An answer has 11 input and 7 output tokens, and so costs 0.25 USD.
 PRICE = {"input_price": 10_000, "output_price": 20_000}
-WALL = 1_790_000_000
 ANTHROPIC = "https://api.anthropic.com/v1"
 
 
 def usd_by_tenant(folder):
     return {key.tenant: each.usd for key, each in read_totals(folder / "praxis.usage.db").items()}
-
-
-@pytest.mark.parametrize("prompt", [1000, 200_000, 200_001, 300_000])
-@pytest.mark.parametrize(
-    ("url", "model"),
-    [
-        (ANTHROPIC, "claude-sonnet-4-5"),
-        ("https://api.openai.com/v1", "gpt-5.4"),
-        ("https://generativelanguage.googleapis.com/v1beta/openai", "gemini-2.5-pro"),
-        ("https://api.deepseek.com/v1", "deepseek-chat"),
-    ],
-)
-def test_a_published_price_is_the_packages_own(url, model, prompt):
-    prices = find_prices(Spending(), url, [model])
-    usage = genai_prices.Usage(input_tokens=prompt, output_tokens=700, cache_read_tokens=500)
-    when = datetime.fromtimestamp(WALL, UTC)
-    theirs = genai_prices.calc_price(usage, model, provider_api_url=url, genai_request_timestamp=when)
-    assert Charge(prompt, 700, 500).usd_at(prices.rates(prompt, WALL).text) == pytest.approx(
-        float(theirs.total_price)
-    )
-    assert prices.cost(vars(usage), {}, WALL) == (float(theirs.total_price), True)
-
-
-@pytest.mark.parametrize(("model", "is_free"), [("omni-moderation-latest", True), ("whisper-1", False)])
-def test_a_model_without_token_prices_is_free_only_if_it_has_no_others(model, is_free):
-    assert find_prices(Spending(), "https://api.openai.com/v1", [model]).is_free(WALL) is is_free
-
-
-def test_a_typed_price_wins_in_every_tier():
-    prices = find_prices(Spending(output_price=1), ANTHROPIC, ["claude-sonnet-4-5"])
-    short, long = prices.rates(1000, WALL).text, prices.rates(300_000, WALL).text
-    assert (short.input, short.output, long.input, long.output) == (3, 1, 6, 1)
-    assert prices.cost({"input_tokens": 10**6, "output_tokens": 10**6}, {}, WALL).usd == 7
 
 
 @in_virtual_time

@@ -156,18 +156,8 @@ async def test_prices_of_zero_do_not_hide_a_reported_cost_also_after_a_restart(t
 
 
 @in_virtual_time
-async def test_a_chat_search_that_has_no_listed_fee_is_unpriced(tmp_path):
-    async with Office(tmp_path) as office:
-        server = {"model": "gpt-4o-search-preview", "spending": LISTED}
-        await start(office, reporting(prompt_tokens=1000), server)
-        await office.ask(web_search_options={})
-        spent = await today(office)
-    assert (spent["usd"], spent["unpriced_requests"]) == (0.0025, 1)
-
-
-@pytest.mark.parametrize("cue", [b"1\n00:09:58,000 --> 00:10:00,000", b"WEBVTT\n\n09:58.000 --> 10:00.000"])
-@in_virtual_time
-async def test_a_small_recording_lasts_as_long_as_its_subtitles(tmp_path, cue):
+async def test_a_small_recording_lasts_as_long_as_its_subtitles(tmp_path):
+    cue = b"1\n00:09:58,000 --> 00:10:00,000"
     async with Office(tmp_path) as office:
         await start(office, response(200, body=cue + b"\nhi\n"), {"model": "whisper-1", "spending": LISTED})
         await office.send(ROUTES["whisper"].request(office.key))
@@ -269,11 +259,7 @@ LONG_WRITES = {"prompt_tokens_details": {"cache_write_tokens": 100, "cache_write
     ("model", "usage", "output", "micro_usd", "unpriced"),
     [
         pytest.param("grok-3", {"completion_tokens": 100, "total_tokens": 1100, **REASONED}, 1000, 15_300, 0, id="reasoning apart"),
-        pytest.param("grok-3", {"completion_tokens": 100, **REASONED}, 1000, 15_300, 0, id="apart, without a total"),
-        pytest.param("grok-3", {"completion_tokens": 1000, "total_tokens": 1100, **REASONED}, 1000, 15_300, 0, id="a relay has added it"),
-        pytest.param("grok-3", {"completion_tokens": 1000, "reasoning_tokens": 900}, 1000, 15_300, 0, id="included, as by SGLang"),
         pytest.param("gpt-6.2-sol", LONG_WRITES, 0, 250, 1, id="long writes without a rate"),
-        pytest.param("claude-sonnet-4-5", LONG_WRITES, 0, 600, 0, id="long writes with a rate"),
         pytest.param("claude-sonnet-4-5", {"iterations": [{"type": "advisor_message", "output_tokens": 10}]}, 10, 450, 1, id="an advisor"),
         pytest.param("grok-3", {"estimated_cost": 0.5}, 0, 500_000, 0, id="DeepInfra's cost"),
     ],

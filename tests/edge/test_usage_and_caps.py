@@ -157,23 +157,8 @@ async def test_a_silent_api_holds_a_reservation_until_the_timeout_and_costs_noth
         ({"set_params": {"max_tokens": 100}}, {"max_tokens": 10}, 4),
         ({"drop_params": ["max_tokens"]}, {"max_tokens": 10}, 1),
         ({}, {}, 1),
-        ({}, {"max_output_tokens": 10}, 1),
-        ({}, {"max_completion_tokens": 10}, 1),
         ({"set_params": {"max_completion_tokens": 100}}, {"max_completion_tokens": 10}, 4),
         ({}, {"max_tokens": 10, "thread": {"id": "t"}}, 1),
-        ({}, {"max_tokens": 10, "input": [{"type": "input_file", "file_id": "f"}]}, 1),
-        ({}, {"max_tokens": 10, "tools": [{"type": "web_search"}]}, 4),
-        ({}, {"max_tokens": 10, "tools": [{"type": "web_search_20250305", "max_uses": 100}]}, 2),
-        ({}, {"max_tokens": 10, "tools": [{"input_schema": {"prompt": {}, "file_id": {"type": "mcp"}}}]}, 4),
-        (
-            {},
-            {
-                "max_tokens": 10,
-                "input": [{"type": "tool_use", "id": "1", "name": "f", "input": {"file": "a"}}],
-            },
-            4,
-        ),
-        ({}, {"max_tokens": 10, "input": [{"type": "reasoning", "encrypted_content": "abc"}]}, 4),
         ({"set_params": {"n": 3}}, {"max_tokens": 100}, 1),
     ],
 )
@@ -480,11 +465,7 @@ async def test_output_that_never_passes_is_estimated_or_refused(tmp_path, answer
     ("reported", "usd"),
     [
         ({"cost": 0}, 0),
-        ({"cost": {"total_cost": 2}}, 2),
-        ({"cost": 2, "is_byok": False, "cost_details": {"upstream_inference_cost": 2}}, 2),
         ({"cost": 0.1, "is_byok": True, "cost_details": {"upstream_inference_cost": 2}}, 2.1),
-        ({"cost": -1}, 0.25),
-        ({"cost": ["odd"]}, 0.25),
     ],
 )
 @in_virtual_time

@@ -33,6 +33,8 @@ KEYS = [{"sha256": digest("key-a"), "tenant": "acme"}, {"sha256": digest("key-a2
         pytest.param("Bearer key-b", None, id="an unknown key"),
         pytest.param("Bearer " + digest("key-a"), None, id="the hash is not the key"),
         pytest.param("Basic key-a", None, id="another scheme"),
+        pytest.param("Digest key-a", None, id="a scheme of the same length"),
+        pytest.param("ApiKey key-a", None, id="another such scheme"),
         pytest.param("key-a", None, id="no scheme"),
         pytest.param("Bearer ", None, id="nothing"),
         pytest.param("Bearer " + "x" * 600, None, id="something huge"),
@@ -68,6 +70,8 @@ def test_another_header_takes_the_key_alone() -> None:
         pytest.param("127.0.0.1", "Bearer wrong", None, id="a wrong key is not forgiven"),
         pytest.param("192.0.2.1", None, None, id="from elsewhere"),
         pytest.param("", None, None, id="from nowhere"),
+        pytest.param("::1", None, "demo", id="IPv6 loopback"),
+        pytest.param("fd00::1", None, None, id="IPv6 from elsewhere"),
     ],
 )
 def test_the_demo_tenant_is_for_loopback(address: str, sent: str | None, tenant: str | None) -> None:
@@ -157,3 +161,60 @@ def test_a_key_written_as_a_field_name_is_not_quoted(tmp_path: Path) -> None:
         built(write(tmp_path, json.dumps(config)))
     assert "may have only sha256 and tenant" in str(rejected.value)
     assert "canary" not in str(rejected.value)
+
+
+def ask(bench, auth, key, **headers):
+    exchange = bench.exchange(auth, fields={"Authorization": f"Bearer {key}", **headers})
+    return exchange, status_of(exchange.on_head())
+
+
+@pytest.mark.parametrize(("late_s", "status"), [(-1, None), (0, 401), (1, 401)])
+def test_a_key_expires_also_for_a_request_that_waits(late_s, status):
+    bench = FilterHarness()
+    auth = bench.build(ApiKeyAuth, keys=[KEYS[0] | {"expires": "1970-02-01"}, KEYS[1] | {"models": ["m"]}])
+    waiting, _ = ask(bench, auth, "key-a")
+    bench.clock.at += 31 * 86_400 - bench.clock.wall() + late_s
+    assert (ask(bench, auth, "key-a")[1], status_of(auth.on_recheck(waiting))) == (status, status)
+    limited, limited_status = ask(bench, auth, "key-a2")
+    assert (waiting.key_models, limited.key_models, limited_status) == (None, {"m"}, None)
+
+
+@pytest.mark.parametrize(("key", "status"), [("key-a", 401), ("key-a2", None)])
+def test_a_revocation_reaches_a_cached_key_and_a_request_that_waits(key, status):
+    bench = FilterHarness()
+    auth = bench.build(ApiKeyAuth, keys=KEYS)
+    waiting, _ = ask(bench, auth, key)
+    auth.revoke([bytes.fromhex(digest("key-a"))])
+    assert (ask(bench, auth, key)[1], status_of(auth.on_recheck(waiting))) == (status, status)
+
+
+@pytest.mark.parametrize("inline", [[], KEYS], ids=["in the file", "also inline"])
+def test_a_revoked_key_stays_revoked_although_it_is_listed(tmp_path, inline):
+    bench, file = FilterHarness(), tmp_path / "keys.json"
+    file.write_text(json.dumps({"keys": KEYS}))
+    (tmp_path / "keys.json.revoked").write_text(f"\n{digest('key-a')}\n")
+    auth = bench.build(ApiKeyAuth, keys=inline, file=str(file))
+    assert [ask(bench, auth, key)[1] for key in ("key-a", "key-a2")] == [401, None]
+    (tmp_path / "keys.json.revoked").write_text("\nhalf a hash\n")
+    with pytest.raises(FilterConfigError, match="line 2 must be"):
+        bench.build(ApiKeyAuth, keys=inline, file=str(file))
+
+
+@pytest.mark.parametrize(("size", "kept"), [(7, {b"cookie"}), (8, set()), (512, set())])
+def test_a_header_that_repeats_the_key_is_removed(size, kept):
+    bench, key = FilterHarness(), "k" * size
+    auth = bench.build(ApiKeyAuth, keys=[{"sha256": digest(key), "tenant": "acme"}])
+    exchange, status = ask(bench, auth, key, token=key, cookie=f"a={key}", other="z" * size)
+    assert (status, set(exchange.request.fields)) == (None, {b"other", *kept})
+
+
+@pytest.mark.parametrize(("rate", "wait"), [(0.4, b"3"), (0.1, b"10")])
+def test_an_address_over_its_limit_is_told_when_to_retry(rate, wait):
+    bench = FilterHarness()
+    auth = bench.build(ApiKeyAuth, keys=KEYS, failure_limit={"rate": rate, "burst": 1})
+    first, neighbour, stranger = [
+        bench.exchange(auth, fields={"x-api-key": "wrong"}, peer=Peer(address)).on_head()
+        for address in ("2001:db8::1", "2001:db8::8000:0:0:1", "2001:db8:0:1::1")
+    ]
+    assert (first.status, neighbour.status, stranger.status) == (401, 429, 401)
+    assert (b"retry-after", wait) in neighbour.fields

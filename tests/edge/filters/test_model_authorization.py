@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from edge.chain import McpMessage
+from edge.filters.key_grants import KeyGrants
 from edge.filters.model_authorization.filter import ModelAuthorization
 from tests.edge.kit.filter_bench import FilterHarness, on_body, status_of
 
@@ -52,3 +54,36 @@ def test_the_default_is_for_those_not_listed() -> None:
     exchange.tenant, exchange.model = "newcomer", "small-1"
     assert on_body(exchange) is None
     assert exchange.allowed_models == frozenset({"small-*"})
+
+
+@pytest.mark.parametrize(
+    ("tenant", "key_models", "alias", "model", "body", "allowed"),
+    [
+        pytest.param("all", None, None, "a", b"{}", {"*"}, id="an unlimited key"),
+        pytest.param("all", {"a"}, None, "a", b"{}", {"a"}, id="a listed model"),
+        pytest.param("all", {"a"}, None, "b", b"{}", None, id="another model"),
+        pytest.param("all", {"a"}, None, None, b"{}", None, id="a model that nobody read"),
+        pytest.param("acme", {"llama-3"}, "llama-3", "b", b"{}", {"llama-3"}, id="the client's name counts"),
+        pytest.param("acme", {"a"}, None, "a", b"{}", None, id="a key adds nothing to its tenant"),
+        pytest.param("acme", {"a", "llama-3"}, None, None, b"", {"llama-3"}, id="a listing meets both"),
+    ],
+)
+def test_a_keys_models_narrow_its_tenants(tenant, key_models, alias, model, body, allowed):
+    bench = FilterHarness()
+    exchange = bench.exchange(bench.build(ModelAuthorization, tenants=TENANTS), KeyGrants(), body=body)
+    exchange.tenant, exchange.logical_model, exchange.model = tenant, alias, model
+    exchange.key_models = key_models and frozenset(key_models)
+    assert status_of(on_body(exchange)) == (None if allowed else 403)
+    assert allowed is None or exchange.allowed_models == allowed
+
+
+@pytest.mark.parametrize(
+    ("tenant", "tool", "status"),
+    [("acme", "read_file", None), ("acme", None, None), ("acme", "delete", 403), ("all", None, 403)],
+)
+def test_tools_need_a_grant_of_their_own(tenant, tool, status):
+    bench = FilterHarness()
+    exchange = bench.exchange(bench.build(ModelAuthorization, tenants=TENANTS, tools={"acme": ["read_*"]}))
+    exchange.tenant, exchange.mcp = tenant, McpMessage("tools/call" if tool else "tools/list", 1, tool)
+    assert status_of(on_body(exchange)) == status
+    assert exchange.mcp.allowed_tools == (None if status else {"read_*"})

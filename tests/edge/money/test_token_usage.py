@@ -5,23 +5,18 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-import anthropic.types
 import httpx
-import openai.types
-import openai.types.responses
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.money.token_usage import UsageReader
+from edge.money.token_usage import UsageReader, read_answer
 from edge.money.usage_scanner import UsageScanner
 from tests.edge.kit.in_process_gateway import edge
 from tests.edge.kit.model_apis import FAKE, PATHS, Call, sse
 from tests.kit import backends
 from tests.kit.backends import Received, Wire
 from tests.kit.eventually import soon
-
-pytestmark = pytest.mark.slow
 
 USAGE = b'"usage":{"prompt_tokens":7,"total_tokens":12,"completion_tokens":5}'
 EVENTS = (
@@ -53,7 +48,11 @@ def read(data: bytes, cuts=(), bytes_per_token=0) -> UsageReader:
     return reader
 
 
+@pytest.mark.slow
 def test_the_samples_have_the_vendors_types() -> None:
+    import anthropic.types  # these take seconds to load
+    import openai.types.responses
+
     for api, kind in {
         "chat": openai.types.CompletionUsage,
         "embeddings": openai.types.create_embedding_response.Usage,
@@ -106,6 +105,7 @@ ECHOES = st.recursive(
 CUTS = st.lists(st.integers(0, 30_000), max_size=8)
 
 
+@pytest.mark.slow
 @given(
     st.sampled_from(list(PATHS)), ECHOES, CUTS, st.sampled_from([None, b"\n", b"\r\n", b"\r"]), st.booleans()
 )
@@ -120,6 +120,7 @@ def test_nothing_echoed_and_no_split_changes_the_usage(api, echo, cuts, newline,
     assert (reader.cache_read, reader.cache_write) == ((0, 0) if api == "embeddings" else (15, 5))
 
 
+@pytest.mark.slow
 @given(ECHOES, st.integers(1, 200), st.booleans(), st.booleans())
 def test_the_scanner_agrees_with_a_parser(echo, size, is_event, is_first) -> None:
     call, scanner = Call("responses", echo=echo), UsageScanner()
@@ -141,6 +142,7 @@ def test_usage_is_found_in_what_is_not_parsed(echo, streams) -> None:
     assert read(data, range(0, len(data), 65_001), 4).tokens == call.tokens
 
 
+@pytest.mark.slow
 @given(st.sampled_from([b"", b"data: {", b'{"usage":']), st.binary(max_size=200), CUTS)
 def test_arbitrary_bytes_report_nothing(start, data, cuts) -> None:
     assert read(start + data, cuts, 4).tokens is None
@@ -167,6 +169,7 @@ async def _stream(_: Received, wire: Wire) -> None:
         ),
     ],
 )
+@pytest.mark.slow
 async def test_through_the_gateway(tmp_path: Path, answer: backends.Answer, is_stream: bool) -> None:
     async with (
         backends.backend(answer) as backend,
@@ -214,3 +217,122 @@ def test_a_final_report_covers_the_text_even_if_it_equals_the_opening_one() -> N
     start = {"type": "message_start", "message": {"usage": {"input_tokens": 10, "output_tokens": 1}}}
     events = sse(start) + sse({"delta": {"text": "Hi"}}) + sse({"usage": {"output_tokens": 1}})
     assert read(events, [], 4).unreported == 0
+
+
+def counts(reader):
+    return (*reader.tokens, reader.cache_read, reader.cache_write, reader.long_cache_write)
+
+
+CACHED = {
+    "input_tokens": 10,
+    "output_tokens": 3,
+    "cache_read_input_tokens": 20,
+    "cache_creation_input_tokens": 7,
+    "cache_creation": {"ephemeral_1h_input_tokens": 5},
+}
+COMPACTED = CACHED | {"iterations": [CACHED | {"type": kind} for kind in ("message", "compaction")]}
+REASONED = {"completion_tokens_details": {"reasoning_tokens": 900}}
+
+
+@pytest.mark.parametrize(
+    ("usage", "expected"),
+    [
+        pytest.param({"completion_tokens": 100, **REASONED}, (50, 1000, 0, 0, 0), id="reasoning apart"),
+        pytest.param({"completion_tokens": 900, **REASONED}, (50, 900, 0, 0, 0), id="nothing but reasoning"),
+        pytest.param({"completion_tokens": 1000, "reasoning_tokens": 900}, (50, 1000, 0, 0, 0), id="included, as by SGLang"),
+        pytest.param({"completion_tokens": 100, "total_tokens": 150, **REASONED}, (50, 100, 0, 0, 0), id="a total wins"),
+        pytest.param({"completion_tokens": 1000, "total_tokens": 1050, **REASONED}, (50, 1000, 0, 0, 0), id="a relay has added it"),
+        pytest.param({"total_tokens": 51}, (50, 1, 0, 0, 0), id="one hidden token"),
+        pytest.param({"total_tokens": 49}, (50, 0, 0, 0, 0), id="too small a total"),
+        pytest.param({"prompt_tokens": 0, "total_tokens": 1}, (1, 0, 0, 0, 0), id="only a total"),
+        pytest.param({"completion_tokens": 9, "reasoning_tokens": 1, "num_search_queries": 2}, (50, 10, 0, 0, 0), id="Perplexity"),
+        pytest.param({"reasoning_tokens": 3, "citation_tokens": 3}, (50, 6, 0, 0, 0), id="citations"),
+        pytest.param({"prompt_cache_hit_tokens": 30}, (50, 0, 30, 0, 0), id="DeepSeek's cache"),
+        pytest.param({"prompt_tokens_details": {"cache_read_input_tokens": 30}, "cache_creation_input_tokens": 4, "cache_creation": {}}, (50, 0, 30, 4, 0), id="mixed names"),
+        pytest.param({"cached_tokens": 10**9}, (50, 0, 50, 0, 0), id="more cached than sent"),
+        pytest.param({"cached_tokens": -1, "reasoning_tokens": 10**9 + 1}, (50, 0, 0, 0, 0), id="impossible counts"),
+        pytest.param({"prompt_tokens_details": {"cached_tokens": 20, "cache_write_tokens": 40, "cache_write_tokens_details": {"ttl_12h_tokens": 40}}}, (50, 0, 20, 30, 30), id="parts fit their whole"),
+    ],
+)  # fmt: skip
+def test_the_output_and_the_cached_parts_of_a_prompt_of_50_tokens(usage, expected):
+    assert counts(read(json.dumps({"usage": {"prompt_tokens": 50} | usage}).encode())) == expected
+
+
+@pytest.mark.parametrize(
+    ("first", "last", "expected"),
+    [
+        (CACHED, {}, (37, 9, 20, 7, 5)),
+        (CACHED, {"cache_read_input_tokens": 0, "cache_creation_input_tokens": 0}, (37, 9, 20, 7, 5)),
+        (CACHED, {"cache_creation_input_tokens": 8}, (38, 9, 20, 8, 5)),
+        (CACHED, {"input_tokens": 30, "cache_read_input_tokens": 0}, (37, 9, 0, 7, 5)),
+        (COMPACTED, {}, (74, 12, 40, 14, 10)),
+        ({"prompt_tokens": 50}, {}, (50, 9, 0, 0, 0)),
+    ],
+)
+def test_a_later_report_keeps_the_parts_that_it_omits(first, last, expected):
+    reader = read(sse({"usage": first}) * 2 + sse({"usage": last | {"output_tokens": 9}}))
+    assert counts(reader) == expected
+    assert (len(reader.report_texts), reader.has_other_model, reader.was_scanned) == (2, False, False)
+
+
+@pytest.mark.parametrize(("output", "unreported"), [(0, 4), (4, 4), (5, 4), (6, 1)])
+def test_only_a_higher_running_total_covers_the_text_before_it(output, unreported):
+    word = sse({"choices": [{"delta": {"content": "word"}}]})
+    first, second = [sse({"usage": {"prompt_tokens": 9, "completion_tokens": n}}) for n in (5, output)]
+    assert read(first + word * 3 + second + word, [], 4).unreported == unreported
+
+
+@pytest.mark.parametrize(
+    ("reported", "usd"),
+    [
+        ({}, None),
+        ({"cost": 0, "estimated_cost": 1}, 0),
+        ({"estimated_cost": 1}, 1),
+        ({"cost": {"total_cost": 2}}, 2),
+        ({"cost": 2, "is_byok": False, "cost_details": {"upstream_inference_cost": 2}}, 2),
+        ({"cost": 0.1, "is_byok": True, "cost_details": {"upstream_inference_cost": 2}}, 2.1),
+        ({"cost": 0.1, "is_byok": True}, None),
+        *[({"cost": invalid}, None) for invalid in (-1, True, ["odd"], 1e12)],
+    ],
+)
+def test_the_cost_that_an_api_reports(reported, usd):
+    assert read(json.dumps({"usage": reported}).encode()).reported_usd == usd
+
+
+@pytest.mark.parametrize(
+    ("known", "own", "external"),
+    [
+        ({}, False, True),
+        ({"is_priced_upstream": True}, True, True),
+        ({"is_priced_upstream": True, "is_free_upstream": True}, False, False),
+        ({"is_free_upstream": True, "reported_usd": 0.1}, True, True),
+    ],
+)
+def test_whose_answer_is_paid(known, own, external):
+    reader = UsageReader()
+    for name, value in known.items():
+        setattr(reader, name, value)
+    assert (reader.is_paid(False), reader.is_paid(True)) == (own, external)
+
+
+@pytest.mark.parametrize(
+    ("data", "has_begun", "is_object"),
+    [(b" \n", False, False), (b": ping\n\n", False, False), (b" {", True, True), (b"~", True, False)],
+)
+def test_when_an_answer_has_begun(data, has_begun, is_object):
+    reader = read(data)
+    assert (reader.has_begun, reader.is_object) == (has_begun, is_object)
+
+
+@pytest.mark.parametrize("newline", [b"\n", b"\r\n", b"\r"])
+def test_a_stream_may_be_read_byte_by_byte(newline):
+    data = b"".join(EVENTS[:2]) + b'event: error\nid: 1\n: ping\ndata: {"error": "dead"}\n\n' + EVENTS[2]
+    reader = read(data.replace(b"\n", newline), range(2 * len(data)), 4)
+    assert (reader.tokens, reader.error, reader.is_done) == ((7, 5), b'{"error": "dead"}', True)
+
+
+@pytest.mark.parametrize(("size", "was_scanned"), [(2**20, False), (2**20 + 1, True)])
+def test_a_body_over_one_mebibyte_is_only_scanned(size, was_scanned):
+    reader = read_answer((b'{%b,"a":"' % USAGE).ljust(size - 2, b"x") + b'"}')
+    assert (reader.tokens, reader.was_scanned) == ((7, 5), was_scanned)
+    assert json.loads(reader.report_texts[0])["usage"]["total_tokens"] == 12

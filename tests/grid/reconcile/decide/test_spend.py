@@ -17,15 +17,14 @@ from grid.crd.spend import SpendLedger
 from grid.mesh.gossip import MIN_PUBLISH_S, GossipPublisher, LocalSiteInfo
 from grid.mesh.lanes import read_state
 from grid.mesh.spend_codec import ALL_TIME, SpendGossip
-from grid.reconcile.decide.budgets.sources import MAX_ENTRIES, MAX_SOURCES
+from grid.reconcile.decide.budgets.periods import period_at
+from grid.reconcile.decide.budgets.sources import MAX_ENTRIES, MAX_SOURCES, SourceTable
 from grid.reconcile.decide.policy import spec_warnings
-from grid.reconcile.decide.spend import NetworkSpend, network_spend
+from grid.reconcile.decide.spend import NetworkSpend, budget_statuses, network_spend
 from grid.swim.messages import Lane
 from tests.grid.kit.observed_states import NOW, lab, settle
 from tests.grid.kit.resources import gateway, network
 from tests.kit import release
-
-pytestmark = pytest.mark.slow
 
 USD = 1_000_000
 
@@ -113,6 +112,7 @@ def test_a_tenant_that_leaves_the_policy_and_returns_is_counted_once() -> None:
     assert collect(world(), ledger, report(acme=9)).micro_usd["acme"] == 9
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.sampled_from(["spend", "read", "restart", "new leader"]), st.integers(0, 50))))
 def test_restarts_and_old_ledgers_never_count_twice(steps) -> None:
     observed, ledgers = WORLD, [SpendLedger()]
@@ -175,6 +175,7 @@ def test_changed_spend_is_gossiped_at_the_pace_of_metrics() -> None:
     assert read_state(state, "east").spend["acme"].slots == {"east": 7}
 
 
+@pytest.mark.slow
 def test_the_released_parser_accepts_an_overlay_that_names_tenants() -> None:
     text = settle(world(cap=0))[0].stored[0].text
     assert '"exhausted_tenants": ["acme", "globex"]' in text
@@ -196,3 +197,51 @@ def test_a_status_that_lacks_only_its_recovery_is_not_written_again() -> None:
     assert settle(observed, decision.memory)[1].actions == ()
     observed, _ = settle(reporting(observed, report(acme=2 * USD)), decision.memory)
     assert observed.networks[0].status.spend_ledger.recovery.recent
+
+
+@pytest.mark.parametrize(
+    ("cap", "micro_usd", "is_exhausted", "ratio", "cents"),
+    [
+        (0, 0, True, 1, []),
+        (0.000001, 0, False, 0, []),
+        (0.01, 9_999, False, 0.9999, []),
+        (0.01, 10_000, True, 1, [1]),
+        (0.03, 49_999, True, 1.666633, [4]),
+    ],
+)
+def test_a_budget_ends_at_its_cap_and_peers_hear_whole_cents(cap, micro_usd, is_exhausted, ratio, cents):
+    observed = world(tenants=["acme"], cap=cap)
+    spend = collect(observed, SpendLedger(), report(acme=micro_usd))
+    (status,) = budget_statuses(observed.networks[0], spend)
+    assert ("acme" in spend.exhausted, status["spendRatio"]) == (is_exhausted, ratio)
+    assert list(spend.gossip.cents.values()) == cents
+
+
+@pytest.mark.parametrize(("length", "fitting"), [(96, 640), (117, 528)])
+def test_the_names_of_exhausted_tenants_fit_in_64_000_bytes(length, fitting):
+    tenants = [f"{number:0{length}}" for number in range(700)]
+    assert collect(world(tenants=tenants, cap=0), None).exhausted == set(tenants[:fitting])
+
+
+def test_their_resets_get_the_room_that_is_left():
+    tenants = [f"{number:096}" for number in range(612)]  # 100 bytes a name, and 112 a reset
+    day = period_at("daily", 1_800_000_000)
+    spend = NetworkSpend(exhausted=frozenset(tenants), periods=dict.fromkeys(tenants, day))
+    assert spend.resets() == dict.fromkeys(tenants[:25], day.end)
+
+
+@pytest.mark.parametrize(
+    ("started_at", "totals", "counted"),
+    [
+        pytest.param(101, [1, 1, 7, 5, 9], 9, id="a stale report changes nothing"),
+        pytest.param(500, [5], 5, id="a new process"),
+        pytest.param(100, [5, 12], 7, id="one that may have been counted sets a baseline"),
+        pytest.param(50, [0, 5], 5, id="a baseline of zero"),
+    ],
+)
+def test_what_a_process_adds_after_one_from_second_100_was_forgotten(started_at, totals, counted):
+    table = SourceTable({}, 0, {"acme"}, {}, 1000.0)
+    table.collect([report("old", 100, acme=1)])
+    table.forget("old")
+    added = [table.collect([report("a", started_at, acme=total)])["a"] for total in totals]
+    assert sum(each.total() for each in added) == counted

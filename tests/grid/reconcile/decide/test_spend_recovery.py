@@ -21,8 +21,6 @@ from tests.grid.reconcile.decide.test_spend import USD, report, reporting
 from tests.grid.reconcile.spend_mesh import MIDNIGHT, Mesh, policy
 from tests.kit import release
 
-pytestmark = pytest.mark.slow
-
 
 def test_a_new_ledger_stops_waiting_for_peers_that_never_answer():
     mesh = Mesh(None, b={"old": True})
@@ -109,6 +107,7 @@ STEPS = ["spend", "spend", "run", "gateway", "leader", "backup", "recreate", "cu
         st.tuples(st.sampled_from(STEPS), st.sampled_from("abc"), st.integers(1, 20)), min_size=8, max_size=25
     ),
 )
+@pytest.mark.slow
 def test_no_history_overcharges_and_sites_agree_in_the_end(period, steps):
     mesh, spent = Mesh(period, names="abc", a={"skew_s": 5}, b={"skew_s": -5}), []
     backups = {name: [] for name in "abc"}
@@ -175,6 +174,7 @@ def episode(mesh, rng, backups):
 @pytest.mark.parametrize(
     "seeds", [range(30), pytest.param(range(30, 1000), marks=pytest.mark.long)], ids=["few", "many"]
 )
+@pytest.mark.slow
 def test_no_history_loses_spend_that_a_peer_has_heard(seeds):
     for seed in seeds:
         rng = random.Random(seed)
@@ -349,6 +349,7 @@ def test_an_operator_that_keeps_restarting_grows_no_ledger_without_bound():
     assert len(peer.stored.recovery.receipts) == 1
 
 
+@pytest.mark.slow
 def test_release_0_3_0_reads_a_state_with_receipts():
     mesh = Mesh("daily")
     mesh.spend("a", 1)
