@@ -81,6 +81,7 @@ def test_a_bucket_of_three_gains_two_tokens_a_second(buckets):
         assert buckets.is_empty("a", 2.0, float(now)) is (left < 0)
         assert buckets.take("a", 2.0, 3.0, 9, float(now)) == left
     assert buckets.level("a", 2.0, 3.0, 99.0) == pytest.approx(2, abs=0.02)
+    assert buckets.level("a", 2.0, 3.0, 99.75) <= 3
 
 
 @pytest.mark.parametrize(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -97,7 +98,7 @@ def test_keys_come_from_a_file_too(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("content", "said"),
     [
-        pytest.param(None, "cannot be read", id="no file"),
+        pytest.param(None, "cannot be read.*key create", id="no file"),
         pytest.param("{", "is not JSON", id="not JSON"),
         pytest.param('{"keys": [{"sha256": "canary", "tenant": "a"}]}', "see keys.0.sha256", id="not a hash"),
         pytest.param("{}", "see keys", id="no list"),
@@ -218,3 +219,22 @@ def test_an_address_over_its_limit_is_told_when_to_retry(rate, wait):
     ]
     assert (first.status, neighbour.status, stranger.status) == (401, 429, 401)
     assert (b"retry-after", wait) in neighbour.fields
+
+
+@pytest.mark.parametrize(
+    ("store", "said"),
+    [
+        ({}, "keys.json cannot be read"),
+        ({"keys_secret_file": "secret"}, None),
+        ({"keys_secret_file": "secret", "keys_import_file": "secret"}, "secret is not JSON"),
+    ],
+)
+def test_only_a_shared_key_file_may_be_missing_and_an_import_must_be_valid(tmp_path, store, said):
+    (tmp_path / "secret").write_text("s" * 32)
+    config = json.loads(quota_config(1, {"url": "redis://127.0.0.1:1", **store}))
+    config["filter_chains"][0]["filters"] = [
+        {"filter": "api_key_auth", "file": "keys.json"},
+        {"filter": "static_response", "status": 200},
+    ]
+    with pytest.raises(ConfigRejected, match=said) if said else nullcontext():
+        built(write(tmp_path, json.dumps(config)))

@@ -4,12 +4,14 @@ from dataclasses import replace
 
 import pytest
 
+from edge.chain import Chain, Step
 from edge.config.spending import Price
 from edge.filters.grid_route.budget import over_budget, within_budget
 from edge.filters.usage.filter import Usage
 from edge.money.free_routes import is_free_by_quotas, is_free_by_tariff
 from edge.money.model_prices import ModelPrices
 from edge.money.price_list import PriceList
+from tests.edge.kit import exchanges
 from tests.edge.kit.filter_bench import FilterHarness
 from tests.edge.kit.metering import PAID, WALL, Attempt
 from tests.edge.kit.routing import KIND, MODEL, candidate, snapshot
@@ -102,3 +104,13 @@ def test_the_refusal_names_a_known_reset(resets, said):
     refusal = over_budget(exchange, exhausted(budget_resets=resets))
     assert refusal.status == 429
     assert said in refusal.body
+
+
+@pytest.mark.parametrize("applies", [False, True])
+def test_only_a_filter_that_applies_makes_a_route_free(tmp_path, applies):
+    paid = {MODEL: {"input_price": 0, "output_price": 0}}
+    usage = FilterHarness().build(Usage, paid=paid, file=str(tmp_path / "usage.db"))
+    chain = Chain([Step("usage", usage, lambda _: applies)])
+    exchange = exchanges.exchange(exchanges.request(body=b"{}"), chain=chain)
+    exchange.tenant, exchange.model = "alice", MODEL
+    assert (within_budget(exchange, exhausted(), MODEL) is not None) is applies

@@ -156,3 +156,9 @@ def test_a_typed_price_wins_in_every_tier():
     short, long = prices.rates(1000, WALL).text, prices.rates(300_000, WALL).text
     assert (short.input, short.output, long.input, long.output) == (3, 1, 6, 1)
     assert prices.cost({"input_tokens": 10**6, "output_tokens": 10**6}, {}, WALL).usd == 7
+
+
+def test_prices_that_were_used_equal_those_of_a_reload():
+    used, reloaded = PriceList({"input": 1.0}), PriceList({"input": 1.0})
+    used.rates(1, WALL)
+    assert used == reloaded

@@ -336,3 +336,16 @@ def test_a_body_over_one_mebibyte_is_only_scanned(size, was_scanned):
     reader = read_answer((b'{%b,"a":"' % USAGE).ljust(size - 2, b"x") + b'"}')
     assert (reader.tokens, reader.was_scanned) == ((7, 5), was_scanned)
     assert json.loads(reader.report_texts[0])["usage"]["total_tokens"] == 12
+
+
+def test_a_scanned_event_counts_as_soon_as_its_line_ends():
+    reader = UsageReader()
+    for piece in (b'data: {%b,"a":"%b' % (USAGE, b"x" * 2**20), b'"}\n\n'):
+        reader.observe(piece, False)
+    reader.catch_up()
+    assert reader.tokens == (7, 5)
+
+
+@pytest.mark.parametrize("field", [b"", b"data", b"id", b"event", b"error"])
+def test_the_word_error_is_a_failure_only_in_its_own_fields(field):
+    assert read(field + b": error\n\n").has_failed is (field in (b"event", b"error"))

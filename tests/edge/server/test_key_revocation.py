@@ -8,8 +8,9 @@ import sys
 
 import pytest
 
+from edge.server.key_revocation import removed_keys
 from tests.edge.kit import raw_http
-from tests.edge.kit.in_process_gateway import edge, write
+from tests.edge.kit.in_process_gateway import built, edge, write
 from tests.kit.backends import backend
 from tests.kit.eventually import soon
 
@@ -134,3 +135,24 @@ async def test_a_key_file_that_only_a_mount_keeps_is_reported(tmp_path, caplog):
         async with edge(tmp_path, CONFIG % "file: keys.json", follow=True):
             on_host.unlink()
             await soon(lambda: "file can no longer change" in caplog.messages, "the warning")
+
+
+@pytest.mark.parametrize(
+    ("key_file", "revocations", "removed"),
+    [
+        pytest.param("ab", "", "", id="no change"),
+        pytest.param("", "", "b", id="a key that is still inline stays"),
+        pytest.param(None, "", "", id="no key file"),
+        pytest.param("a", None, "b", id="broken revocations block nothing"),
+    ],
+)
+def test_which_keys_end_without_a_reload(tmp_path, key_file, revocations, removed):
+    configure(tmp_path, "file", entries("ab"))
+    config = built(write(tmp_path, CONFIG % f"file: keys.json, keys: {entries('a')}"))
+    (tmp_path / "keys.json").unlink()
+    if key_file is not None:
+        configure(tmp_path, "file", entries(key_file))
+    lines = ["broken"] if revocations is None else [each["sha256"] for each in entries(revocations)]
+    (tmp_path / "keys.json.revoked").write_text("\n".join(lines))
+    found = [auth.tenants[digest] for auth, digests in removed_keys(config) for digest in digests]
+    assert found == list(removed)

@@ -158,3 +158,8 @@ def test_a_stream_is_asked_for_its_usage_once(options):
     asked = with_usage(encoded({"n": 2, "stream_options": options}))
     assert json.loads(asked) == {"n": 2, "stream_options": (options or {}) | {"include_usage": True}}
     assert with_usage(asked) is None
+
+
+def test_brackets_in_a_long_text_do_not_make_a_request_dense():
+    _, is_whole = decode_request(encoded({"input": "[" * 300_000}))
+    assert is_whole

@@ -382,3 +382,14 @@ def test_a_site_learns_what_it_missed_of_a_removed_sites_spend():
     mesh.cut = set()
     assert mesh.run() == [7, 7]
     assert mesh.run(until=mesh.now + 60) == [7, 7]
+
+
+def test_an_idle_gateway_loses_nothing_that_it_spends_right_after_a_recovery():
+    mesh = Mesh(None)
+    mesh.spend("a", 6)
+    mesh.run()
+    mesh.restart_gateway("a")
+    mesh.restart_operator("a", None)
+    assert any(mesh.run(rounds=1) == [6, 6] for _ in range(4))
+    mesh.spend("a", 3)
+    assert mesh.run() == [9, 9]
