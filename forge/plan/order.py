@@ -31,8 +31,11 @@ def order(changes: Iterable[Change], desired: Mapping[Key, Desired]) -> tuple[Ac
     removed_services = _removed_first(active)
     for key, own in needs.items():
         resource = desired[key].resource
-        if isinstance(resource, ServiceResource) and resource.ports:
-            own.extend(removed_services)  # a renamed service takes over its host ports
+        if not isinstance(resource, ServiceResource):
+            continue
+        gets_an_address = resource.network_name is not None and active[key].verb is Verb.CREATE
+        if resource.ports or gets_an_address:
+            own.extend(removed_services)  # a renamed service takes over its host ports and its address
     actions = {
         key: Action(change, tuple(sorted({*needs.get(key, ()), *_before_removal(change, active, last)})))
         for key, change in active.items()

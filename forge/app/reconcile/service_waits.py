@@ -115,6 +115,7 @@ class ServiceWaits:
             return outcome
         self._record_phases(note)
         self._name_jobs_left_out(note)
+        self._name_unfinished_jobs(note)
         not_ready = dict(outcome.not_ready)
         ports = {}
         for key, desired in self._desired.items():
@@ -139,6 +140,18 @@ class ServiceWaits:
                 text = left_out(self._desired[key], started, is_whole_up=self._prepared.is_whole_up)
                 if text and not self._prepared.partial:
                     note(text)
+
+    def _name_unfinished_jobs(self, note: Callable[[str], None]) -> None:
+        """`service start` does not wait for a job, which may be a load test that runs beside a fault."""
+        jobs = {}
+        for key, desired in self._desired.items():
+            if key in self._prepared.named and desired.lifetime is Lifetime.JOB:
+                jobs[key] = desired.name
+        if not jobs:
+            return
+        for key, live in self._host.observe_services(self._journal.state.owner, jobs).items():
+            if key in jobs and live.is_active:
+                note(f"warning: the job {key.name} is still running; `praxis-forge status` shows how it ends")
 
     def _has_started(self, key: Key) -> bool:
         """Whether this run has acted on a service. A planned update may have found nothing to do."""

@@ -195,3 +195,12 @@ def test_a_masters_wait_adds_to_that_of_its_slowest_worker(tmp_path):
             tmp_path / str(pid), {"schedstat": f"9 {pid}000000000 9", f"task/{pid}/children": children}
         )
     assert cpu_wait_s(1, tmp_path) == 4
+
+
+@pytest.mark.parametrize(
+    ("fields", "warns"), [("job: true", True), (f"job: true, {ENDS}", False), ("job: false", False)]
+)
+def test_service_start_says_when_it_leaves_a_job_running(lab, fields, warns):
+    lab.write(file(f"name: a, {fields}"))
+    assert services.start(lab.lab, ["a"], lab.listener, lab.cancel, lab.request)[1].is_complete
+    assert any("still running" in note for note in lab.notes) == warns

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -75,3 +77,14 @@ def test_every_step_comes_after_all_it_waits_for(graph: tuple[int, set[tuple[int
 
 def _text(steps: tuple[Action, ...]) -> str:
     return plan_text(Plan("lab", "docker", steps))
+
+
+@pytest.mark.parametrize(
+    ("verb", "joins", "waits"),
+    [(Verb.CREATE, "lab-net", True), (Verb.CREATE, None, False), (Verb.START, "lab-net", False)],
+)
+def test_a_new_service_waits_for_the_address_of_a_removed_one(verb, joins, waits):
+    new = service("new")
+    new = replace(new, resource=replace(new.resource, network_name=joins))
+    actions = order([Change(verb, new.key, ""), Change(Verb.REMOVE, svc("old"), "")], {new.key: new})
+    assert any(need("old") in action.after for action in actions) == waits
