@@ -17,6 +17,7 @@ from edge.config.expand import FilePath, LoadContext
 from edge.config.load import LoadedConfig, load_partial
 from edge.config.problems import ConfigRejected
 from edge.filters.api_key_auth.filter import ApiKeyAuth
+from edge.filters.api_key_auth.key_file import read_revoked
 from edge.filters.api_key_auth.options import MAX_FILE_BYTES
 from edge.filters.context import FilterConfigError, SecretReader
 from edge.server.runtime_config import RuntimeConfig
@@ -47,8 +48,11 @@ def removed_keys(config: RuntimeConfig) -> list[tuple[ApiKeyAuth, set[bytes]]]:
         old = _options(active, filter_id)
         new = _options(edited, filter_id)
         inline = _digests(new.get("keys", old.get("keys")))
-        in_file = _file_digests(new.get("file", old.get("file")), active.load_context)
-        if digests := auth.tenants.keys() - inline - (auth.file_digests if in_file is None else in_file):
+        file = new.get("file", old.get("file"))
+        in_file = _file_digests(file, active.load_context)
+        listed = inline | (auth.file_digests if in_file is None else in_file)
+        valid = listed - _revoked_digests(file, active.load_context)
+        if digests := auth.tenants.keys() - valid:
             removed.append((auth, digests))
     return removed
 
@@ -77,6 +81,15 @@ def _file_digests(file: object, load_context: LoadContext) -> set[bytes] | None:
         return None
     has_list = isinstance(content, dict) and isinstance(content.get("keys"), list)
     return _digests(content) if has_list else None
+
+
+def _revoked_digests(file: object, load_context: LoadContext) -> set[bytes]:
+    """Return the digests in the list of revoked keys beside a key file; none if it is unreadable."""
+    try:
+        path = _FILE_PATH.validate_python(file, context=load_context)
+        return _digests(read_revoked(path, SecretReader()))
+    except (FilterConfigError, ValueError):
+        return set()
 
 
 def _digests(entries: object) -> set[bytes]:

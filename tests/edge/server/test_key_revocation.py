@@ -142,7 +142,10 @@ async def test_a_key_file_that_only_a_mount_keeps_is_reported(tmp_path, caplog):
     [
         pytest.param("ab", "", "", id="no change"),
         pytest.param("", "", "b", id="a key that is still inline stays"),
+        pytest.param("b", "a", "a", id="unless it was revoked"),
+        pytest.param("ab", "b", "b", id="an old key file was restored"),
         pytest.param(None, "", "", id="no key file"),
+        pytest.param(None, "b", "b", id="no key file, and a revocation"),
         pytest.param("a", None, "b", id="broken revocations block nothing"),
     ],
 )
