@@ -77,7 +77,11 @@ class GroupStop:
     def _describe(self, pid: int, living: list[int]) -> Member:
         parent = self._waiting[pid]
         if parent is None or parent not in living:
-            return Member(Parent.ENDED)
+            return Member(
+                Parent.ENDED,
+                has_handler=procfs.catches(pid, self._number),
+                is_fed_by_handler=any(procfs.catches(one, self._number) for one in _upstream(pid, living)),
+            )
         if parent not in self._signalled:
             return Member(Parent.NOT_SIGNALLED)
         return Member(
@@ -101,3 +105,16 @@ class GroupStop:
         for pid in self._seen - self._own_children:
             with contextlib.suppress(ChildProcessError):  # its own parent has reaped it
                 os.waitpid(pid, os.WNOHANG)
+
+
+def _upstream(pid: int, living: list[int]) -> list[int]:
+    """Return the processes before this one in a pipeline, apart from its descendants, which wait for it."""
+    others = set(living).difference(procfs.with_descendants([pid]))
+    pipeline = [pid]
+    for reader in pipeline:
+        source = procfs.standard_input(reader)
+        if source.startswith("pipe:"):
+            writers = {one for one in others if procfs.standard_output(one) == source}
+            others -= writers
+            pipeline += writers
+    return pipeline[1:]

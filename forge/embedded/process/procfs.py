@@ -81,6 +81,10 @@ def standard_input(pid: int) -> str:
     return str(_link(pid, "fd/0"))
 
 
+def standard_output(pid: int) -> str:
+    return str(_link(pid, "fd/1"))
+
+
 def _link(pid: int, name: str) -> Path:
     try:
         return (_PROC / str(pid) / name).readlink()

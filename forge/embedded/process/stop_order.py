@@ -2,7 +2,8 @@
 
 Celery, gunicorn and PostgreSQL end their own children, and lose work if someone else does. A wrapper such as
 `npm start` or `redis-server >>log` may end without passing the signal on. So a process gets the signal once
-its parent has ended. The exceptions are for a wrapper that neither ends nor passes the signal on.
+its parent has ended. The exceptions are for a wrapper that neither ends nor passes the signal on,
+and for the `tee` of `worker | tee log`, without which the worker would die at its next line of output.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ class Turn(Enum):
     LAST_CALL = auto()
     """Shortly before SIGKILL."""
     AFTER_PARENT = auto()
+    AFTER_WRITER = auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,15 +35,19 @@ class Member:
         is_fork: It still runs its parent's program, as a member of a pool does.
         has_handler: It catches the signal.
         is_in_background: A shell has started it with `&`.
+        is_fed_by_handler: Its input is piped from a process that catches the signal.
     """
 
     parent: Parent
     is_fork: bool = False
     has_handler: bool = False
     is_in_background: bool = False
+    is_fed_by_handler: bool = False
 
 
 def turn_of(member: Member) -> Turn:
+    if member.is_fed_by_handler and not member.has_handler:
+        return Turn.AFTER_WRITER
     if member.parent is Parent.ENDED:
         return Turn.NOW
     if member.parent is Parent.SIGNALLED_SHELL:

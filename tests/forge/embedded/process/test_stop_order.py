@@ -6,6 +6,8 @@ from forge.embedded.process.stop_order import Member, Parent, Turn, turn_of
 
 SHELL = Parent.SIGNALLED_SHELL
 ROWS = {
+    "`tee` behind a worker that saves": (Member(Parent.ENDED, is_fed_by_handler=True), Turn.AFTER_WRITER),
+    "a worker behind a producer": (Member(Parent.ENDED, has_handler=True, is_fed_by_handler=True), Turn.NOW),
     "Redis after its wrapper has ended": (Member(Parent.ENDED, has_handler=True), Turn.NOW),
     "a pool whose parent has died": (Member(Parent.ENDED, is_fork=True), Turn.NOW),
     "Celery's pool": (Member(Parent.SIGNALLED, is_fork=True, has_handler=True), Turn.AFTER_PARENT),
