@@ -9,11 +9,13 @@ from pathlib import Path
 _DATA_PATH = re.compile(r"^/(var/lib|bitnami)/|(data|/db|/storage|/store)(/|$)")
 _DATABASE_FILE = re.compile(r"PG_VERSION|ibdata1|WiredTiger|.*\.(rdb|aof|db|sqlite3?|duckdb)")
 _NO_DATA = re.compile(r"\.git.*|\.keep|\.forge|\.?venv|node_modules|[._].*cache_*")
+_SOURCE_FILE = re.compile(r"(?!.*(dump|backup)).*\.(sql|prisma|sh|py|rb|js|ts|go)|README.*")
+"""Migration tools mount these at paths such as /db."""
 _DEPTH = 4
 
 
 def holds_data(path: Path, target: str) -> bool:
-    """Whether a path has a database's files, or any files if it is mounted at a *target* such as /data."""
+    """Whether a path has a database's files, or more than source code at a *target* such as /data."""
     return _has_data(path, _DEPTH, is_any_file_data=_DATA_PATH.search(target) is not None)
 
 
@@ -21,6 +23,8 @@ def _has_data(path: Path, depth: int, *, is_any_file_data: bool) -> bool:
     try:
         names = os.listdir(path)  # noqa: PTH208 - `iterdir` raises only later
     except NotADirectoryError:
+        if _SOURCE_FILE.fullmatch(path.name):
+            return False
         return is_any_file_data or _DATABASE_FILE.fullmatch(path.name) is not None
     except PermissionError:  # a container's database closes its folder to other users
         return True

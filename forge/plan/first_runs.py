@@ -44,7 +44,7 @@ def risky_starts(
             continue
         else:  # its own data proves nothing: a database needs no port
             used = graph.used_by(name)
-        for reached in sorted(graph.with_dependencies(used)):
+        for reached in sorted(graph.reached_through(used)):
             data = older_data(graph.services[reached])
             if data:
                 yield RiskyStart(name, data, is_known_job)

@@ -145,7 +145,8 @@ def _other_data(facts: LabFacts) -> Iterator[str]:
 
 def _reasons_to_spare(facts: LabFacts, graph: ServiceGraph) -> Iterator[tuple[str, set[str]]]:
     for job in sorted(facts.jobs):
-        yield f"the job {job} must not run again on data that stays", graph.maybe_set_up_by(job)
+        reached = graph.reached_through(graph.maybe_set_up_by(job)) - graph.started_after(job)
+        yield f"the job {job} must not run again on data that stays", reached
     for name in facts.possible_jobs:
         yield f"service {name} may be a job", {name}
     for name, path in facts.tmpfs.items():

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from forge.spec.services import Service
 
@@ -19,13 +19,7 @@ class ServiceGraph:
         return {dependency.name for dependency in self.services[name].depends_on} & self.services.keys()
 
     def with_dependencies(self, names: Iterable[str]) -> set[str]:
-        found: set[str] = set()
-        queue = list(names)
-        while queue:
-            name = queue.pop()
-            found.add(name)
-            queue += self.direct(name) - found
-        return found
+        return _closure(names, self.direct)
 
     def started_after(self, job: str) -> set[str]:
         """Return the services that start only once the job has completed. It cannot have talked to them."""
@@ -47,6 +41,20 @@ class ServiceGraph:
         named = {name for name, one in self.services.items() if words & {name, *(one.aliases or ())}}
         return (self.direct(job) | named) - self.started_after(job) - {job}
 
+    def reached_through(self, names: Iterable[str]) -> set[str]:
+        """Like `with_dependencies`, but an application may also just name its database, as in a URL."""
+        return _closure(names, self.used_by)
+
     def maybe_set_up_by(self, job: str) -> set[str]:
         """Return the services that may hold a job's work in memory. If it names none, that is any of them."""
         return self.used_by(job) or self.services.keys() - self.started_after(job)
+
+
+def _closure(names: Iterable[str], next_to: Callable[[str], set[str]]) -> set[str]:
+    found: set[str] = set()
+    queue = list(names)
+    while queue:
+        name = queue.pop()
+        found.add(name)
+        queue += next_to(name) - found
+    return found

@@ -5,6 +5,7 @@ import pytest
 from forge.host.data_folders import holds_data
 from forge.plan.first_runs import risky_starts
 from forge.plan.lifetimes import ran_as_jobs
+from forge.plan.renewal import LabFacts, survey_of
 from forge.plan.service_graph import ServiceGraph
 from forge.plan.values import Key, Observed, Phase, Recorded, RecordPhase
 from forge.spec.lifetime import Lifetime
@@ -40,6 +41,18 @@ def test_what_a_sweep_may_not_start(lifetime, was_job, needs, with_data, known):
     past = {"cache": False} if was_job is None else {"cache": False, "it": was_job}
     found = risky_starts(graph, new, past, lambda one: "rows" if one.name in with_data.split() else "")
     assert [one.is_known_job for one in found] == known
+
+
+@pytest.mark.parametrize(("url", "is_reached"), [("redis://db:6379", True), ("redis://other", False)])
+def test_a_seed_reaches_the_database_that_its_application_only_names(url, is_reached):
+    lab = {"db": {}, "app": {"env": {"STORE": url}}, "seed": {"dependsOn": ["app"]}, "proxy": {}}
+    services = [Service.model_validate({"name": one, "image": "x", **lab[one]}) for one in lab]
+    found = risky_starts(
+        ServiceGraph(services), {"seed": Lifetime.JOB}, {}, lambda one: "rows" if one.name == "db" else ""
+    )
+    assert bool(list(found)) == is_reached
+    spared = survey_of(LabFacts(services, running={"db", "app"}, jobs={"seed"})).spared
+    assert spared == ({"app", "db"} if is_reached else {"app"})
 
 
 @pytest.mark.parametrize(
@@ -78,6 +91,9 @@ def test_past_runs_add_up_until_their_folder_or_their_file_is_gone(tmp_path, mon
     [
         ("rows", "/data", True),
         ("a/b/c/d/e/rows", "/var/lib/store", True),
+        ("migrations/001_users.sql", "/db", False),
+        ("dump.sql", "/db", True),
+        ("dev.sqlite3", "/db", True),
         (".gitkeep", "/data", False),
         ("tmp/pg/17/PG_VERSION", "", True),
         ("db.sqlite3", "/app", True),
