@@ -105,9 +105,24 @@ def execute(
     tty: bool,
     open_host: labs.HostFactory = labs.open_host,
 ) -> int:
-    """Run a command in a running service and return its exit code."""
-    host, instance = running_service(lab, name, open_host)
-    return host.exec(instance, command, tty=tty)
+    """Run a command in a service and return its exit code. One without an image need not be running."""
+    found = observe_services(lab, open_host)
+    (instance,) = select_services(found, [name])
+    if not _is_ended_process(lab, found, instance):
+        _require_running(instance)
+    return found.host.exec(instance, command, tty=tty)
+
+
+def _is_ended_process(lab: Lab, found: LiveServices, instance: Observed) -> bool:
+    """Whether a service without an image has ended in a running lab, and not through a fault."""
+    is_faulted = any(fault.key == instance.key for fault in found.state.faults)
+    if instance.is_active or instance.phase is Phase.BROKEN or is_faulted or found.state.is_stopped:
+        return False
+    try:
+        declared = lab.load().environment.spec.services
+    except ForgeError:
+        return False
+    return any(service.name == instance.key.name and not service.image for service in declared)
 
 
 def running_service(
@@ -119,6 +134,12 @@ def running_service(
     """
     found = observe_services(lab, open_host)
     (instance,) = select_services(found, [name])
+    _require_running(instance)
+    return found.host, instance
+
+
+def _require_running(instance: Observed) -> None:
+    name = instance.key.name
     if instance.phase is not Phase.RUNNING:
         raise UsageError(
             "FG0409",
@@ -127,7 +148,6 @@ def running_service(
             hint=f"start it with: praxis-forge service start {name}",
             changed=False,
         )
-    return found.host, instance
 
 
 def _only(lab: Lab, request: RunOptions, names: Sequence[str]) -> RunOptions:

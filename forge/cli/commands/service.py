@@ -65,7 +65,10 @@ def start(
 def restart(
     flags: GlobalFlags, *, names: ServiceNames, parallel: Parallel = PARALLEL, timeout: Timeout = TIMEOUT_S
 ) -> None:
-    """Restart services, leaving their dependencies running."""
+    """Restart services, leaving their dependencies running.
+
+    To restart the whole lab, run `praxis-forge stop` and then `praxis-forge start`.
+    """
     from forge.app import services
     from forge.app.run_options import RunOptions
     from forge.cli.runner import run_plan
@@ -161,9 +164,10 @@ def exec_(
     name: Annotated[str, Argument(metavar="NAME", help="Service name.", autocompletion=names_of("service"))],
     argv: Annotated[list[str], Argument(metavar="COMMAND", help="The command and its arguments.")],
 ) -> None:
-    """Run a command in a running service.
+    """Run a command in a service.
 
     The command sees the service's files and environment. Forge exits with its exit code.
+    A service with an image must be running.
     """
     from forge.app import services
 

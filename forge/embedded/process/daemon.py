@@ -127,7 +127,7 @@ class SupervisorDaemon:
                 return None if status is None else to_json(status)
             case "command":
                 command = asdict(self._supervisor.command(request["name"], request["argv"]))
-                return command | {"filtered": self._network.is_attached(request["name"]), "runs": True}
+                return command | {"filtered": self._network.takes_commands(request["name"]), "runs": True}
             case "probe":
                 ended = await self._supervisor.execute(request["name"], request["argv"], request["timeout_s"])
                 return ended.code
@@ -156,7 +156,7 @@ class SupervisorDaemon:
 
     async def _exec(self, request: Mapping[str, Any], client: asyncio.StreamReader) -> int:
         status = self._supervisor.status(request["name"])
-        if status is None or status.pid is None:
+        if status is None:
             raise unknown_process(request["name"])
         adopt = partial(self._network.adopt, status.name, role=Role.COMMAND)
         return await exec_server.run(request, status.pid, adopt, client)

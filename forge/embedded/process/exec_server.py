@@ -21,7 +21,7 @@ from forge.embedded.process.socket_calls import take_descriptor
 
 
 async def run(
-    request: Mapping[str, Any], leader: int, adopt: Callable[[int], None], client: asyncio.StreamReader
+    request: Mapping[str, Any], leader: int | None, adopt: Callable[[int], None], client: asyncio.StreamReader
 ) -> int:
     """Return the exit code, or minus the signal. leader: the service's first process. Raises OSError."""
     child = _start(request, leader, adopt)
@@ -40,13 +40,16 @@ async def run(
     return child.wait()
 
 
-def _start(request: Mapping[str, Any], leader: int, adopt: Callable[[int], None]) -> subprocess.Popen[bytes]:
+def _start(
+    request: Mapping[str, Any], leader: int | None, adopt: Callable[[int], None]
+) -> subprocess.Popen[bytes]:
     ours, theirs = socket.socketpair()
 
     def prepare() -> None:
         if request["terminal"]:
             fcntl.ioctl(0, termios.TIOCSCTTY, 0)
-        members.add(os.getpid(), leader)
+        if leader is not None:
+            members.add(os.getpid(), leader)
         seccomp.enter_and_tell(theirs, b"+")
 
     with ours, theirs, linux.quiet_fork(), contextlib.ExitStack() as taken:

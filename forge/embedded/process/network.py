@@ -60,6 +60,7 @@ class Network:
         self._switch = switch
         self._hosts: dict[str, Host] = {}  # by process name
         self._attached: set[str] = set()  # the processes that run with the filter
+        self._filtered: set[str] = set()  # and those whose last run had it
         self._localhost = Localhost(self._hosts, self._attached)
         self._nat = UdpNat(names)
         self._published: dict[str, list[Address]] = {}  # by process name
@@ -86,6 +87,7 @@ class Network:
 
     def attach(self, spec: ProcessSpec, pid: int, listener: int | None) -> None:
         """Serve a process that has just started, and take over its *listener*."""
+        self._filtered.discard(spec.name)
         self._published[spec.name] = []
         for forward in spec.publish:
             self._published[spec.name] += [(address, forward.port) for address in forward.listen]
@@ -98,12 +100,17 @@ class Network:
             unseen = _why_unfiltered(spec) or "it started without its seccomp filter"
         else:
             self._attached.add(spec.name)
+            self._filtered.add(spec.name)
             self.adopt(spec.name, listener, Role.PROGRAM)
         if self._switch is not None:
             self._switch.attach(spec, pid, unseen)
 
     def is_attached(self, name: str) -> bool:
         return name in self._attached
+
+    def takes_commands(self, name: str) -> bool:
+        """Whether a command can join the network of a process, which may have ended."""
+        return name in self._filtered
 
     def adopt(self, name: str, listener: int, role: Role) -> None:
         """Treat whatever asks on *listener* as part of a process, until the last of it exits."""
@@ -120,6 +127,7 @@ class Network:
     def forget(self, name: str) -> None:
         """Release what a removed process had."""
         host = self._hosts.pop(name, None)
+        self._filtered.discard(name)
         self._published.pop(name, None)
         self._reached.pop(name, None)
         self._localhost.forget(name)
