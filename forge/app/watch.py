@@ -20,10 +20,11 @@ from forge.plan.deletion_policy import SAVE, UP
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.losses import list_files
 from forge.plan.reports.run import ActionEvent, ActionEventType, RunOutcome
-from forge.plan.resources import ImageResource
+from forge.plan.resources import ImageResource, ServiceResource
 from forge.plan.step_traits import only_waits, waits_for_workloads
 from forge.plan.values import Key, Owner, Plan
 from forge.spec.problems import ConfigErrors
+from forge.spec.procfile import PROCFILES
 from forge.state.model import State
 from forge.threads import in_background
 
@@ -49,11 +50,17 @@ class LabWatcher:
         self._adapters: dict[tuple[str, Owner], Adapters] = {}
         self._known_state: State | None = None
         self._contexts: list[str] = []
+        self._procfiles: set[Path] = set()
         self._named_files: dict[Key, set[str]] = {}
 
     def up(self, listener: RunListener, cancel: Cancel) -> tuple[Plan, RunOutcome]:
         """Run once. If the outcome is cancelled although *cancel* is not set, a save has outdated the run."""
-        known_state = self._recall(self._files.take_changes())
+        changed = self._files.take_changes()
+        for path in self._procfiles.intersection(changed):
+            listener.note(
+                f"warning: only `config init` reads {path.name}; repeat the edit in {self._lab.config.name}"
+            )
+        known_state = self._recall(changed)
         run = _Run(listener)
         in_background(partial(run.cancel_with, cancel))
         in_background(partial(run.cancel_when_outdated, self._files))
@@ -131,6 +138,10 @@ class LabWatcher:
             for mount in map(Path, desired.watched):
                 for path in (mount, *mount.rglob("*")):
                     self._files.track(path)
+            if isinstance(desired.resource, ServiceResource) and not desired.resource.image:
+                self._procfiles = {self._lab.root / name for name in PROCFILES}
+        for path in self._procfiles:
+            self._files.track(path)
 
 
 def _is_lab_as_recorded(outcome: RunOutcome) -> bool:

@@ -9,7 +9,7 @@ from forge.errors import UsageError
 from forge.host.files import LabFiles
 from forge.plan.ignore import DockerIgnore
 from forge.stack.directories import list_files
-from tests.forge.kit.fake_lab import FakeLab, file
+from tests.forge.kit.fake_lab import HEAD, FakeLab, file
 
 WEB = file("name: web, args: [serve]")
 
@@ -66,3 +66,17 @@ def test_a_save_keeps_the_files_of_an_embedded_service(tmp_path):
     lab.write(text.replace("serve", "edited"))
     with pytest.raises(UsageError, match=r"FG0874.*/data/rows"):
         watcher.up(lab.listener, lab.cancel)
+
+
+@pytest.mark.parametrize("has_image", [False, True])
+def test_an_edited_procfile_is_named_in_a_lab_of_processes(tmp_path, has_image):
+    lab = FakeLab(tmp_path)
+    process = HEAD.replace("docker", "embedded") + "  services: [{name: web, command: sh}]"
+    lab.write(WEB if has_image else process)
+    notes = []
+    listener = replace(lab.listener, note=notes.append)
+    watcher = LabWatcher(lab.lab, lab.request)
+    watcher.up(listener, lab.cancel)
+    (tmp_path / "Procfile").write_text("web: other")
+    watcher.up(listener, lab.cancel)
+    assert any("Procfile" in note for note in notes) != has_image
