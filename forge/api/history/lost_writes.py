@@ -47,7 +47,7 @@ def check_no_lost_writes(
 
     anomalies = []
     if unsent:
-        anomalies.append(unsent_reason(unsent, inputs))
+        anomalies.append(unsent_reason(unsent, inputs, are_unique=all(map(_run_of, inputs))))
     repeated = [value for value in inputs if present[comparable(value)] > 1]
     if repeated and not allow_duplicates:
         anomalies.append(

@@ -67,11 +67,13 @@ def register_operations(*keys: Hashable, seed: int = 0) -> Iterator[Read | Write
     return map(operation, itertools.count(1))
 
 
-def unsent_reason(unsent: Sequence[object], written: Sequence[object]) -> str:
+def unsent_reason(unsent: Sequence[object], written: Sequence[object], *, are_unique: bool = False) -> str:
     """Explain values that were read although the history had not written them."""
     what = f"this run had not sent {len(unsent)} of the values that were read, such as {unsent[0]!r}"
     if written and has_other_type(unsent[0], written):
         return f"{what}, while it wrote values such as {written[0]!r}; compare their types"
+    if are_unique:
+        return f"{what}; leave out of the read what others wrote, and pass every traffic that writes"
     return f"{what}; give each run its own keys or `unique_values()`, and pass every traffic that writes"
 
 
