@@ -22,6 +22,8 @@ EXITED = (
 )
 """The `detail` of a COMPLETED service that may be a finished job, or a server that is down."""
 REPEAT_FAILED = "succeeded earlier, and failed when it ran again"
+_LONG_RUN_S = 300
+_KILLED_BY_SIGNAL = 128
 IF_A_JOB = "if it is meant to end, give it `job: true` in forge.yaml"
 
 
@@ -104,6 +106,13 @@ def has_run_as_job(lifetime: Lifetime, live: Observed | None, record: Recorded |
     return live.phase is Phase.COMPLETED or (record is not None and record.is_repeat)
 
 
+def may_be_failed_job(live: Observed | None, record: Recorded | None) -> bool:
+    """Whether a service ended with an error of its own, and was never seen to listen."""
+    if live is None or record is None or record.has_listened or record.resume:
+        return False
+    return live.phase is Phase.FAILED and 0 < (live.exit_code or 0) < _KILLED_BY_SIGNAL
+
+
 def ran_as_jobs(observed: Mapping[Key, Observed], records: Mapping[Key, Recorded]) -> dict[str, bool]:
     """Return whether each service has run as a job. One that has only failed or is gone is left out."""
     found = {}
@@ -116,6 +125,11 @@ def ran_as_jobs(observed: Mapping[Key, Observed], records: Mapping[Key, Recorded
         elif live.is_active or record.resume or record.has_listened:
             found[key.name] = False
     return found
+
+
+def may_end_within(timeout_s: float, uptime_s: float) -> bool:
+    """Whether a wait for a possible job is worth its time. One that has run for long is likely a worker."""
+    return uptime_s < max(_LONG_RUN_S, 10 * timeout_s)
 
 
 def command_to_run(jobs: Collection[str]) -> str:

@@ -45,6 +45,15 @@ class ServiceGraph:
         """Like `with_dependencies`, but an application may also just name its database, as in a URL."""
         return _closure(names, self.used_by)
 
+    def unconnected(self) -> set[str]:
+        """Return the services that neither use nor are used. Their clients may name them in source code."""
+        found = set(self.services)
+        for name in self.services:
+            used = self.used_by(name)
+            if used:
+                found -= used | {name}
+        return found
+
     def maybe_set_up_by(self, job: str) -> set[str]:
         """Return the services that may hold a job's work in memory. If it names none, that is any of them."""
         return self.used_by(job) or self.services.keys() - self.started_after(job)

@@ -24,6 +24,7 @@ from forge.errors import ForgeError, Unhealthy, UsageError
 from forge.host.mount_writes import MountWatch
 from forge.plan.faults import FaultTarget
 from forge.plan.interfaces.progress import Cancel
+from forge.plan.lifetimes import may_end_within
 from forge.plan.renewal import (
     LabFacts,
     LabSurvey,
@@ -164,7 +165,8 @@ class Rounds:
         """
         possible_jobs = partial(survey.possible_jobs, self._located, self.lab.spec(), self.facts.jobs)
         running = possible_jobs()
-        if running:
+        self.facts.possible_jobs = running
+        if running and may_end_within(timeout_s, self._shortest_uptime_s(running)):
             note(
                 f"waiting up to {timeout_s:g} s for what may be a set-up job: {', '.join(running)}. "
                 "To skip this, give a service that keeps running `job: false` in forge.yaml"
@@ -172,6 +174,12 @@ class Rounds:
             self.facts.possible_jobs = _await_none(possible_jobs, timeout_s)
         self.look_again()
         return list(self.facts.possible_jobs)
+
+    def _shortest_uptime_s(self, names: Collection[str]) -> float:
+        observed = observe_services(self._located, is_quick=True).live
+        now = time.time()
+        starts = [live.started_at or now for name, live in observed.items() if name in names]
+        return now - max(starts, default=now)
 
     def await_jobs(self, timeout_s: float) -> set[str]:
         """Wait for the jobs, which `up` leaves running if nothing needs them. Return the unfinished."""

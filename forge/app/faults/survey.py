@@ -19,7 +19,7 @@ from forge.host.written_files import is_scratch
 from forge.plan.deletion_policy import DeletionPolicy
 from forge.plan.first_runs import RiskyStart, risky_starts
 from forge.plan.folders import writable_sources
-from forge.plan.lifetimes import has_run_as_job
+from forge.plan.lifetimes import has_run_as_job, may_be_failed_job
 from forge.plan.renewal import LabFacts, written_volumes
 from forge.plan.service_graph import ServiceGraph
 from forge.plan.step_traits import runs_a_command
@@ -57,16 +57,18 @@ def find_facts(lab: Lab, request: RunOptions) -> LabFacts:
         if key.kind != "service":
             continue
         live = observed.get(key)
-        if live is None and key not in records and desired.start:
-            new[key.name] = desired.lifetime
+        is_new = live is None and key not in records
         if has_run_as_job(desired.lifetime, live, records.get(key)):
             facts.jobs.add(key.name)
+        elif desired.start and (is_new or may_be_failed_job(live, records.get(key))):
+            new[key.name] = desired.lifetime
         if live is not None and live.is_active:
             facts.running.add(key.name)
         if live is not None and prepared.host.written_files(live, with_temporary=True):
             facts.with_files.add(key.name)
     older_data = partial(_older_data, lab, observed)
-    risky = list(risky_starts(ServiceGraph(services), new, past_runs.recall(lab.root), older_data))
+    failed = [name for name in new if Key("service", name) in observed]
+    risky = list(risky_starts(ServiceGraph(services), new, past_runs.recall(lab.root), older_data, failed))
     if risky:
         raise _refusal(risky)
     return facts

@@ -4,7 +4,7 @@ import pytest
 
 from forge.host.data_folders import holds_data
 from forge.plan.first_runs import risky_starts
-from forge.plan.lifetimes import ran_as_jobs
+from forge.plan.lifetimes import may_be_failed_job, may_end_within, ran_as_jobs
 from forge.plan.renewal import LabFacts, survey_of
 from forge.plan.service_graph import ServiceGraph
 from forge.plan.values import Key, Observed, Phase, Recorded, RecordPhase
@@ -20,6 +20,7 @@ STARTS = {
     "a job without older data": (Lifetime.JOB, None, ["db"], "", []),
     "a job that seeds through the application": (Lifetime.JOB, None, ["app"], "db", [True]),
     "a job of another server": (Lifetime.JOB, None, ["cache"], "db", []),
+    "a store that only source code names": (Lifetime.JOB, None, ["app"], "cache", [True]),
     "a job that names no server": (Lifetime.JOB, None, [], "db", [True]),
     "a job with its own volume": (Lifetime.JOB, None, ["cache"], "it", [True]),
     "a job that once was a server": (Lifetime.JOB, False, ["db"], "db", [True]),
@@ -45,7 +46,12 @@ def test_what_a_sweep_may_not_start(lifetime, was_job, needs, with_data, known):
 
 @pytest.mark.parametrize(("url", "is_reached"), [("redis://db:6379", True), ("redis://other", False)])
 def test_a_seed_reaches_the_database_that_its_application_only_names(url, is_reached):
-    lab = {"db": {}, "app": {"env": {"STORE": url}}, "seed": {"dependsOn": ["app"]}, "proxy": {}}
+    lab = {
+        "db": {},
+        "app": {"env": {"STORE": url}},
+        "seed": {"dependsOn": ["app"]},
+        "admin": {"dependsOn": ["db"]},
+    }
     services = [Service.model_validate({"name": one, "image": "x", **lab[one]}) for one in lab]
     found = risky_starts(
         ServiceGraph(services), {"seed": Lifetime.JOB}, {}, lambda one: "rows" if one.name == "db" else ""
@@ -73,6 +79,37 @@ def test_what_down_learns(phase, recorded, expected):
         ran_as_jobs(observed, {key: Recorded(key, RecordPhase.CREATED, **recorded) for key in keys})
         == expected
     )
+
+
+@pytest.mark.parametrize(
+    ("timeout_s", "uptime_s", "waits"), [(30, 5, True), (2, 60, True), (30, 900, False), (600, 900, True)]
+)
+def test_a_sweep_waits_for_a_slow_seed_but_not_for_an_old_worker(timeout_s, uptime_s, waits):
+    assert may_end_within(timeout_s, uptime_s) == waits
+
+
+FAILURES = {
+    "a seed that failed half way": (1, {}, True),
+    "a worker that was killed": (137, {}, False),
+    "a worker that exits with 1 on `stop`": (1, {"resume": True}, False),
+    "a server that crashed": (1, {"has_listened": True}, False),
+}
+
+
+@pytest.mark.parametrize(("code", "recorded", "expected"), FAILURES.values(), ids=FAILURES)
+def test_which_failed_service_may_be_a_job(code, recorded, expected):
+    key = Key("service", "a")
+    live = Observed(key, None, None, Phase.FAILED, exit_code=code)
+    assert may_be_failed_job(live, Recorded(key, RecordPhase.CREATED, **recorded)) == expected
+
+
+@pytest.mark.parametrize(
+    ("failed", "past", "is_refused"), [(["it"], {}, True), ([], {}, False), (["it"], {"it": False}, False)]
+)
+def test_a_failed_seed_may_not_start_on_its_own_data(failed, past, is_refused):
+    graph = ServiceGraph([Service.model_validate({"name": "it", "image": "x"})])
+    found = risky_starts(graph, {"it": Lifetime.UNKNOWN}, past, lambda _: "rows", failed)
+    assert bool(list(found)) == is_refused
 
 
 def test_past_runs_add_up_until_their_folder_or_their_file_is_gone(tmp_path, monkeypatch):
