@@ -45,14 +45,9 @@ class ServiceGraph:
         """Like `with_dependencies`, but an application may also just name its database, as in a URL."""
         return _closure(names, self.used_by)
 
-    def unconnected(self) -> set[str]:
-        """Return the services that neither use nor are used. Their clients may name them in source code."""
-        found = set(self.services)
-        for name in self.services:
-            used = self.used_by(name)
-            if used:
-                found -= used | {name}
-        return found
+    def is_only_used(self, name: str) -> bool:
+        """Whether another service uses it, and it uses none."""
+        return not self.used_by(name) and any(name in self.used_by(other) for other in self.services)
 
     def maybe_set_up_by(self, job: str) -> set[str]:
         """Return the services that may hold a job's work in memory. If it names none, that is any of them."""

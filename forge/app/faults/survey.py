@@ -95,7 +95,7 @@ def _refusal(risky: Sequence[RiskyStart]) -> UsageError:
     reasons = []
     for one in risky:
         verb = "is" if one.is_known_job else "may be"
-        reasons.append(f"{one.service} {verb} a job, and can reach {one.data}")
+        reasons.append(f"{one.service} {verb} a job, and may reach {one.data}")
     message = "the sweep does not start a job on data that it did not make"
     return UsageError("FG0874", message, why="; ".join(reasons), hint=hint, changed=False)
 

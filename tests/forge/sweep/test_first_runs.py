@@ -19,7 +19,7 @@ STARTS = {
     "a declared job": (Lifetime.JOB, None, ["db"], "db", [True]),
     "a job without older data": (Lifetime.JOB, None, ["db"], "", []),
     "a job that seeds through the application": (Lifetime.JOB, None, ["app"], "db", [True]),
-    "a job of another server": (Lifetime.JOB, None, ["cache"], "db", []),
+    "a job that names only another server": (Lifetime.JOB, None, ["cache"], "db", [True]),
     "a store that only source code names": (Lifetime.JOB, None, ["app"], "cache", [True]),
     "a job that names no server": (Lifetime.JOB, None, [], "db", [True]),
     "a job with its own volume": (Lifetime.JOB, None, ["cache"], "it", [True]),
@@ -27,7 +27,8 @@ STARTS = {
     "a one-off that has ended before": (Lifetime.UNKNOWN, True, ["db"], "db", [True]),
     "a worker that has run before": (Lifetime.UNKNOWN, False, ["db"], "db", []),
     "either of them": (Lifetime.UNKNOWN, None, ["app"], "app db", [False]),
-    "a database without a port": (Lifetime.UNKNOWN, None, [], "it db", []),
+    "a database without a port": (Lifetime.UNKNOWN, None, [], "it", []),
+    "a seed that the file connects to nothing": (Lifetime.UNKNOWN, None, [], "db", [False]),
     "a declared server": (Lifetime.SERVER, True, ["db"], "db", []),
 }
 
@@ -53,10 +54,6 @@ def test_a_seed_reaches_the_database_that_its_application_only_names(url, is_rea
         "admin": {"dependsOn": ["db"]},
     }
     services = [Service.model_validate({"name": one, "image": "x", **lab[one]}) for one in lab]
-    found = risky_starts(
-        ServiceGraph(services), {"seed": Lifetime.JOB}, {}, lambda one: "rows" if one.name == "db" else ""
-    )
-    assert bool(list(found)) == is_reached
     spared = survey_of(LabFacts(services, running={"db", "app"}, jobs={"seed"})).spared
     assert spared == ({"app", "db"} if is_reached else {"app"})
 
@@ -163,3 +160,20 @@ def test_after_down_a_seed_is_refused_and_a_worker_is_not(tmp_path):
     assert "seed is a job" in refusal
     assert "worker" not in refusal
     assert (tmp_path / "rows.db").read_text() == "mine"
+
+
+@pytest.mark.parametrize(
+    ("data", "is_risky"),
+    [
+        ({"app": "uploads"}, False),
+        ({"app": "uploads", "it": "rows"}, False),
+        ({"app": "rows", "it": "rows"}, True),
+    ],
+)
+def test_what_others_use_is_a_store_unless_it_writes_their_data(data, is_risky):
+    lab = {"it": [], "app": ["it"], "web": ["app"]}
+    graph = ServiceGraph(
+        [Service.model_validate({"name": one, "image": "x", "dependsOn": lab[one]}) for one in lab]
+    )
+    found = risky_starts(graph, {"it": Lifetime.UNKNOWN}, {}, lambda one: data.get(one.name, ""))
+    assert bool(list(found)) == is_risky
