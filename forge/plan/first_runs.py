@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
-from functools import cache
 
 from forge.plan.service_graph import ServiceGraph
 from forge.spec.lifetime import Lifetime
@@ -39,16 +38,16 @@ def risky_starts(
         older_data: Names some data of a service, or returns "".
         failed: Those that have failed without listening, and so are no database.
     """
-    data_of = cache(lambda name: older_data(graph.services[name]))
+    possible_jobs = {}
     for name, lifetime in sorted(new.items()):
-        is_known_job = lifetime is Lifetime.JOB or was_job.get(name, False)
-        if lifetime is Lifetime.SERVER or (name in was_job and not is_known_job):
+        if lifetime is Lifetime.SERVER:
             continue
-        at_risk = [data_of(other) for other in graph.services if other != name]
-        if is_known_job or name in failed:
-            at_risk.append(data_of(name))
-        elif graph.is_only_used(name) and not (data_of(name) and data_of(name) in at_risk):
-            continue  # a database or a cache needs no port, and shares its data with nobody
-        data = next(filter(None, at_risk), "")
-        if data:
-            yield RiskyStart(name, data, is_known_job)
+        if lifetime is Lifetime.JOB or was_job.get(name):
+            possible_jobs[name] = True
+        elif name not in was_job and (name in failed or not graph.looks_like_a_store(name)):
+            possible_jobs[name] = False
+    if not possible_jobs:
+        return
+    data = next(filter(None, map(older_data, graph.services.values())), "")
+    if data:
+        yield from (RiskyStart(name, data, is_known) for name, is_known in possible_jobs.items())

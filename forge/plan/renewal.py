@@ -42,6 +42,7 @@ class LabFacts:
         commands: The steps that run a command.
         has_pods: The lab has workloads.
         pod_obstacles: Why these cannot get new pods.
+        edited: The running services, and the steps of running clusters, that the first `up` would change.
     """
 
     services: Sequence[Service] = ()
@@ -56,6 +57,7 @@ class LabFacts:
     commands: list[str] = field(default_factory=list)
     has_pods: bool = False
     pod_obstacles: Sequence[str] = ()
+    edited: Sequence[Key] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,6 +175,25 @@ def repeated_jobs(plan: Plan, jobs: Collection[str]) -> list[str]:
             )
         if is_repeated:
             found.append(name)
+    return found
+
+
+def edited_programs(plan: Plan, observed: Mapping[Key, Observed]) -> list[Key]:
+    """Return the services and steps whose running containers or pods a plan may replace or remove."""
+    rebuilds = any(action.change.key.kind == "image" for action in plan.actions)
+    found = []
+    for action in plan.actions:
+        key = action.change.key
+        host = observed.get(Key("cluster", key.cluster) if key.cluster else key)
+        if key.kind not in ("service", "step") or host is None or not host.is_active:
+            continue
+        if action.change.verb is Verb.UPDATE:
+            desired = plan.desired[key]
+            is_routine = desired.always_runs or not desired.fingerprint  # a value is computed in each run
+            if rebuilds or not is_routine:
+                found.append(key)
+        elif action.change.verb in (Verb.REPLACE, Verb.REMOVE):
+            found.append(key)
     return found
 
 

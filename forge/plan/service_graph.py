@@ -45,9 +45,14 @@ class ServiceGraph:
         """Like `with_dependencies`, but an application may also just name its database, as in a URL."""
         return _closure(names, self.used_by)
 
-    def is_only_used(self, name: str) -> bool:
-        """Whether another service uses it, and it uses none."""
-        return not self.used_by(name) and any(name in self.used_by(other) for other in self.services)
+    def looks_like_a_store(self, name: str) -> bool:
+        """Whether others use it, it uses none, and nobody else mounts what it writes. It needs no port."""
+        written = {mount.name or mount.source for mount in self.services[name].volumes if not mount.read_only}
+        others = self.services.keys() - {name}
+        for other in others:
+            if any((mount.name or mount.source) in written for mount in self.services[other].volumes):
+                return False
+        return not self.used_by(name) and any(name in self.used_by(other) for other in others)
 
     def maybe_set_up_by(self, job: str) -> set[str]:
         """Return the services that may hold a job's work in memory. If it names none, that is any of them."""

@@ -26,7 +26,10 @@ def remember(root: Path, was_job: Mapping[str, bool]) -> None:
     if not was_job:
         return
     file = _file(root)
-    content = {"root": str(root.resolve()), "wasJob": {**recall(root), **was_job}}
+    known = recall(root)
+    for name, is_job in was_job.items():
+        known[name] = is_job or known.get(name, False)  # `down` may have cut a job short
+    content = {"root": str(root.resolve()), "wasJob": known}
     with suppress(OSError):
         file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         atomic.write(file, json.dumps(content).encode(), sync=False)

@@ -38,7 +38,13 @@ from forge.plan.renewal import (
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Phase, Plan
 from forge.spec.lifetime import Lifetime
-from forge.sweep.workloads import list_items, running_workloads, setup_obstacles, with_clusters
+from forge.sweep.workloads import (
+    list_items,
+    losses_by_step,
+    running_workloads,
+    setup_obstacles,
+    with_clusters,
+)
 
 _HALF_STARTED = (
     "the sweep has stopped the lab and could not start all of it again. "
@@ -80,6 +86,7 @@ class Rounds:
         self._runner.change(partial(renewal.wake, self._located))
         with self._runner.reading() as options:
             self.facts = survey.find_facts(self._located, options)
+        self._refuse_losing_edits()
         self._mounts = survey.watch_mounts(self._located, self.facts.services)
         self._look_at_mounts()
         if self.facts.jobs and self.survey.renewal is Renewal.DISCARD:  # it is stopped, and has no data
@@ -93,6 +100,23 @@ class Rounds:
     def _up(self, listener: RunListener, cancel: Cancel, options: RunOptions) -> tuple[Plan, RunOutcome]:
         use_case = stop.start if self.lab.is_up else up.up
         return use_case(self._located, replace(listener, plan=self._refuse_repeats), cancel, options)
+
+    def _refuse_losing_edits(self) -> None:
+        losses = []
+        for key in self.facts.edited:
+            record = self._located.state().resources.get(key)
+            if key.kind == "service" and key.name in self.facts.tmpfs:
+                losses.append(f"{key}: it would delete the tmpfs at {self.facts.tmpfs[key.name]}")
+            elif record is not None:
+                losses += losses_by_step(self.lab, record)
+        if losses:
+            raise UsageError(
+                "FG0874",
+                "the sweep does not apply an edit that may delete data",
+                why="\n".join(losses),
+                hint="undo the edit, or accept it with `praxis-forge up`, and then sweep again",
+                changed=False,
+            )
 
     def _refuse_repeats(self, plan: Plan) -> None:
         repeated = repeated_jobs(plan, self.survey.held_jobs)

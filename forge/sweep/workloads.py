@@ -96,6 +96,16 @@ def with_clusters(facts: LabFacts, workloads: Sequence[Workload], obstacles: Ite
     return replace(facts, has_pods=bool(workloads), pod_obstacles=(*found, *obstacles))
 
 
+def losses_by_step(lab: Lab, step: Recorded) -> Iterator[str]:
+    """Say which data goes if a step replaces the pods of its workloads."""
+    for ref in step.objects:
+        if ref.kind not in _WITH_PODS:
+            continue
+        for live in lab.objects(str(step.key.cluster), ref.kind.lower(), namespace=ref.namespace):
+            if live["metadata"]["name"] == ref.name and loss_with_pod(live):
+                yield f"{ref}: {loss_with_pod(live)}"
+
+
 def setup_obstacles(lab: Lab, items: Sequence[Item], records: Iterable[Recorded]) -> Iterator[str]:
     """Say why new pods would leave out a part of what `up` did, or are not Forge's to make."""
     own_clusters = set()

@@ -20,7 +20,7 @@ from forge.plan.deletion_policy import DeletionPolicy
 from forge.plan.first_runs import RiskyStart, risky_starts
 from forge.plan.folders import writable_sources
 from forge.plan.lifetimes import has_run_as_job, may_be_failed_job
-from forge.plan.renewal import LabFacts, written_volumes
+from forge.plan.renewal import LabFacts, edited_programs, written_volumes
 from forge.plan.service_graph import ServiceGraph
 from forge.plan.step_traits import runs_a_command
 from forge.plan.values import Key
@@ -49,6 +49,7 @@ def find_facts(lab: Lab, request: RunOptions) -> LabFacts:
     facts = LabFacts(services)
     facts.volumes = [key.name for key in written_volumes(services, observed)]
     facts.clusters = [key.name for key in observed if key.traits.is_cluster]
+    facts.edited = edited_programs(prepared.plan, observed)
     facts.tmpfs = {one.name: data_in_memory(one) for one in services if data_in_memory(one)}
     new: dict[str, Lifetime] = {}
     for key, desired in prepared.desired_state.resources.items():
@@ -66,7 +67,7 @@ def find_facts(lab: Lab, request: RunOptions) -> LabFacts:
             facts.running.add(key.name)
         if live is not None and prepared.host.written_files(live, with_temporary=True):
             facts.with_files.add(key.name)
-    older_data = partial(_older_data, lab, observed)
+    older_data = partial(_older_data, lab, facts, observed)
     failed = [name for name in new if Key("service", name) in observed]
     risky = list(risky_starts(ServiceGraph(services), new, past_runs.recall(lab.root), older_data, failed))
     if risky:
@@ -74,7 +75,7 @@ def find_facts(lab: Lab, request: RunOptions) -> LabFacts:
     return facts
 
 
-def _older_data(lab: Lab, existing: Collection[Key], service: Service) -> str:
+def _older_data(lab: Lab, facts: LabFacts, existing: Collection[Key], service: Service) -> str:
     volumes = written_volumes([service], existing)
     if volumes:
         return f"volume {volumes[0].name}"
@@ -83,6 +84,8 @@ def _older_data(lab: Lab, existing: Collection[Key], service: Service) -> str:
             return f"the mounted path {mount.source}"
     if not service.image and holds_data(lab.root, ""):
         return "a database in the lab's folder"
+    if service.name in facts.running | facts.with_files:
+        return f"what service {service.name} holds"
     return ""
 
 
@@ -90,8 +93,7 @@ def _refusal(risky: Sequence[RiskyStart]) -> UsageError:
     hint = "if that is safe, run `praxis-forge up`, and then sweep again"
     if all(one.data.startswith("volume ") for one in risky):
         hint += ". To sweep a second lab with new volumes, add `--name swept`"
-    if not all(one.is_known_job for one in risky):
-        hint += ". Give a service that keeps running `job: false` in forge.yaml"
+    hint += ". Give a service that keeps running `job: false` in forge.yaml"
     reasons = []
     for one in risky:
         verb = "is" if one.is_known_job else "may be"

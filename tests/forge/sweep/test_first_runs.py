@@ -1,13 +1,15 @@
 """A sweep starts no job on the data that a lab left when it went down."""
 
+import json
+
 import pytest
 
 from forge.host.data_folders import holds_data
 from forge.plan.first_runs import risky_starts
 from forge.plan.lifetimes import may_be_failed_job, may_end_within, ran_as_jobs
-from forge.plan.renewal import LabFacts, survey_of
+from forge.plan.renewal import LabFacts, edited_programs, survey_of
 from forge.plan.service_graph import ServiceGraph
-from forge.plan.values import Key, Observed, Phase, Recorded, RecordPhase
+from forge.plan.values import Action, Change, Desired, Key, Observed, Phase, Plan, Recorded, RecordPhase, Verb
 from forge.spec.lifetime import Lifetime
 from forge.spec.services import Service
 from forge.state import past_runs
@@ -27,7 +29,7 @@ STARTS = {
     "a one-off that has ended before": (Lifetime.UNKNOWN, True, ["db"], "db", [True]),
     "a worker that has run before": (Lifetime.UNKNOWN, False, ["db"], "db", []),
     "either of them": (Lifetime.UNKNOWN, None, ["app"], "app db", [False]),
-    "a database without a port": (Lifetime.UNKNOWN, None, [], "it", []),
+    "the only writer of some data, which nobody uses": (Lifetime.UNKNOWN, None, [], "it", [False]),
     "a seed that the file connects to nothing": (Lifetime.UNKNOWN, None, [], "db", [False]),
     "a declared server": (Lifetime.SERVER, True, ["db"], "db", []),
 }
@@ -104,7 +106,10 @@ def test_which_failed_service_may_be_a_job(code, recorded, expected):
     ("failed", "past", "is_refused"), [(["it"], {}, True), ([], {}, False), (["it"], {"it": False}, False)]
 )
 def test_a_failed_seed_may_not_start_on_its_own_data(failed, past, is_refused):
-    graph = ServiceGraph([Service.model_validate({"name": "it", "image": "x"})])
+    lab = {"it": [], "app": ["it"]}
+    graph = ServiceGraph(
+        [Service.model_validate({"name": one, "image": "x", "dependsOn": lab[one]}) for one in lab]
+    )
     found = risky_starts(graph, {"it": Lifetime.UNKNOWN}, past, lambda _: "rows", failed)
     assert bool(list(found)) == is_refused
 
@@ -114,6 +119,7 @@ def test_past_runs_add_up_until_their_folder_or_their_file_is_gone(tmp_path, mon
     past_runs.remember(tmp_path / "deleted", {"seed": True})
     past_runs.remember(tmp_path, {"seed": False, "web": False})
     past_runs.remember(tmp_path, {"seed": True})
+    past_runs.remember(tmp_path, {"seed": False})
     assert past_runs.recall(tmp_path) == {"seed": True, "web": False}
     (file,) = tmp_path.rglob("*.json")
     file.write_text("[")
@@ -163,17 +169,46 @@ def test_after_down_a_seed_is_refused_and_a_worker_is_not(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("data", "is_risky"),
+    ("its", "apps", "is_risky"),
+    [("rows:/d", "uploads:/d", False), ("./conf:/d:ro", "./conf:/d", False), ("rows:/d", "rows:/d:ro", True)],
+)
+def test_what_others_use_is_a_store_unless_it_writes_their_data(its, apps, is_risky):
+    lab = {"it": {"volumes": [its]}, "app": {"volumes": [apps], "dependsOn": ["it"]}}
+    graph = ServiceGraph([Service.model_validate({"name": one, "image": "x", **lab[one]}) for one in lab])
+    assert bool(list(risky_starts(graph, {"it": Lifetime.UNKNOWN}, {}, lambda _: "rows"))) == is_risky
+
+
+@pytest.mark.parametrize("name", ["service/db", "step/dev/base/01-manifest"])
+@pytest.mark.parametrize(
+    ("verb", "phase", "fingerprint", "other", "is_edited"),
     [
-        ({"app": "uploads"}, False),
-        ({"app": "uploads", "it": "rows"}, False),
-        ({"app": "rows", "it": "rows"}, True),
+        (Verb.REPLACE, Phase.RUNNING, "f", "network", True),
+        (Verb.REMOVE, Phase.RUNNING, "f", "network", True),
+        (Verb.REPLACE, Phase.STOPPED, "f", "network", False),
+        (Verb.WAIT, Phase.RUNNING, "f", "image", False),
+        (Verb.UPDATE, Phase.RUNNING, "f", "network", True),
+        (Verb.UPDATE, Phase.RUNNING, "", "network", False),
+        (Verb.UPDATE, Phase.RUNNING, "", "image", True),
     ],
 )
-def test_what_others_use_is_a_store_unless_it_writes_their_data(data, is_risky):
-    lab = {"it": [], "app": ["it"], "web": ["app"]}
-    graph = ServiceGraph(
-        [Service.model_validate({"name": one, "image": "x", "dependsOn": lab[one]}) for one in lab]
-    )
-    found = risky_starts(graph, {"it": Lifetime.UNKNOWN}, {}, lambda one: data.get(one.name, ""))
-    assert bool(list(found)) == is_risky
+def test_which_changes_may_replace_a_running_program(name, verb, phase, fingerprint, other, is_edited):
+    key = Key.parse(name)
+    observed = {
+        one: Observed(one, None, None, phase) for one in (Key("service", "db"), Key("cluster", "dev"))
+    }
+    actions = (Action(Change(Verb.UPDATE, Key(other, "x"), "")), Action(Change(verb, key, "")))
+    plan = Plan("lab", "docker", actions, desired={key: Desired(key, "", fingerprint, None)})
+    assert edited_programs(plan, observed) == ([key] if is_edited else [])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("edit", ["a new seed", "a variable"])
+def test_no_pending_edit_costs_a_running_lab_its_tmpfs(tmp_path, edit):
+    store = {"name": "store", "image": "x", "args": ["sleep", "600"], "tmpfs": ["/data"], "job": False}
+    with embedded_lab(tmp_path, {"images": [{"name": "x", "process": []}], "services": [store]}, {}) as forge:
+        forge("up")
+        config = json.loads((tmp_path / "forge.yaml").read_text())
+        seed = {"name": "seed", "image": "x", "args": ["true"], "dependsOn": ["store"]}
+        config["spec"]["services"] = [store, seed] if edit == "a new seed" else [store | {"env": {"A": "1"}}]
+        (tmp_path / "forge.yaml").write_text(json.dumps(config))
+        assert "FG0874" in forge("fault", "sweep", "--command=true", check=2).stderr
