@@ -7,6 +7,7 @@ import re
 from pathlib import Path
 
 _DATA_PATH = re.compile(r"^/(var/lib|bitnami)/|(data|/db|/storage|/store)(/|$)")
+_SETTINGS_PATH = re.compile(r"/(dashboards|provisioning|migrations|conf|conf\.d)(/|$)")
 _DATABASE_FILE = re.compile(r"PG_VERSION|ibdata1|WiredTiger|.*\.(rdb|aof|db|sqlite3?|duckdb)")
 _NO_DATA = re.compile(r"\.git.*|\.keep|\.forge|\.?venv|node_modules|[._].*cache_*")
 _SOURCE_FILE = re.compile(r"(?!.*(dump|backup)).*\.(sql|prisma|sh|py|rb|js|ts|go)|README.*")
@@ -16,7 +17,8 @@ _DEPTH = 4
 
 def holds_data(path: Path, target: str) -> bool:
     """Whether a path has a database's files, or more than source code at a *target* such as /data."""
-    return _has_data(path, _DEPTH, is_any_file_data=_DATA_PATH.search(target) is not None)
+    is_data_path = bool(_DATA_PATH.search(target)) and not _SETTINGS_PATH.search(target)
+    return _has_data(path, _DEPTH, is_any_file_data=is_data_path)
 
 
 def _has_data(path: Path, depth: int, *, is_any_file_data: bool) -> bool:

@@ -51,7 +51,7 @@ class LabFacts:
     running: set[str] = field(default_factory=set)
     with_files: set[str] = field(default_factory=set)
     written: Sequence[str] = ()
-    tmpfs: Mapping[str, str] = field(default_factory=dict)
+    tmpfs: dict[str, str] = field(default_factory=dict)
     jobs: set[str] = field(default_factory=set)
     possible_jobs: Collection[str] = ()
     commands: list[str] = field(default_factory=list)
@@ -195,6 +195,18 @@ def edited_programs(plan: Plan, observed: Mapping[Key, Observed]) -> list[Key]:
         elif action.change.verb in (Verb.REPLACE, Verb.REMOVE):
             found.append(key)
     return found
+
+
+def loss_by_edit(facts: LabFacts, name: str) -> str:
+    """Say which data in memory goes if a running service is replaced or removed, if any is known."""
+    if name in facts.tmpfs:
+        return f"it would delete the tmpfs at {facts.tmpfs[name]}"
+    graph = ServiceGraph(facts.services)
+    for job in sorted(facts.jobs):
+        is_its_store = name in graph.used_by(job) and graph.looks_like_a_store(name)
+        if is_its_store and not _has_lasting_mount(graph.services[name], facts):
+            return f"it has no volume for what the job {job} has set up"
+    return ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -186,6 +186,7 @@ class Observed:
         unpaused: The processes of a paused service that run nevertheless.
         size: A named volume's size in bytes; 0 if it has none, and None if this host could not give it one.
         ended_runs: The last runs of a service that its restart policy has started again, oldest first.
+        tmpfs: The paths at which a container has one.
     """
 
     key: Key
@@ -206,6 +207,7 @@ class Observed:
     unpaused: int = 0
     size: int | None = None
     ended_runs: tuple[EndedRun, ...] = ()
+    tmpfs: tuple[str, ...] = ()
 
     @property
     def is_active(self) -> bool:

@@ -30,6 +30,7 @@ from forge.plan.renewal import (
     LabSurvey,
     Renewal,
     StaleSetup,
+    loss_by_edit,
     repeated_jobs,
     services_to_end,
     stale_setups,
@@ -86,9 +87,9 @@ class Rounds:
         self._runner.change(partial(renewal.wake, self._located))
         with self._runner.reading() as options:
             self.facts = survey.find_facts(self._located, options)
-        self._refuse_losing_edits()
         self._mounts = survey.watch_mounts(self._located, self.facts.services)
         self._look_at_mounts()
+        self._refuse_losing_edits()
         if self.facts.jobs and self.survey.renewal is Renewal.DISCARD:  # it is stopped, and has no data
             self._halt(Renewal.DISCARD)
         self._runner.apply(self._up, on_event)
@@ -105,8 +106,8 @@ class Rounds:
         losses = []
         for key in self.facts.edited:
             record = self._located.state().resources.get(key)
-            if key.kind == "service" and key.name in self.facts.tmpfs:
-                losses.append(f"{key}: it would delete the tmpfs at {self.facts.tmpfs[key.name]}")
+            if key.kind == "service" and loss_by_edit(self.facts, key.name):
+                losses.append(f"{key}: {loss_by_edit(self.facts, key.name)}")
             elif record is not None:
                 losses += losses_by_step(self.lab, record)
         if losses:

@@ -51,6 +51,10 @@ def find_facts(lab: Lab, request: RunOptions) -> LabFacts:
     facts.clusters = [key.name for key in observed if key.traits.is_cluster]
     facts.edited = edited_programs(prepared.plan, observed)
     facts.tmpfs = {one.name: data_in_memory(one) for one in services if data_in_memory(one)}
+    for key, found in observed.items():  # an edit may have taken a tmpfs or its service out of the file
+        for path in found.tmpfs:
+            if not is_scratch(path):
+                facts.tmpfs[key.name] = path
     new: dict[str, Lifetime] = {}
     for key, desired in prepared.desired_state.resources.items():
         if runs_a_command(desired):
@@ -85,7 +89,7 @@ def _older_data(lab: Lab, facts: LabFacts, existing: Collection[Key], service: S
     if not service.image and holds_data(lab.root, ""):
         return "a database in the lab's folder"
     if service.name in facts.running | facts.with_files:
-        return f"what service {service.name} holds"
+        return "what the lab's services already hold"
     return ""
 
 
@@ -93,6 +97,8 @@ def _refusal(risky: Sequence[RiskyStart]) -> UsageError:
     hint = "if that is safe, run `praxis-forge up`, and then sweep again"
     if all(one.data.startswith("volume ") for one in risky):
         hint += ". To sweep a second lab with new volumes, add `--name swept`"
+    if any(one.data.startswith("the mounted path ") for one in risky):
+        hint += ". Mount a folder of settings with `:ro`"
     hint += ". Give a service that keeps running `job: false` in forge.yaml"
     reasons = []
     for one in risky:

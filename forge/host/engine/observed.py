@@ -44,6 +44,7 @@ def observe_service(
         detail=detail,
         image_id=container.image_id,
         volumes=container.volumes,
+        tmpfs=container.tmpfs,
     )
 
 

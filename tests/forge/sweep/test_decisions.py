@@ -14,6 +14,7 @@ from forge.plan.renewal import (
     LabFacts,
     Renewal,
     StaleSetup,
+    loss_by_edit,
     repeated_jobs,
     services_to_end,
     stale_setups,
@@ -255,3 +256,17 @@ def test_files_carry_a_failover_only_in_a_service_that_chooses_among_others():
 def test_a_stand_in_has_the_same_port_or_the_same_program(image, ports, expected):
     layout = Layout(ServiceGraph([service("a"), service("b", image=image)]), {"a": {80}, "b": ports})
     assert layout.stand_ins("a") == expected
+
+
+@pytest.mark.parametrize(
+    ("facts", "edited", "loses"),
+    [
+        (shop(SEED), "db", False),
+        (shop(ENROL), "proxy", False),
+        (shop(SEED), "removed", False),
+        (shop(tmpfs={"removed": "/d"}), "removed", True),
+        (LabFacts([service("db"), SEED], jobs={"seed"}), "db", True),
+    ],
+)
+def test_which_edits_lose_data_in_memory(facts, edited, loses):
+    assert bool(loss_by_edit(facts, edited)) == loses

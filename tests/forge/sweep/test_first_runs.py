@@ -134,6 +134,8 @@ def test_past_runs_add_up_until_their_folder_or_their_file_is_gone(tmp_path, mon
         ("migrations/001_users.sql", "/db", False),
         ("dump.sql", "/db", True),
         ("dev.sqlite3", "/db", True),
+        ("a.json", "/var/lib/grafana/dashboards", False),
+        ("a.json", "/var/lib/grafana", True),
         (".gitkeep", "/data", False),
         ("tmp/pg/17/PG_VERSION", "", True),
         ("db.sqlite3", "/app", True),
