@@ -36,6 +36,7 @@ class Part:
 
 LONG = {
     "gateway": Part(EMBEDDED, "tests/edge", 3),
+    "gateway-load": Part(EMBEDDED, "tests/edge/proof tests/edge/wire", 3),
     "interpreted": Part(f"not long and not {REAL}", "tests/edge", 4),
     "properties": Part(f"hypothesis and not long and not {REAL}", "tests", 2),
     "grid": Part(EMBEDDED, "tests/grid", 3),
