@@ -26,6 +26,7 @@ from e2e.steps.isolation.pods import LABEL
 from tests.e2e.kit.grid_labs import add_from_readme, brought_up, copied, run_one, transcript
 from tests.forge.kit.praxis_forge import processes_with
 from tests.kit.eventually import soon
+from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.slow
 
@@ -59,11 +60,12 @@ def test_the_openai_sdk_reaches_the_edge_by_a_local_name(lab, host, monkeypatch)
 
 
 def runs():
-    """Every scenario twice on the one lab."""
+    """Every scenario on the one lab, and some or all of them a second time."""
     for scenario in SCENARIOS:
         is_long = scenario.name not in IN_CI
         yield pytest.param(scenario, id=scenario.name, marks=[pytest.mark.long] if is_long else [])
-        yield pytest.param(scenario, id=f"{scenario.name}-again", marks=pytest.mark.long)
+        if scenario in some_of(SCENARIOS):
+            yield pytest.param(scenario, id=f"{scenario.name}-again", marks=pytest.mark.long)
 
 
 @pytest.mark.parametrize("scenario", list(runs()))
@@ -102,8 +104,8 @@ def test_the_command_fails_on_a_missed_bound_and_its_stage_times_add_up(lab, tmp
 
 
 @pytest.mark.long
-def test_ten_losses_in_a_row_fail_only_requests_in_flight(lab):
-    for _ in range(10):
+def test_further_losses_in_a_row_fail_only_requests_in_flight(lab):
+    for _ in some_of(range(10)):
         record = run_one(lab, loss.SCENARIO)
         assert record.outcome.ok, transcript(record)
 

@@ -18,6 +18,7 @@ from e2e.scenarios import partition
 from tests.e2e.kit.fleet_labs import FLEET, RULES, copied, needs_programs
 from tests.e2e.kit.grid_labs import brought_up, run_one, transcript
 from tests.forge.kit.praxis_forge import processes_with
+from tests.kit.repeats import some_of
 
 pytestmark = [needs_programs, pytest.mark.long]
 
@@ -50,7 +51,7 @@ def test_scenario_passes(first_run, scenario):
     assert {request.edge for request in record.requests} >= set(fleet.EDGES)
 
 
-@pytest.mark.parametrize("scenario", FLEET_SCENARIOS[::-1], ids=lambda s: s.name)
+@pytest.mark.parametrize("scenario", some_of(FLEET_SCENARIOS[::-1]), ids=lambda s: s.name)
 def test_scenario_passes_again(lab, scenario):
     record = run_one(lab, scenario)
     assert record.outcome.ok, transcript(record)

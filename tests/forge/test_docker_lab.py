@@ -124,19 +124,10 @@ def _address_of_a_bridge() -> str:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "points",
-    [
-        pytest.param(range(1, 40), marks=pytest.mark.long, id="every point"),
-        pytest.param((2, 5), id="a sample"),
-    ],
-)
-@pytest.mark.parametrize("command", ["up", pytest.param("down", marks=pytest.mark.long)])
-def test_killed_after_an_entry_of_the_journal(
-    lab: Forge, docker: DockerApi, command: str, points: range
-) -> None:
+@pytest.mark.parametrize("command", ["up", "down"])
+def test_killed_after_an_entry_of_the_journal(lab: Forge, docker: DockerApi, command: str) -> None:
     before = inventory(docker)
-    for point in points:
+    for point in range(1, 40):
         if command == "down":
             lab("up")
         was_killed = lab.killed_at(point, command)

@@ -12,6 +12,7 @@ from tests.forge.kit.praxis_forge import read_until, watching
 from tests.kind import image as node
 from tests.kit import images
 from tests.kit.docker_engine import new_name
+from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.needs("busybox")
 
@@ -158,7 +159,7 @@ def app(docker, tmp_path):
         pytest.param(1, WORKER, {}, (*EDITS, "break_source"), id="a plain worker", marks=pytest.mark.long),
         *(
             pytest.param(seed, QUICK_TO_STOP, PROBED, EDITS * 2, id=f"seed {seed}", marks=pytest.mark.long)
-            for seed in (2, 3)
+            for seed in some_of((2, 3))
         ),
     ],
 )

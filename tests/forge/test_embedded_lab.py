@@ -146,11 +146,10 @@ def test_published_on_loopback_only(lab: Forge) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("points", [pytest.param(range(1, 40), marks=pytest.mark.long, id="every point"), pytest.param((1, 3, 4, 6, 8), id="a sample")])  # fmt: skip
 @pytest.mark.parametrize("command", ["up", "down"])
-def test_killed_after_an_entry_of_the_journal(tmp_path: Path, command: str, points: range) -> None:
+def test_killed_after_an_entry_of_the_journal(tmp_path: Path, command: str) -> None:
     """After a real SIGKILL, `up` converges and `down` leaves nothing."""
-    for point in points:
+    for point in range(1, 40):
         lab = new_lab(tmp_path / f"{command}{point}")
         if command == "down":
             lab("up")

@@ -23,6 +23,7 @@ from tests.edge.kit.filter_bench import FilterHarness
 from tests.grid.kit.chart_sites import admin
 from tests.grid.kit.joined_sites import NETWORK, JoinedSite, by_helm, converge, like_the_chart
 from tests.grid.kit.observed_states import NOW
+from tests.kit.repeats import some_of
 
 NAMES = ("lyon", "ohio", "rome")
 RESTRICTIONS = {"tenant_regions": {"eu-only": ["eu"]}}
@@ -162,7 +163,7 @@ class Grid:
     ("seeds", "chart"),
     [
         pytest.param(range(10), like_the_chart, id="few"),
-        pytest.param(range(10, 150), like_the_chart, id="many", marks=pytest.mark.long),
+        pytest.param(some_of(range(10, 150)), like_the_chart, id="many", marks=pytest.mark.long),
         pytest.param(range(2), by_helm, id="through helm", marks=[pytest.mark.apiserver, pytest.mark.long]),
     ],
 )

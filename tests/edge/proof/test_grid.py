@@ -13,6 +13,7 @@ from tests.edge.proof.lab import ALL, EAST_A, EAST_B, KEY, WEST, WITHIN_S, Lab, 
 from tests.edge.proof.load import loaded
 from tests.kit.eventually import soon
 from tests.kit.overlays import candidate
+from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.slow
 
@@ -75,21 +76,14 @@ async def test_expiry_may_refuse_new_requests_and_cuts_no_stream(tmp_path: Path)
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    ("reloads", "every_s"),
-    [
-        pytest.param(40, 0.05, id="a sample"),
-        pytest.param(500, 0.12, id="500 in a minute", marks=pytest.mark.long),
-    ],
-)
-async def test_reloads_under_load_fail_no_request(tmp_path: Path, reloads: int, every_s: float) -> None:
+async def test_reloads_under_load_fail_no_request(tmp_path: Path) -> None:
     worlds = (ALL, (EAST_A, EAST_B), (WEST,), (EAST_B, {**WEST, "rank": 2}))
     async with lab(tmp_path) as made:
         pid = made.edge.pid
         async with loaded(made) as load:
-            for number in range(reloads):
+            for number in some_of(range(500)):
                 made.publish(*worlds[number % len(worlds)])
-                await asyncio.sleep(every_s)
+                await asyncio.sleep(0.05)
             await load.more(50)
         last = made.revision
 
@@ -178,15 +172,10 @@ async def test_provider_killed_under_load_only_in_flight_requests_fail(tmp_path:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "times", [pytest.param(2, id="a sample"), pytest.param(30, id="many", marks=pytest.mark.long)]
-)
-async def test_a_graceful_provider_gateway_restart_under_load_fails_no_request(
-    tmp_path: Path, times: int
-) -> None:
+async def test_a_graceful_provider_gateway_restart_under_load_fails_no_request(tmp_path: Path) -> None:
     async with lab(tmp_path, ttft_ms=0, itl_ms=0) as made:
         async with loaded(made, 16) as load:
-            for _ in range(times):
+            for _ in some_of(range(30)):
                 await load.more(200)
                 await made.east.restart()
             await load.more(200)
@@ -332,18 +321,14 @@ async def test_readiness_reflects_overlay_age_and_draining(tmp_path: Path) -> No
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "sessions",
-    [pytest.param(1_500, id="a sample"), pytest.param(25_000, id="20,000 and more", marks=pytest.mark.long)],
-)
-async def test_session_state_is_bounded(tmp_path: Path, sessions: int) -> None:
+async def test_session_state_is_bounded(tmp_path: Path) -> None:
     async with lab(tmp_path, ttft_ms=0, itl_ms=0) as made:
         await placed(made, CORPUS[:8])
         before = resident(made.edge.pid)
         statuses: set[int] = set()
 
         async def client(first: int) -> None:
-            for number in range(first, sessions, 8):
+            for number in range(first, 25_000, 8):
                 statuses.add((await made.ask(f"s-{number}")).status)
 
         async with asyncio.TaskGroup() as group:

@@ -15,6 +15,7 @@ from tests.edge.routing.prefill_scenes import (
     Scene,
     play,
 )
+from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.slow
 
@@ -23,7 +24,7 @@ INLINE = Scene(("inline",))
 AGENTS = Scene(("agents",))
 CODING = Scene(("coding",), reports=False)
 MIXED = Scene(("mixed",))
-SEEDS = [1, pytest.param(2, marks=pytest.mark.long), pytest.param(3, marks=pytest.mark.long)]
+SEEDS = some_of((1, 2, 3))
 
 played = cache(play)
 

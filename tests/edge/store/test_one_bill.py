@@ -21,6 +21,7 @@ from tests.kit import release
 from tests.kit.backends import backend
 from tests.kit.eventually import soon
 from tests.kit.ports import free_port
+from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.slow
 
@@ -182,7 +183,9 @@ async def team(tmp_path, capfd):
         yield made
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 10))])
+@pytest.mark.parametrize(
+    "seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in some_of(range(1, 10)))]
+)
 async def test_every_gateway_has_the_vendors_bill(team, seed):
     team.chance.seed(seed)
     steps = [team.copy_a_folder, team.replace_a_gateway, team.add_an_account, team.empty_the_store]

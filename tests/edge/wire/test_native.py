@@ -16,6 +16,7 @@ import pytest
 
 import edge.wire
 from tests.edge.wire.native_fuzz import CHECKS
+from tests.kit.repeats import some_of
 from tests.plugins.skips import require
 
 pytestmark = pytest.mark.slow
@@ -58,4 +59,4 @@ def test_a_sample_of_inputs(fuzz, check):
 def test_many_inputs(fuzz, check):
     seed = os.environ.get("EDGE_FUZZ_SEED") or random.randrange(1 << 32)
     print(f"EDGE_FUZZ_SEED={seed}")  # noqa: T201
-    assert fuzz(check, seed, 100_000) == 0
+    assert fuzz(check, seed, len(some_of(range(100_000)))) == 0

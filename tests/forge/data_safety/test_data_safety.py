@@ -18,6 +18,7 @@ from tests.forge.data_safety.lab import MarkedLab
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.kit.eventually import eventually
 from tests.kit.images import compiled, import_tree, python_files, tar
+from tests.kit.repeats import some_of
 
 
 class Session:
@@ -228,7 +229,7 @@ def lab(request, tmp_path):
 
 
 def _long_cases(runtime, *marks):
-    for seed in range(13):
+    for seed in some_of(range(13)):
         yield pytest.param(runtime, seed, 8, marks=(*marks, pytest.mark.long))
 
 

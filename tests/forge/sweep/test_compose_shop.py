@@ -3,6 +3,7 @@
 import json
 import re
 from contextlib import contextmanager
+from functools import cache
 from importlib import metadata
 
 import pytest
@@ -69,10 +70,22 @@ def test_the_application_never_reconnects_and_a_tmpfs_is_spared(forge):
     assert "status 500" in output
 
 
+@pytest.fixture(scope="module")
+def readmes_sweep(docker, environ, tmp_path_factory):
+    """A function that returns the output and outcomes of a numbered run, and makes each run only once."""
+
+    @cache
+    def swept(run):
+        with new_lab(docker, environ, tmp_path_factory.mktemp(f"run-{run}-")) as forge:
+            return sweep(forge, "--url", "http://127.0.0.1:8080/")
+
+    return swept
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("run", some_of(range(5)))
-def test_the_readmes_sweep(forge, run):
-    output, outcomes = sweep(forge, "--url", "http://127.0.0.1:8080/")
+def test_the_readmes_sweep(readmes_sweep, run):
+    output, outcomes = readmes_sweep(run)
     assert len(outcomes) == 15
     assert {name: outcome for name, outcome in outcomes.items() if outcome not in SURVIVED} == {
         "pause:balancer": "down",
@@ -85,17 +98,10 @@ def test_the_readmes_sweep(forge, run):
     assert re.search("(?m)^Single points.*\n.*", output)[0] in blocks("README.md", "text")[0]
 
 
-@pytest.fixture(scope="module")
-def swept(docker, environ, tmp_path_factory):
-    with new_lab(docker, environ, tmp_path_factory.mktemp("swept")) as forge:
-        _, outcomes = sweep(forge, "--url=http://balancer/")
-    assert len(outcomes) == len(FAULTS) * len(SERVICES)
-    return outcomes
-
-
 @pytest.mark.long
 @pytest.mark.parametrize("service", SERVICES)
 @pytest.mark.parametrize("fault", FAULTS)
-def test_each_row_is_that_fault_alone_on_a_new_lab(swept, forge, fault, service):
+def test_each_row_is_that_fault_alone_on_a_new_lab(readmes_sweep, forge, fault, service):
     row = f"{fault}:{service}"
-    assert swept[row] == outcome_by_hand(forge, row, "balancer", warm_up_s=3, hold_s=5)
+    _, outcomes = readmes_sweep(0)
+    assert outcomes[row] == outcome_by_hand(forge, row, "balancer", warm_up_s=3, hold_s=5)

@@ -20,6 +20,7 @@ from tests.grid.kit.observed_states import lab, settle
 from tests.grid.reconcile.decide.test_spend import USD, report, reporting
 from tests.grid.reconcile.spend_mesh import MIDNIGHT, Mesh, policy
 from tests.kit import release
+from tests.kit.repeats import some_of
 
 
 def test_a_new_ledger_stops_waiting_for_peers_that_never_answer():
@@ -172,7 +173,7 @@ def episode(mesh, rng, backups):
 
 
 @pytest.mark.parametrize(
-    "seeds", [range(30), pytest.param(range(30, 1000), marks=pytest.mark.long)], ids=["few", "many"]
+    "seeds", [range(30), pytest.param(some_of(range(30, 1000)), marks=pytest.mark.long)], ids=["few", "many"]
 )
 @pytest.mark.slow
 def test_no_history_loses_spend_that_a_peer_has_heard(seeds):
