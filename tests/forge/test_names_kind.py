@@ -32,7 +32,7 @@ spec:
   stacks:
     client:
       steps:
-        - {type: deployment, name: client, image: "%(client)s", args: [sleep, "9999"]}
+        - {type: deployment, name: client, image: "%(client)s", args: [python3, -m, http.server, "8000"]}
         - {type: wait, resource: deployment/client, condition: available, timeout: 5m}
         - {type: wait, resource: deployment/coredns, namespace: kube-system, condition: available, timeout: 5m}
         - {type: kubeconfig, serviceAccount: default, namespace: default, target: kubeconfig.json}
@@ -70,6 +70,14 @@ def in_pod(forge, program, *arguments, check=0):
 @pytest.mark.parametrize("name", ["my_shop", "my-shop", "shop.example.test"])
 def test_a_pod_reaches_a_compose_service_by_name(forge, name):
     assert in_pod(forge, GET, f"http://{name}/", "").stdout.strip() == "open"
+
+
+def test_a_compose_service_reaches_a_node_port_by_the_nodes_name(forge):
+    expose = ("expose", "deployment/client", "--type=NodePort", "--port=8000", "--output=json")
+    service = json.loads(forge("cluster", "kubectl", "names", "--", *expose).stdout)
+    url = f"http://forge-names-control-plane:{service['spec']['ports'][0]['nodePort']}/"
+    get = ("service", "exec", "my-shop", "--", "wget", "-qO-", url)
+    eventually(lambda: forge(*get, check=None), lambda done: "Directory listing" in done.stdout)
 
 
 def test_a_pod_reaches_and_trusts_the_server_of_a_kubeconfig_step(forge):
