@@ -238,3 +238,12 @@ def test_only_a_shared_key_file_may_be_missing_and_an_import_must_be_valid(tmp_p
     ]
     with pytest.raises(ConfigRejected, match=said) if said else nullcontext():
         built(write(tmp_path, json.dumps(config)))
+
+
+@pytest.mark.parametrize(("tenant", "status"), [("from a token", None), (None, 401)])
+def test_a_request_without_a_key_needs_a_tenant_from_jwt_auth(tenant, status):
+    bench = FilterHarness()
+    auth = bench.build(ApiKeyAuth, keys=KEYS)
+    exchange = bench.exchange(auth)
+    exchange.tenant = tenant
+    assert status_of(auth.on_head(exchange)) == status_of(auth.on_recheck(exchange)) == status

@@ -21,13 +21,13 @@ VERIFIED = {"required_claims": [{"claim": ["email", "verified"], "any_of": [True
 GROUPS = {"tenant_map": [{"value": "ml", "tenant": "research"}, {"value": "all", "tenant": "staff"}]}
 
 
-def verify(*, jwks=(KEY,), kid="a", key_age_s=0.0, late_s=-60.0, settings=None, **claims):
+def verify(*, jwks=(KEY,), kid="a", header=None, key_age_s=0.0, late_s=-60.0, settings=None, **claims):
     keys = SigningKeys()
     keys.jwks, keys.fetched_at = tuple(jwks), 100.0
     options = IssuerOptions.model_validate({"issuer": ISSUER, "audiences": ["gateway"], **(settings or {})})
     claims = {"iss": ISSUER, "aud": "gateway", "exp": EXPIRY, "sub": "alice"} | claims
     present = {name: value for name, value in claims.items() if value is not None}
-    token = jwt.encode(present, SIGNER, "ES256", {"kid": kid} if kid else None)
+    token = jwt.encode(present, SIGNER, "ES256", header or ({"kid": kid} if kid else None))
     verifier = TokenVerifier([Issuer(options, keys, None, {})])
     return verifier.verify(token.encode(), 100 + key_age_s, EXPIRY + late_s)
 
@@ -48,6 +48,7 @@ def verify(*, jwks=(KEY,), kid="a", key_age_s=0.0, late_s=-60.0, settings=None, 
         ({"key_age_s": 86_400.0}, "KEYS_UNAVAILABLE"),
         ({"key_age_s": 86_401.0}, "KEYS_UNAVAILABLE"),
         ({"settings": {"algorithms": ["RS256"]}}, "ALGORITHM_NOT_ALLOWED"),
+        ({"header": {"crit": ["x"], "x": 1}}, "MALFORMED"),
         ({"kid": "b"}, "UNKNOWN_KEY"),
         ({"jwks": [OTHER_KEY]}, "BAD_SIGNATURE"),
         ({"jwks": [KEY | {"alg": "RS256"}, KEY | {"alg": "A128KW"}]}, "UNUSABLE_KEY"),

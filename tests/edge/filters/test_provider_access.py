@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from edge.filters.context import GeneratedRouting
+from edge.filters.provider_route.access import AllowedCallers
 from edge.filters.provider_route.filter import ProviderRoute
 from edge.wire.handler import Peer
 from grid.contract.topology import parse_topology
@@ -47,3 +48,7 @@ def test_callers(tmp_path, allowed, name, refusal):
     exchange.model = served["model"]
     ProviderRoute.build(ProviderRoute.config(provider_id="east"), context).on_body(exchange)
     assert exchange.refusal == refusal
+
+
+def test_a_caller_without_a_known_name_or_a_certificate_is_refused():
+    assert not AllowedCallers(frozenset({"east"}), frozenset({"east.test"}), frozenset()).admits("west", None)

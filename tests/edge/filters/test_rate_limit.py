@@ -138,3 +138,36 @@ def test_never_more_than_burst_and_rate(gaps: list[float], rate: float, burst: i
         now += gap
         let_through += buckets.take("k", rate, burst, 10, now) >= 0
     assert let_through <= burst + now * rate + 1e-6
+
+
+def test_the_headers_follow_each_tenants_bucket() -> None:
+    bench = FilterHarness()
+    made = limit(bench, "per_tenant", rate=0.4, burst=5)
+    start = bench.clock.wall()
+    for tenant, after_s, remaining, full_after_s in [
+        ("a", 0, 4, 3),
+        ("a", 0, 3, 5),
+        ("b", 1, 4, 4),
+        ("a", 2, 3, 8),
+    ]:
+        bench.clock.at += after_s
+        exchange = bench.exchange(made)
+        exchange.tenant = tenant
+        assert exchange.on_head() is None
+        reply = run_reply(exchange)
+        assert int(reply.get(b"x-ratelimit-remaining")) == remaining
+        assert int(reply.get(b"x-ratelimit-reset")) == start + full_after_s
+
+
+@pytest.mark.parametrize(
+    ("options", "address", "wait_s"),
+    [({"rate": 0.3}, "2001:db8::8000:0:0:0", b"4"), ({"rate": 1}, "2001:db8::", b"1"), ({"max_entries": 1}, "192.0.2.2", b"1")],
+    ids=["rounded up", "exact", "a full table"],
+)  # fmt: skip
+def test_how_long_a_refused_client_is_told_to_wait(options, address, wait_s) -> None:
+    bench = FilterHarness()
+    made = limit(bench, "per_ip", burst=1, **options)
+    ask(bench, made, "2001:db8::")
+    exchange = bench.exchange(made, peer=Peer(address))
+    assert dict(exchange.on_head().fields)[b"retry-after"] == wait_s
+    assert run_reply(exchange, 429).get(b"x-ratelimit-remaining") == b"0"

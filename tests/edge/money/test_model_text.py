@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from edge.money.model_text import event_bytes, text_tokens
+from edge.money.model_text import body_tokens, event_bytes, message_parts, text_tokens
 from edge.money.usage_fields import read_event
 
 DATA = "A" * 1000
@@ -30,6 +30,10 @@ IMAGE = {"type": "image", "source": {"type": "base64", "media_type": "image/png"
         ({"type": "text", "text": URL}, len(URL)),
         ({"type": "tool_use", "id": "1", "name": "f", "input": {"data": DATA}}, 1005),
         ({"role": DATA}, 1000),
+        ({"type": "text", "text": "hi", "cache_control": {"type": "ephemeral"}, "id": DATA}, 2),
+        ({"type": "function_call_output", "id": "1", "name": "f", "output": [IMAGE], "content": [IMAGE]}, 1),
+        ({"type": "batch", "id": "1", "input": [IMAGE]}, 0),
+        ({"type": "video", "data": DATA}, 0),
     ],
     ids=lambda value: value.get("type", "role") if isinstance(value, dict) else "",
 )
@@ -57,7 +61,28 @@ def test_a_schema_is_all_text_and_a_token_id_is_one_token() -> None:
         ({"type": "content_block_delta", "delta": {"type": "input_json_delta", "partial_json": "{"}}, 1),
         ({"type": "content_block_delta", "delta": {"type": "signature_delta", "signature": DATA}}, 0),
         ({"content": "llama.cpp"}, 9),
+        ({"choices": [{"delta": {"content": "ab", "reasoning_content": "cde"}}]}, 5),
     ],
 )
 def test_an_event_counts_its_new_text(event, size) -> None:
     assert event_bytes(read_event(json.dumps(event).encode())) == size
+
+
+@pytest.mark.parametrize(
+    ("body", "tokens"),
+    [
+        ({"choices": [{"message": {"content": "a word"}}]}, 2),
+        ({"status": "completed", "output": [{"content": [{"text": "word"}]}]}, 1),
+        ({"content": [{"type": "tool_use", "id": "1", "name": "f", "input": {"a": {"url": "abc"}}}]}, 2),
+        ({"status": "queued", "output": []}, None),
+        ({"data": [DATA]}, None),
+        ([], None),
+    ],
+)
+def test_a_body_counts_its_finished_output_rounded_up(body, tokens) -> None:
+    assert body_tokens(body, 4) == tokens
+
+
+def test_a_tool_calls_arguments_are_no_parts_of_a_message() -> None:
+    call = {"type": "tool_use", "id": "1", "name": "f", "input": IMAGE}
+    assert message_parts([{"content": [call, "text"]}]) == [{"content": [call, "text"]}, call]

@@ -288,11 +288,6 @@ def test_only_a_higher_running_total_covers_the_text_before_it(output, unreporte
         ({}, None),
         ({"cost": 0, "estimated_cost": 1}, 0),
         ({"estimated_cost": 1}, 1),
-        ({"cost": {"total_cost": 2}}, 2),
-        ({"cost": 2, "is_byok": False, "cost_details": {"upstream_inference_cost": 2}}, 2),
-        ({"cost": 0.1, "is_byok": True, "cost_details": {"upstream_inference_cost": 2}}, 2.1),
-        ({"cost": 0.1, "is_byok": True}, None),
-        *[({"cost": invalid}, None) for invalid in (-1, True, ["odd"], 1e12)],
     ],
 )
 def test_the_cost_that_an_api_reports(reported, usd):

@@ -45,3 +45,25 @@ def test_released_bytes_return_to_the_tenant_and_counted_ones_do_not_count_twice
     assert memory.has_room(MIB, MIB, "alice")
     memory.add(-MIB, "alice")
     assert memory.has_room(MIB, 0, "alice")
+
+
+@pytest.mark.parametrize(
+    ("tenant", "own", "others", "largest"),
+    [
+        pytest.param(None, 0, 0, 850_000, id="without tenants, 15% stay free"),
+        pytest.param(None, 0, 991_000, 1000, id="or room for eight more"),
+        pytest.param("alice", 0, 0, 990_000, id="a tenant's first body leaves 1%"),
+        pytest.param("alice", 10_000, 0, 980_000, id="so does one beside 1% of its own"),
+        pytest.param("alice", 10_001, 0, 749_999, id="with more, it gets 95% of four fifths"),
+        pytest.param("alice", 100_000, 500_000, 280_000, id="of what the others leave"),
+    ],
+)
+def test_the_largest_body_in_a_million_bytes(tenant, own, others, largest):
+    memory = filled([], 0, 1_000_000)
+    memory.add(others, "bob")
+    memory.add(own + 500, tenant)
+    assert [memory.has_room(size, 500, tenant) for size in (largest, largest + 1)] == [True, False]
+
+
+def test_the_default_is_200_mib():
+    assert BodyMemory().limit == 200 * MIB
