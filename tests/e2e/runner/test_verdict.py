@@ -81,6 +81,7 @@ def test_the_last_value_of_a_bound_wins():
         pytest.param(FaultSpan("a", "kill a", 0, 1, 3, 4), "", "", id="a request met it"),
         pytest.param(FaultSpan("a", "kill a", 0, 1, 1.5, 4), "", f"no request was sent while `kill a` was in effect; {HOLD_LONGER}", id="none did"),
         pytest.param(FaultSpan("a", "kill a", 0, 1, lapse="it runs"), "", "`kill a` did not last: it runs", id="it lapsed"),
+        pytest.param(FaultSpan("a", "kill a", 0, float("inf")), "", "`kill a` never took effect", id="it never began"),
         pytest.param(FaultSpan("a", "kill a", 0, 1), "b exited", "b exited", id="another service crashed"),
     ],
 )  # fmt: skip
@@ -89,3 +90,11 @@ def test_the_traffic_passes_only_with_evidence(span, crashes, problem):
     verdict = with_evidence(judge_traffic(sent, [], 5), sent, [span], crashes, due=10)
     assert verdict.fault == problem
     assert verdict.evidence[-1].seen == "1 of 10 requests were sent"
+
+
+@pytest.mark.parametrize(("due", "is_short"), [(5, False), (6, True)])
+def test_traffic_of_which_every_failure_is_excused_still_needs_a_success(due, is_short):
+    sent = [failed(10.5)] * 4
+    verdict = with_evidence(judge_traffic(sent, [KILL], 5), sent, [], "", due)
+    assert verdict.fault == "no background request succeeded"
+    assert (verdict.evidence[-1].claim == "the rate was not reached") == is_short

@@ -3,7 +3,7 @@
 import pytest
 
 from forge.api import CompareAndSet, Read, Request, TimelineEvent, Write, check_no_lost_writes, verdicts
-from forge.api.evidence import Recording, missed_rate, missing_evidence, undisturbed
+from forge.api.evidence import Recording, missed_rate, missing_evidence, undisturbed, unobserved_fault
 from forge.api.history.operations import Finding
 from forge.api.spans import spans_from_events
 
@@ -178,3 +178,73 @@ def test_a_read_is_no_write_and_a_write_no_read():
     assert "no read succeeded" in verdicts.of_history(
         Finding("holds"), [WRITES], lambda: str, needs_reads=True
     )
+
+
+@pytest.mark.parametrize(("at", "holds"), [(10.9, False), (11, True), (19.9, True), (20, False), (21, False)])
+def test_a_latency_needs_a_success_from_the_time_of_each_fault(at, holds):
+    recording = Recording([ok(1), bad(15), ok(at)], spans=spans_from_events([KILL, RESTORE]))
+    assert (verdicts.slowness(recording, 1, 50) == "") is holds
+
+
+@pytest.mark.parametrize(
+    ("before", "grace_s", "needed"),
+    [("", 9, 1), (".....x", 9, 3), ("x", 0.05, 1), ("x...xx", 9, 7), ("x" + "." * 15 + "x", 9, 20)],
+    ids=["no failure", "within the allowance", "after it", "over twice the longest streak", "twenty at most"],
+)
+def test_how_many_successes_show_a_recovery(before, grace_s, needed):
+    for count in (needed - 1, needed, needed + 1):
+        letters = enumerate(before + "." * count)
+        requests = [(bad if letter == "x" else ok)(11 + number / 10) for number, letter in letters]
+        recording = Recording([*requests, ok(30)], spans=spans_from_events([KILL, RESTORE]))
+        assert (verdicts.failures(recording, grace_s, lambda: str) == "") == (count >= needed)
+
+
+@pytest.mark.parametrize(
+    ("requests", "holds"),
+    [
+        pytest.param([ok(12), bad(19.95)], True, id="in flight at the restore"),
+        pytest.param([ok(12), bad(15, 6)], False, id="overdue by then"),
+        pytest.param([ok(12), bad(24)], True, id="the end of the restore's allowance"),
+        pytest.param([ok(12), bad(24.1)], False, id="after it"),
+    ],
+)
+def test_which_failures_a_restore_excuses(requests, holds):
+    recording = Recording([*requests, ok(30)], spans=spans_from_events([KILL, RESTORE]))
+    assert (verdicts.failures(recording, 3, lambda: str) == "") is holds
+
+
+@pytest.mark.parametrize(("at", "holds"), [(12, True), (16, False)])
+def test_a_fault_that_has_proved_harmless_is_not_blamed_for_another_restore(at, holds):
+    other = [TimelineEvent(1, "fault", "kill web", 1), TimelineEvent(15, "restore", "restore web", 5)]
+    spans = spans_from_events([other[0], KILL, other[1], RESTORE])
+    recording = Recording([ok(5), ok(at), bad(17), ok(30)], spans=spans)
+    assert (verdicts.failures(recording, 3, lambda: str) == "") is holds
+
+
+@pytest.mark.parametrize(
+    ("at", "overlaps", "meets", "observes"),
+    [(9, False, False, False), (10, True, False, False), (11, True, True, True), (20, False, False, True), (21, False, False, True)],
+)  # fmt: skip
+def test_what_one_call_shows_of_a_fault_that_is_in_effect_from_11_to_20(at, overlaps, meets, observes):
+    spans = spans_from_events([KILL, RESTORE])
+    assert (
+        bool(Recording([], at, at, spans=spans).faults) == bool(undisturbed([ok(at, 0)], spans)) == overlaps
+    )
+    recording = Recording([ok(at)], spans=spans)
+    assert (missing_evidence(recording) == "") == meets
+    assert (unobserved_fault([recording], needs_reads=False) == "") == observes
+
+
+@pytest.mark.parametrize(("failed", "holds"), [(2, True), (3, False)])
+def test_a_latency_needs_a_majority_of_successes(failed, holds):
+    assert (verdicts.slowness(Recording([ok(0)] * 3 + [bad(0)] * failed), 1, 50) == "") is holds
+
+
+def test_too_low_a_rate_fails_every_assertion():
+    good, failing = (Recording([request], 0, 10, rate=5) for request in (ok(1), bad(1)))
+    found = [
+        verdicts.failures(good, None, lambda: str),
+        verdicts.slowness(good, 1, 50),
+        verdicts.successes(failing),
+    ]
+    assert all(problem.startswith("the rate was") for problem in found)

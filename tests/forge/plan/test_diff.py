@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from forge.errors import NotOurs
-from forge.plan.data import CACHE_VOLUMES
+from forge.errors import NotOurs, UsageError
+from forge.plan.data import CACHE_VOLUMES, volume_location
 from forge.plan.diff import diff, removal
 from forge.plan.lifetimes import EXITED
 from forge.plan.order import order
+from forge.plan.restarts import RestartTrigger
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Plan, Recorded, RecordPhase, Verb
 from tests.forge.kit.plans import ME, NET, OTHER, live, network, plan_text, record, service, svc
 
@@ -111,6 +113,20 @@ BUILT = replace(IMAGE, in_place=True)
             record(WEB),
             "wait service/web, it keeps exiting\n",
             id="between two attempts of its restart policy",
+        ),
+        pytest.param(
+            replace(BUILT, always_runs=True),
+            live(IMAGE),
+            record(BUILT),
+            "update image/app:1, requested with --rebuild\n",
+            id="--rebuild",
+        ),
+        pytest.param(
+            BUILT,
+            replace(live(IMAGE, Phase.BROKEN), detail="retagged"),
+            record(BUILT),
+            "update image/app:1, retagged\n",
+            id="another image has its name",
         ),
         pytest.param(MANUAL, None, None, "", id="not started by itself and absent"),
         pytest.param(
@@ -260,3 +276,52 @@ def test_a_plan_says_when_a_service_leaves_its_data_behind(is_removed, volume, n
     wanted = [] if is_removed else [replace(WEB, needs=())]
     (cause,) = [change.cause for change in diff(ME, wanted, observed, {}) if change.key == WEB.key]
     assert (note in cause, "/data" in cause) == (True, bool(note))
+
+
+ROWS = Desired(Key("volume", "rows"), "lab_rows", "keep", None)
+
+
+def test_a_volume_is_neither_resized_nor_taken_from_an_earlier_lab():
+    with pytest.raises(UsageError) as resized:
+        diff(ME, [ROWS], {ROWS.key: replace(live(ROWS), size=1536 * 1024)}, {})
+    assert "created with 1.5 MiB, and forge.yaml gives it no size" in resized.value.why
+    with pytest.raises(NotOurs) as taken:
+        diff(ME, [ROWS], {ROWS.key: live(ROWS, owner=Owner("lab", "earlier"))}, {})
+    assert "`keep: true`" in taken.value.hint
+    assert resized.value.changed is taken.value.changed is False
+
+
+@pytest.mark.parametrize(
+    ("has_engine", "suffix", "location"),
+    [(True, "", "lab_rows"), (True, "a1", "lab_rows.a1"), (False, "a1", ".forge/volumes/rows")],
+)
+def test_where_a_volumes_data_is(has_engine, suffix, location):
+    context = SimpleNamespace(traits=SimpleNamespace(has_volumes=has_engine), state_dir=".forge")
+    assert volume_location(SimpleNamespace(name="rows", suffix=suffix), "lab", context) == location
+
+
+def test_a_changed_input_replaces_its_service_and_updates_what_follows_that():
+    wanted = [WEB, replace(service("api"), follows=(WEB.key,))]
+    changes = diff(
+        ME, wanted, {one.key: live(one) for one in wanted}, {}, [RestartTrigger(WEB.key, "a file", True)]
+    )
+    assert {change.key.name: change.verb for change in changes} == {"web": Verb.REPLACE, "api": Verb.UPDATE}
+
+
+@pytest.mark.parametrize(("kept", "verb"), [(True, Verb.KEEP), (False, Verb.REMOVE)])
+def test_only_down_deletes_a_volume_and_only_a_disposable_one(kept, verb):
+    observed = {ROWS.key: replace(live(ROWS), kept=kept)}
+    assert [change.verb for change in (*diff(ME, [], observed, {}), *removal(ME, observed))] == [
+        Verb.KEEP,
+        verb,
+    ]
+
+
+@pytest.mark.parametrize(
+    ("desired", "started_at", "checked_at", "verb"),
+    [(GATED, 2, 1, Verb.WAIT), (GATED, 2, 2, Verb.KEEP), (GATED, 1, 2, Verb.KEEP), (GATED, 2, 0, Verb.KEEP), (WEB, 2, 1, Verb.KEEP)],
+)  # fmt: skip
+def test_a_health_check_holds_only_for_the_run_that_passed_it(desired, started_at, checked_at, verb):
+    observed = {WEB.key: replace(live(desired), started_at=started_at)}
+    (change,) = diff(ME, [desired], observed, {WEB.key: replace(record(desired), at=checked_at)})
+    assert change.verb is verb

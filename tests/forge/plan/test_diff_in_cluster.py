@@ -104,3 +104,19 @@ def test_a_step_dropped_from_the_config_is_removed() -> None:
     assert planned(observed, (CLUSTER, STEP)) == (
         "remove step/east/base/02-capture, no longer in forge.yaml\n"
     )
+
+
+@pytest.mark.parametrize(
+    ("cluster", "has_undo", "cause"),
+    [
+        pytest.param({}, True, "down; runs its undo command", id="an undo command may act outside"),
+        pytest.param({"kept": True, "phase": Phase.STOPPED}, False, "down", id="another's cluster is down"),
+        pytest.param({"kept": True, "needs_lab": True}, False, "down", id="the lab's own command made it"),
+        pytest.param(
+            {"kept": True, "needs_lab": True, "phase": Phase.STOPPED}, False, None, id="and it is gone"
+        ),
+    ],
+)
+def test_which_steps_down_removes_by_themselves(cluster, has_undo, cause):
+    observed = {EAST: replace(live(CLUSTER), **cluster), FIRST: replace(live(STEP), needs_lab=has_undo)}
+    assert {change.key: change.cause for change in removal(ME, observed)}.get(FIRST) == cause

@@ -19,6 +19,11 @@ DOWN = ContainerState(Phase.STARTING, exit_code=0)
     [
         pytest.param(Program([OLD]), "ready", "", id="has stayed up"),
         pytest.param(Program([NEW]), "not ready", "must stay up for 4 s", id="has just started"),
+        pytest.param(Program([replace(OLD, cpu_wait_s=0.1)]), "not ready", "must stay up", id="has waited for a CPU"),
+        pytest.param(Program([replace(OLD, started_at=NOW - 31.9, cpu_wait_s=31)]), "not ready", "must stay up", id="is always busy"),
+        pytest.param(Program([replace(OLD, started_at=NOW - 32, cpu_wait_s=31)]), "ready", "", id="for eight times the uptime"),
+        pytest.param(Program([ContainerState(Phase.STOPPED)]), "failed", "was stopped", id="was stopped"),
+        pytest.param(Program([replace(DOWN, restarts=4, pod="p", detail="BackOff")]), "failed", "4 times (BackOff)", id="the kubelet backs off"),
         pytest.param(Program([OLD], reloaded_at=NOW - 1), "not ready", "must stay up", id="has just reloaded"),
         pytest.param(Program([replace(NEW, probe=Probe.PASSED)]), "ready", "", id="has passed its probe"),
         pytest.param(Program([replace(NEW, probe=Probe.PASSED, restarts=1)]), "not ready", "after an exit", id="has passed it after a crash"),
@@ -62,6 +67,9 @@ def after_runs(*lengths, **fields):
         pytest.param(after_runs(7, 8, 7, 8), 15, "ready", id="crashed slowly until its database was up"),
         pytest.param(after_runs(*[1] * 11), 4, "ready", id="crashed at once until then"),
         pytest.param(after_runs(3600, 1, 1), 4, "ready", id="its database was restarted"),
+        pytest.param(after_runs(8, 8), 15.9, "not ready", id="has yet to run half as long again"),
+        pytest.param(after_runs(8, 8), 16, "ready", id="has done so"),
+        pytest.param(after_runs(1, 1, 3600), 3600, "ready", id="has outlasted its last run"),
         pytest.param(after_runs(30), 4, "ready", id="crashed once"),
         pytest.param(after_runs(1, 1, 3600), 4, "not judged", id="crashed again after an hour"),
         pytest.param(after_runs(200, 900, 400), 4, "not judged", id="crashes now and then"),
@@ -77,8 +85,8 @@ def test_a_program_that_runs_again(container, uptime_s, state):
 
 def test_repeated_restarts_are_named_while_they_are_recent():
     program = Program([after_runs(restarts=9)])
-    assert "restarted 9 times" in judge(program, 5.0, 4.0, 0.0).remark
-    assert judge(program, 900.0, 4.0, 0.0).remark == ""
+    assert "restarted 9 times" in judge(program, 599.0, 4.0, 0.0).remark
+    assert judge(program, 600.0, 4.0, 0.0).remark == ""
 
 
 @pytest.mark.parametrize(
@@ -153,3 +161,24 @@ def test_a_look_without_a_clock_asks_for_no_uptime():
 def test_a_crash_after_over_a_minute_is_not_awaited_and_still_not_ready(seconds, cause):
     crashing = replace(OLD, restarts=3, exit_code=1, ended_runs=[EndedRun(0, seconds)] * 3)
     assert judge(Program([crashing]), NOW, 4.0, 0.0).cause is cause
+
+
+@pytest.mark.parametrize(
+    ("container", "cause", "is_slow_crash", "is_at_work"),
+    [
+        (ContainerState(Phase.PRESENT), Cause.CREATING, False, False),
+        (ContainerState(Phase.PRESENT, is_blocked=True), Cause.BLOCKED, False, False),
+        (after_runs(9, 9, 3.9, phase=Phase.STARTING), Cause.KEEPS_EXITING, False, False),
+        (after_runs(1, 4, phase=Phase.STARTING), Cause.CRASHED, True, False),
+        (after_runs(30, 30), Cause.CRASHED, True, True),
+        (after_runs(30), Cause.NONE, False, False),
+    ],
+)
+def test_what_a_verdict_tells_the_run_that_waits(container, cause, is_slow_crash, is_at_work):
+    verdict = judge(Program([container]), NOW, 4.0, 0.0)
+    assert (verdict.cause, verdict.is_slow_crash, verdict.is_at_work) == (cause, is_slow_crash, is_at_work)
+
+
+def test_one_pod_that_is_not_judged_outweighs_the_ready_ones():
+    verdict = judge(Program([after_runs(1, 1, pod="a"), after_runs(1, 90, pod="b")]), NOW, 4.0, 0.0)
+    assert (verdict.state, verdict.remark[:17]) == ("not judged", "pod b: not judged")

@@ -80,3 +80,8 @@ def test_base64_is_masked_at_each_offset(user):
 def test_the_start_of_an_encoding_that_was_cut_short_is_masked():
     secret = b"a secret of some length"
     assert LogRedactor([secret]).text(secret.hex()[:16]) == "***"
+
+
+def test_a_document_is_masked_at_any_depth_and_with_escaped_backslashes():
+    forms = [r"wal\nut", r"wal\\nut", r"wal\\\\nut", "wal%5Cnut"]
+    assert LogRedactor([rb"wal\nut"]).document({"a": [forms, 1]}) == {"a": [["***"] * 4, 1]}

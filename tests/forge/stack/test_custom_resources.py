@@ -113,3 +113,8 @@ def test_a_crd_without_a_status_subresource(subresource, generation, edited_at, 
     resource = database("db") | {"status": true_at(Ready=1)}
     resource["metadata"] |= {"generation": generation, "managedFields": managers}
     assert judge_resource(resource).state == state
+
+
+def test_a_resource_that_is_being_deleted_is_not_ready():
+    resource = {"metadata": {"deletionTimestamp": "2027-01-01T00:00:00Z"}, "status": having(Ready="True")}
+    assert judge_resource(resource).state == "not ready"

@@ -4,7 +4,7 @@ import pytest
 
 from forge.plan.readiness import Cause, Verdict, judge
 from forge.stack.jobs import job_program
-from forge.stack.owned_runs import judge_run
+from forge.stack.owned_runs import has_succeeded, is_run, judge_run
 from tests.forge.kit.operands import job
 
 
@@ -73,6 +73,11 @@ def saying(ready, generation=2):
         pytest.param(Cause.STARTING, saying("True"), "", "not judged", False, id="an idle worker"),
         pytest.param(Cause.ENDED, saying("True"), "", "not judged", True, id="a failed worker"),
         pytest.param(Cause.ENDED, saying("True", 1), "", "failed", False, id="Ready from before the edit"),
+        pytest.param(Cause.NONE, saying("True"), "", "ready", False, id="a finished worker"),
+        pytest.param(Cause.BLOCKED, saying("True"), "", "not judged", True, id="a worker without its Secret"),
+        pytest.param(Cause.ENDED, {"status": {"phase": "Succeeded"}}, "", "failed", False, id="a Job is no mere attempt"),
+        pytest.param(Cause.ENDED, {}, "00:03", "not judged", True, id="a retry in the same second"),
+        pytest.param(Cause.STARTING, {}, "00:04", "not ready", False, id="it runs beside a success"),
         pytest.param(Cause.STARTING, {}, "", "not ready", False, id="a migration that runs"),
         pytest.param(Cause.ENDED, {}, "", "failed", False, id="a failed migration"),
         pytest.param(Cause.ENDED, {}, "00:02", "failed", False, id="another succeeded beside it"),
@@ -92,3 +97,19 @@ def test_a_job_of_an_operator(cause, owner, success, state, is_named):
         run, Verdict(cause), [{"kind": "Database", "metadata": {"generation": 2}, **owner}], success
     )
     assert (verdict.state, bool(verdict.remark)) == (state, is_named)
+
+
+@pytest.mark.parametrize(
+    ("workload", "runs", "succeeded"),
+    [
+        ({"kind": "Pod", **SUCCEEDED}, True, True),
+        ({"kind": "Pod", **FAILED}, True, False),
+        ({"kind": "Pod", "spec": {}, "status": {"phase": "Unknown"}}, False, False),
+        ({"kind": "Job", "status": {"conditions": [{"type": "Complete", "status": "True"}]}}, True, True),
+        ({"kind": "Deployment"}, False, False),
+        ({"kind": "StatefulSet"}, False, False),
+    ],
+)
+def test_what_runs_to_completion(workload, runs, succeeded):
+    assert (is_run(workload), has_succeeded(workload)) == (runs, succeeded)
+    assert judge_run(workload, Verdict(Cause.ENDED), []).state == "failed"

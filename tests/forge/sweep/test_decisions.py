@@ -135,6 +135,9 @@ def test_a_fault_that_hit_no_pod_is_no_evidence(mode, had_no_pods):
         (Lifetime.UNKNOWN, Phase.COMPLETED, {"left_as": Phase.RUNNING}, True),
         (Lifetime.UNKNOWN, Phase.COMPLETED, {"has_listened": True}, False),
         (Lifetime.UNKNOWN, Phase.STOPPED, {"resume": True}, False),
+        (Lifetime.UNKNOWN, None, {"left_as": Phase.RUNNING}, False),
+        (Lifetime.UNKNOWN, Phase.COMPLETED, {"resume": True}, False),
+        (Lifetime.UNKNOWN, Phase.BROKEN, {}, False),
         (Lifetime.SERVER, None, {}, False),
     ],
 )
@@ -180,6 +183,10 @@ OUTAGES = {
     "nothing had failed over": (UNRESTARTED, [row("a")], row("b"), "down"),
     "it was down before": (UNRESTARTED, [row("b"), SURVIVED], row("b"), "down"),
     "it is expected": (UNRESTARTED, [SURVIVED], row("b", is_outage_expected=True), "down"),
+    "only it was hit before": (UNRESTARTED, [row("b", "recovered")], row("b"), "down"),
+    "the twin's round did not run": (UNRESTARTED, [replace(SURVIVED, requests=0)], row("b"), "down"),
+    "it failed no request": (UNRESTARTED, [SURVIVED], replace(row("b", "broken"), failed=0), "broken"),
+    "it recovered": (UNRESTARTED, [SURVIVED], row("b", "recovered"), "recovered"),
     "the only database": (UNRESTARTED, [SURVIVED], row("db"), "down"),
     "the entrance": (UNRESTARTED, [SURVIVED], row("proxy"), "down"),
     "another pod": (UNRESTARTED, [replace(POD, outcome=Outcome.RECOVERED)], POD, "not-judged"),
@@ -270,3 +277,38 @@ def test_a_stand_in_has_the_same_port_or_the_same_program(image, ports, expected
 )
 def test_which_edits_lose_data_in_memory(facts, edited, loses):
     assert bool(loss_by_edit(facts, edited)) == loses
+
+
+@pytest.mark.parametrize(
+    ("command", "expected"), [("exec redis-server b.conf", {"b"}), ("nginx", set()), ("uvicorn", set())]
+)
+def test_without_an_image_the_program_is_the_first_word_after_the_shell(command, expected):
+    commands = {"a": "redis-server a.conf", "b": command}
+    services = [
+        Service.model_validate({"name": name, "command": ["sh", "-c", commands[name]]}) for name in commands
+    ]
+    assert Layout(ServiceGraph(services), {"a": {80}, "b": {81}}).stand_ins("a") == expected
+
+
+@pytest.mark.parametrize(("used", "expected"), [(["a", "b"], True), (["a", "b", "c"], True), (["b"], False)])
+def test_what_depends_on_a_server_is_its_standby_only_if_they_share_a_client(used, expected):
+    graph = ServiceGraph([service("a"), service("b", "a"), service("c"), service("proxy", *used)])
+    layout = Layout(graph, dict.fromkeys(("a", "b", "proxy"), (80,)), entrance="proxy")
+    assert ("b" in layout.stand_ins("a")) == ("a" in layout.stand_ins("b")) == expected
+
+
+@pytest.mark.parametrize(
+    ("seed", "restarts", "started_at", "is_stale"),
+    [
+        (SEED, 0, 2, False),
+        (SEED, 1, 4, False),
+        (SEED, 1, 5, True),
+        (service("seed", args=["db"]), 0, 3, False),
+    ],
+)
+def test_a_server_that_its_job_may_have_waited_for_can_start_until_the_lab_is_set_up(
+    seed, restarts, started_at, is_stale
+):
+    job = Observed(Key("service", "seed"), None, None, Phase.COMPLETED, started_at=2)
+    live = {"seed": job, "db": replace(job, started_at=started_at, restarts=restarts)}
+    assert bool(list(stale_setups(shop(seed), live, 4))) == is_stale

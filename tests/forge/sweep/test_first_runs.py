@@ -81,7 +81,8 @@ def test_what_down_learns(phase, recorded, expected):
 
 
 @pytest.mark.parametrize(
-    ("timeout_s", "uptime_s", "waits"), [(30, 5, True), (2, 60, True), (30, 900, False), (600, 900, True)]
+    ("timeout_s", "uptime_s", "waits"),
+    [(30, 5, True), (2, 299, True), (2, 300, False), (30, 900, False), (90, 899, True), (90, 900, False)],
 )
 def test_a_sweep_waits_for_a_slow_seed_but_not_for_an_old_worker(timeout_s, uptime_s, waits):
     assert may_end_within(timeout_s, uptime_s) == waits
@@ -89,6 +90,9 @@ def test_a_sweep_waits_for_a_slow_seed_but_not_for_an_old_worker(timeout_s, upti
 
 FAILURES = {
     "a seed that failed half way": (1, {}, True),
+    "a seed whose program is missing": (127, {}, True),
+    "the lowest code of a signal": (128, {}, False),
+    "an exit without a code": (None, {}, False),
     "a worker that was killed": (137, {}, False),
     "a worker that exits with 1 on `stop`": (1, {"resume": True}, False),
     "a server that crashed": (1, {"has_listened": True}, False),
@@ -138,6 +142,7 @@ def test_past_runs_add_up_until_their_folder_or_their_file_is_gone(tmp_path, mon
         ("a.json", "/var/lib/grafana", True),
         (".gitkeep", "/data", False),
         ("tmp/pg/17/PG_VERSION", "", True),
+        ("a/b/c/d/PG_VERSION", "", False),
         ("db.sqlite3", "/app", True),
         ("manage.py", "/app", False),
         ("01.sql", "/docker-entrypoint-initdb.d", False),
@@ -214,3 +219,11 @@ def test_no_pending_edit_costs_a_running_lab_its_tmpfs(tmp_path, edit):
         config["spec"]["services"] = [store, seed] if edit == "a new seed" else [store | {"env": {"A": "1"}}]
         (tmp_path / "forge.yaml").write_text(json.dumps(config))
         assert "FG0874" in forge("fault", "sweep", "--command=true", check=2).stderr
+
+
+def test_a_folder_that_a_database_has_closed_to_others_holds_data(tmp_path, monkeypatch):
+    def refuse(path):  # a mode would not stop root
+        raise PermissionError(path)
+
+    monkeypatch.setattr("os.listdir", refuse)
+    assert holds_data(tmp_path, "/app")

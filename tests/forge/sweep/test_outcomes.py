@@ -10,8 +10,9 @@ from hypothesis import strategies as st
 from forge.api import FaultSpan, Request
 from forge.api.evidence import Recording
 from forge.errors import UsageError
+from forge.plan.renewal import LabSurvey
 from forge.render.style import Style
-from forge.sweep.intervals import Period, count_intervals
+from forge.sweep.intervals import Interval, Period, count_intervals
 from forge.sweep.outcomes import Outcome, Row, SweepResult, judge, of_both_tries, sweep_passes
 from forge.sweep.page import opening_html
 from forge.sweep.report import Table, junit_xml, result_text, summary_lines, sweep_json
@@ -79,7 +80,8 @@ def test_two_tries_that_disagree_are_not_judged_and_keep_both_counts():
     assert (row.failed, row.requests) == (8, 32)
     assert "8/16 requests failed in the first try, and 0/16 in the second" in row.notes[0]
     assert list(summary_lines(SweepResult([unaffected, row]), 2)) == ["1 of 2 faults were judged."]
-    assert of_both_tries(down, down, 10).outcome is Outcome.DOWN
+    agreed = of_both_tries(down, down, 10)
+    assert (agreed.outcome, agreed.failed) == (Outcome.DOWN, 16)
 
 
 def test_the_reason_why_no_further_round_ran_is_printed_once():
@@ -205,3 +207,37 @@ def test_the_latency_is_that_during_the_fault():
     recorded = recording("." * 16)
     recorded = replace(recorded, requests=[*recorded.requests, Request(6, 3)])
     assert judge(KILL, recorded, damage="", mask=str, hold_s=1.0).slowest_s == 0.01
+
+
+@pytest.mark.parametrize(("requests", "outcome"), [("....", Outcome.SKIPPED), ("x...", Outcome.NOT_JUDGED)])
+def test_a_fault_with_nothing_to_act_on_is_skipped_unless_requests_failed(requests, outcome):
+    recorded = recording(requests)
+    idle = replace(recorded, spans=[replace(recorded.spans[0], idle="no writes")])
+    row = judge(replace(KILL, pod="db-0", pods=3), idle, 1, "", str)
+    assert (row.outcome, row.notes[0]) == (outcome, "it hit one of 3 pods")
+
+
+@pytest.mark.parametrize(
+    ("obstacles", "late", "carried"), [((), [], "volume rows"), (("a job",), ["rest"], "the whole lab")]
+)
+def test_failures_between_rounds_are_named_unless_a_restart_explains_them(obstacles, late, carried):
+    survey = LabSurvey(("volume rows",), obstacles)
+    intervals = [Interval("baseline", 9, 1), Interval("rest", 9, 1), Interval("end", 9, 0)]
+    assert [each.name for each in SweepResult([], survey, intervals).late_failures] == late
+    assert carried in Row(KILL, Outcome.DOWN, carried_data=survey.carried_data).all_notes[0]
+
+
+@pytest.mark.parametrize("outcome", Outcome)
+def test_which_rows_pass(outcome):
+    passing = ["unaffected", "recovered", "skipped"]
+    assert Row(KILL, outcome).passes == (outcome in passing)
+    assert Row(replace(KILL, is_outage_expected=True), outcome).passes == (outcome in [*passing, "down"])
+
+
+@pytest.mark.parametrize("faults", [0, 2])
+def test_a_round_is_judged_only_with_its_one_fault(faults):
+    recorded = recording("....")
+    assert (
+        judge(KILL, replace(recorded, spans=recorded.spans * faults), 1, "", str).outcome
+        is Outcome.NOT_JUDGED
+    )

@@ -178,3 +178,20 @@ def test_a_line_outside_an_unparsed_file_has_no_excerpt(line):
 def test_an_unparsed_line_is_shown_only_below_ordinary_keys(outer, text):
     known = {"spec", "env", "values", "build", "name"}
     assert unparsed_excerpt((f"{outer}:", "", "  name: [word"), 3, 1, known).text == text
+
+
+def test_a_secret_that_an_expansion_has_dropped_is_still_masked():
+    text = "env: {A: CANARY}"
+    masker = ExcerptMasker((text,), compose("a: 1").root, written=compose(text).root)
+    assert masker.excerpt(Span(1, 1, 1, 2)).text == "env: {A: ***}"
+
+
+@pytest.mark.parametrize(
+    ("text", "is_shown"),
+    [("stacks:\n  mine:\n    name: [word", True), ("spec:\n  mine:\n    name: [word", False), ("stacks:\n  mine: [word", False), ("env:\n  A: b\n# name\n  name: [word", False), ("env: {}\nname: [word", True)],
+)  # fmt: skip
+def test_only_the_keys_above_a_line_count_and_a_stack_may_have_any_name(text, is_shown):
+    lines = tuple(text.splitlines())
+    assert (
+        "word" in unparsed_excerpt(lines, len(lines), 1, {"stacks", "spec", "env", "name"}).text
+    ) == is_shown

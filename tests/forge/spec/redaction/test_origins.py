@@ -50,3 +50,12 @@ def test_how_secret_a_value_of_the_file_is(field, value, kind):
         kind == "secret",
     )
     assert known.has_secret(f"got {value}") == (kind == "secret")
+
+
+def test_a_clusters_property_is_secret_if_a_secret_is_made_of_it():
+    step = "{type: secret, name: db, data: {password: '{{ cluster.properties.word }}'}}"
+    cluster = "{name: east, stacks: [base], properties: {word: walnut, zone: hazel}}"
+    known = known_values(
+        load_text(f"{HEAD}  clusters: [{cluster}]\n  stacks: {{base: {{steps: [{step}]}}}}\n")
+    )
+    assert known.redactor(only_secret=True).text("walnut hazel") == "*** hazel"

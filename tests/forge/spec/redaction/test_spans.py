@@ -34,6 +34,8 @@ def hidden_texts(text: str, *unknown: Path) -> list[str]:
         pytest.param("env: {A: &x }", ["&x"], id="an anchor in a value's place"),
         pytest.param("'a b: c': d", ["'a b: c'", "d"], id="a key that looks like none"),
         pytest.param("{a: x, a: y}", ["y"], id="the second value of a key"),
+        pytest.param("args: [a, [b]]", ["a", "[b]", "b"], id="a command that is no list of words"),
+        pytest.param("x-shared: {A: x}", ["x"], id="an extension, which may anchor an env block"),
         pytest.param("{1: x}", ["1", "x"], id="a key that is no text, and its value"),
     ],
 )
