@@ -7,6 +7,7 @@ arithmetic operator alone has eleven mutants. Annotations and decorators are lef
 import argparse
 import ast
 import difflib
+import gc
 import multiprocessing
 import os
 import random
@@ -32,6 +33,8 @@ GOAL = 0.9
 TIMEOUT_S = 300
 CPU_LIMIT_S = 40
 QUICK = "not (long or slow or docker or kind or apiserver or llama)"
+ON_A_FAKE_MACHINE = ["tests/forge/sweep/test_rounds.py"]
+"""Marked `slow`, though it starts nothing."""
 LIBRARIES = (
     "hypothesis.strategies",
     "pytest_asyncio",
@@ -41,6 +44,9 @@ LIBRARIES = (
     "aiohttp.web",
     "psutil",
     "cryptography.x509",
+    "genai_prices.data",
+    "jwt",
+    "redis.asyncio",
 )
 
 
@@ -101,7 +107,8 @@ def run_pytest(tests):
     sys.path.insert(0, str(Path.cwd()))
     del sys.modules["tests"]
     flags = ["-x", "--assert=plain", "--tb=no", "-p", "pytest_asyncio.plugin", "--basetemp=.temporary"]
-    os._exit(pytest.main([*flags, "-m", QUICK, *tests]))
+    markers = "slow" if list(tests) == ON_A_FAKE_MACHINE else QUICK
+    os._exit(pytest.main([*flags, "-m", markers, *tests]))
 
 
 def passes(tests):
@@ -139,12 +146,14 @@ def main():
     if unknown := set(modules) - decisions.keys():
         parser.error(f"not in decisions.toml: {', '.join(sorted(unknown))}")
     os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
+    sys.dont_write_bytecode = False  # or each mutant would compile all its imports
     sample = draw(modules, args.count, args.seed)
     if args.again:
         places = args.again.read_text().splitlines()
         sample = [mutant for mutant in sample if f"{mutant.module}:{mutant.line}" in places]
     for library in LIBRARIES:
         import_module(library)
+    gc.freeze()  # or each fork would copy the libraries as it collects garbage
     with tempfile.TemporaryDirectory() as copy, chdir(copy):
         shutil.copytree(ROOT, copy, symlinks=True, dirs_exist_ok=True, ignore=shutil.ignore_patterns(".*"))
         for tests in {tuple(decisions[mutant.module]) for mutant in sample}:
