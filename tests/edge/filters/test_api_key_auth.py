@@ -11,6 +11,7 @@ import pytest
 
 from edge.config.problems import ConfigRejected
 from edge.filters.api_key_auth.filter import ApiKeyAuth
+from edge.filters.api_key_auth.key_file import parse_keys
 from edge.filters.context import FilterConfigError
 from edge.wire.handler import Peer
 from tests.edge.kit.filter_bench import FilterHarness, field_of, status_of
@@ -247,3 +248,8 @@ def test_a_request_without_a_key_needs_a_tenant_from_jwt_auth(tenant, status):
     exchange = bench.exchange(auth)
     exchange.tenant = tenant
     assert status_of(auth.on_head(exchange)) == status_of(auth.on_recheck(exchange)) == status
+
+
+def test_a_key_file_in_another_encoding_is_not_quoted():
+    with pytest.raises(FilterConfigError, match=r"^keys\.json is not JSON$"):
+        parse_keys("clé".encode("latin-1"), "keys.json")

@@ -78,13 +78,16 @@ def test_each_end_frees_one_slot_and_a_lower_limit_applies_at_once(bench, option
         assert [begin(bench, made, "a")[1] for _ in range(len(ended) + 1)] == [None] * len(ended) + [429]
 
 
-def test_a_slot_at_one_worker_counts_at_another() -> None:
+@pytest.mark.parametrize("option", ["max_requests", "max_per_tenant"])
+def test_a_slot_counts_at_other_workers_until_its_own_dies(option) -> None:
     memory = SharedMemory(2)
     statuses = []
     for worker in range(2):
         bench = FilterHarness()
         bench.state.shared = memory
-        made = limit(bench, max_requests=1)
+        made = limit(bench, **{option: 1})
         memory.worker = worker
         statuses.append(begin(bench, made, "a")[1])
     assert statuses == [None, 429]
+    memory.release(0)
+    assert begin(bench, made, "a")[1] is None

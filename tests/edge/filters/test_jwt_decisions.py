@@ -164,6 +164,7 @@ async def test_the_number_of_waiting_tokens_is_bounded(key_file):
 )  # fmt: skip
 def test_the_gateway_is_ready_once_all_issuers_were_asked_and_one_has_keys(key_file, states, is_ready):
     gateway = Gateway(key_file)
+    gateway.clock.at = gateway.keys.fetched_at = 1.0  # the machine has just booted
     keys = {
         "up": gateway.keys,
         "stale": replace(gateway.keys, has_failed=True),

@@ -17,10 +17,11 @@ from edge.money.correction import (
     read_charges,
     to_total,
 )
+from edge.money.earlier_charges import without_breakdown
 from edge.money.liveness_lock import LivenessLock
 from edge.money.price_list import PriceList
 from edge.money.shared_correction import SharedDay
-from edge.money.shares import Breakdown, Share, Sharing, gains_from
+from edge.money.shares import UNPRICED_REQUESTS, Breakdown, Share, Sharing, gains_from
 from edge.money.tariffs import UNPRICED, Payee, Payer
 from edge.money.transaction import receive
 from edge.money.usage_file import Amounts, UsageFileError, UsageKey, add_rows, read_totals, writing
@@ -166,13 +167,13 @@ def test_earlier_requests_without_a_cost_are_charged_only_if_none_has_one(tables
     assert [each.usage.tenant for each in read_charges(tables, DAY, "chat")] == tenants
 
 
-def hear(tables, charges, release="0.8.0"):
+def hear(tables, charges, writer="0.8.0"):
     """Take another gateway's spend from the store. 0.7.0 sends no breakdowns."""
     entries = entries_of(charges)
-    sent = [Share(item, release, 1, usd) for item, usd in gains_from("2027-01", entries).items()]
-    if release != "0.7.0":
+    sent = [Share(item, writer, 1, usd) for item, usd in gains_from("2027-01", entries).items()]
+    if writer != "0.7.0":
         for item, part in breakdowns.by_key(entries).items():
-            sent.append(Breakdown(item, release, 1, breakdowns.encode(part)))
+            sent.append(Breakdown(item, writer, 1, breakdowns.encode(part)))
     receive(tables, Sharing("store", received=sent), "2027-01")
 
 
@@ -239,3 +240,21 @@ def test_a_total_that_cannot_be_divided_is_refused(tables, earlier, why):
     hear(tables, earlier, "0.7.0")
     with pytest.raises(UsageFileError, match=why):
         reprice(tables, 5)
+
+
+@pytest.mark.parametrize("charge", [Charge(7), Charge(usd=0.5), Charge(unpriced_requests=1)])
+def test_any_part_of_an_earlier_charge_needs_a_breakdown_once(tables, charge):
+    entries = entries_of({key(): charge})
+    book(tables, entries)
+    assert without_breakdown(tables, DAY).charges == {key(): charge}
+    breakdowns.record(tables, "me", entries)
+    assert without_breakdown(tables, DAY).charges == {}
+
+
+def test_a_correction_withdraws_what_a_gateway_has_since_corrected_itself(tables):
+    hear(tables, {key(): UNPRICED_TEXT})
+    reprice(tables)
+    hear(tables, {key(): Charge(usd=12.0, unpriced_requests=-3)}, "its own reprice")
+    _, shares, bill = reprice(tables)
+    assert bill == {"alice": 12}
+    assert [share.amount for share in shares if share.item.detail == UNPRICED_REQUESTS] == [0]

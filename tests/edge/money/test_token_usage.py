@@ -344,3 +344,10 @@ def test_a_scanned_event_counts_as_soon_as_its_line_ends():
 @pytest.mark.parametrize("field", [b"", b"data", b"id", b"event", b"error"])
 def test_the_word_error_is_a_failure_only_in_its_own_fields(field):
     assert read(field + b": error\n\n").has_failed is (field in (b"event", b"error"))
+
+
+def test_a_long_stream_is_read_as_it_passes_and_later_text_does_not_undo_its_error():
+    reader = UsageReader()
+    for piece in (sse({"error": "dead"}), sse({"choices": [{"text": "no error"}]})):
+        reader.observe(piece + EVENTS[0] * 200, False)
+        assert reader.error == b'{"error": "dead"}'

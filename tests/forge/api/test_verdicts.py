@@ -248,3 +248,9 @@ def test_too_low_a_rate_fails_every_assertion():
         verdicts.successes(failing),
     ]
     assert all(problem.startswith("the rate was") for problem in found)
+
+
+@pytest.mark.parametrize(("percentile", "slow", "holds"), [(100, 1, False), (99, 10, True), (99, 11, False)])
+def test_a_percentile_of_a_thousand_requests(percentile, slow, holds):
+    requests = [ok(0)] * (1000 - slow) + [ok(0, 5)] * slow
+    assert (verdicts.slowness(Recording(requests), 1, percentile) == "") is holds

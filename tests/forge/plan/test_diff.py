@@ -168,6 +168,7 @@ def test_a_name_conflict_is_refused(owner: Owner | None, why: str) -> None:
     assert raised.value.exit_code == 8
     assert why in raised.value.why
     assert "--name" in raised.value.hint
+    assert ("praxis-forge gc" in raised.value.hint) == ("called 'lab'" in why)
 
 
 def test_a_cluster_that_an_interrupted_creation_left_points_to_gc() -> None:
@@ -325,3 +326,13 @@ def test_a_health_check_holds_only_for_the_run_that_passed_it(desired, started_a
     observed = {WEB.key: replace(live(desired), started_at=started_at)}
     (change,) = diff(ME, [desired], observed, {WEB.key: replace(record(desired), at=checked_at)})
     assert change.verb is verb
+
+
+@pytest.mark.parametrize(
+    ("setting", "cause"), [(None, "reuses its data"), ("disposable", "configuration differs")]
+)
+def test_a_plan_says_when_it_adopts_a_volume(setting, cause):
+    (change,) = diff(
+        ME, [replace(ROWS, in_place=True)], {ROWS.key: replace(live(ROWS), fingerprint=setting)}, {}
+    )
+    assert (change.verb, change.cause) == (Verb.UPDATE, cause)

@@ -9,7 +9,7 @@ import pytest
 from forge.plan.diff import diff, removal
 from forge.plan.order import order, removal_order
 from forge.plan.values import Change, Desired, Key, Need, Observed, Phase, Plan, Recorded, Verb
-from tests.forge.kit.plans import ME, live, plan_text, record
+from tests.forge.kit.plans import ME, live, plan_text, record, service
 
 EAST = Key("cluster", "east")
 FIRST, SECOND = Key("step", "east/base/01-manifest"), Key("step", "east/base/02-capture")
@@ -120,3 +120,10 @@ def test_a_step_dropped_from_the_config_is_removed() -> None:
 def test_which_steps_down_removes_by_themselves(cluster, has_undo, cause):
     observed = {EAST: replace(live(CLUSTER), **cluster), FIRST: replace(live(STEP), needs_lab=has_undo)}
     assert {change.key: change.cause for change in removal(ME, observed)}.get(FIRST) == cause
+
+
+@pytest.mark.parametrize(("phase", "verb"), [(Phase.RUNNING, Verb.WAIT), (Phase.COMPLETED, Verb.KEEP)])
+def test_a_new_cluster_has_only_running_services_checked_again(phase, verb):
+    web = replace(service("web", health=True), needs=(Need(EAST),))
+    changes = diff(ME, [CLUSTER, web], {web.key: live(web, phase)}, {web.key: record(web)})
+    assert {change.key: change.verb for change in changes} == {EAST: Verb.CREATE, web.key: verb}

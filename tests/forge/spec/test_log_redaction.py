@@ -85,3 +85,9 @@ def test_the_start_of_an_encoding_that_was_cut_short_is_masked():
 def test_a_document_is_masked_at_any_depth_and_with_escaped_backslashes():
     forms = [r"wal\nut", r"wal\\nut", r"wal\\\\nut", "wal%5Cnut"]
     assert LogRedactor([rb"wal\nut"]).document({"a": [forms, 1]}) == {"a": [["***"] * 4, 1]}
+
+
+@pytest.mark.parametrize("secret", [b"walnut", b"walnut7", b"walnut77"])
+def test_base64_is_masked_whatever_surrounds_the_secret(secret):
+    texts = [base64.b64encode(user + secret + b"@db").decode() for user in (b"", b"a:", b"bob:")]
+    assert LogRedactor([secret]).text(" ".join(texts)) == "*** *** ***"

@@ -30,6 +30,7 @@ def true_at(**generations):
         (having(Available="False"), "not judged"),
         (having(Ready="True", Stalled="False", Reconciling="False"), "ready"),
         (having(Ready="False"), "not ready"),
+        (having(Synced="True", Ready="False"), "not ready"),
         (having(Ready="Unknown"), "not ready"),
         (having(Ready="True", Reconciling="True"), "not ready"),
         (having(Ready="False", Stalled="True"), "failed"),

@@ -312,3 +312,8 @@ def test_a_server_that_its_job_may_have_waited_for_can_start_until_the_lab_is_se
     job = Observed(Key("service", "seed"), None, None, Phase.COMPLETED, started_at=2)
     live = {"seed": job, "db": replace(job, started_at=started_at, restarts=restarts)}
     assert bool(list(stale_setups(shop(seed), live, 4))) == is_stale
+
+
+@pytest.mark.parametrize("judged", [SURVIVED, row("a", "broken"), row("a", is_outage_expected=True)])
+def test_a_lost_set_up_explains_only_an_unexpected_outage(judged):
+    assert not may_need_setup(judged, [StaleSetup("seed", "proxy", has_disk=True)], LAYOUT)

@@ -8,6 +8,7 @@ import pytest
 
 from forge.app.faults import survey
 from forge.errors import Unhealthy, UsageError
+from forge.plan.faults import FaultTarget, TargetType
 from forge.plan.listeners import Listener
 from forge.plan.renewal import Renewal
 from forge.sweep.rounds import Rounds
@@ -183,3 +184,16 @@ def test_a_rounds_logs_are_kept_masked(lab, tmp_path):
     rounds.save_report(tmp_path / "report", "sweep", "")
     (log,) = (tmp_path / "report").rglob("kill_service_db.log")
     assert log.read_text().strip() == "==> db <==\nlogin ***\nready"
+
+
+def test_a_start_waits_for_the_new_pods(lab, monkeypatch):
+    awaited = []
+    monkeypatch.setattr(
+        "forge.app.faults.workloads.await_available", lambda target, _: awaited.append(target)
+    )
+    lab.declare(db=SERVER)
+    rounds = Rounds(lab.lab, lab.request)
+    web = FaultTarget(TargetType.WORKLOAD, "web", "dev", "Deployment", "default")
+    rounds._workloads = [web]  # this machine has no clusters
+    rounds.start()
+    assert awaited == [web]

@@ -241,3 +241,10 @@ def test_no_sample_gets_past_a_limit(steps: list[Step]) -> None:
     for step, state in zip(steps, run(steps), strict=True):
         assert isinstance(step, tuple)
         assert order.index(state.state) >= order.index(step[1].state)
+
+
+def test_without_hysteresis_no_time_has_to_pass_between_changes() -> None:
+    state = initial_admission(0.0)
+    for number, (pressure, reason) in enumerate([(0.1, "open"), (0.85, "overloaded"), (0.84, "open")]):
+        state = admit(state, LoadSample(number, pressure), None, instantaneous(HysteresisPolicy()), 0.0)
+        assert state.reason == reason

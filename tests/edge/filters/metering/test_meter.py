@@ -55,6 +55,8 @@ def usage(prompt=90, output=7):
         pytest.param(STREAM | {"max_tokens": 1}, [START], LEFT, (90, 3), (90, 3), id="at least the report"),
         pytest.param(STREAM | {"max_completion_tokens": 20}, [TEXT], LEFT, (100, 20), (100, 30), id="a limit that may have held"),
         pytest.param(STREAM | {"max_completion_tokens": 19}, [TEXT], LEFT, (100, 750), (100, 30), id="a limit that was ignored"),
+        pytest.param(STREAM | {"max_completion_tokens": 20}, [TEXT | usage(90, 30)], LEFT, (90, 30), (90, 30), id="a running total near the limit"),
+        pytest.param(STREAM | {"max_completion_tokens": 20}, [TEXT | usage(90, 31)], LEFT, (90, 750), (90, 31), id="one that shows that it was ignored"),
         pytest.param(STREAM, [TEXT | usage()], WHOLE, (90, 7), (90, 7), id="the last running total"),
         pytest.param(STREAM, [TEXT | usage(), b"[DONE]"], LEFT, (90, 7), (90, 7), id="a running total before the end"),
         pytest.param(STREAM, [TEXT | usage()], Cause.RESET, (90, 750), (90, 7), id="broken after a running total"),

@@ -90,7 +90,10 @@ def test_the_next_window_pays_only_what_was_not_reserved(answer, left):
     gateway.harness.clock.at += 60
     call.receive(answer).end()
     assert gateway.left() == (10, left)
-    gateway.ask().receive(used(left, 0)).end()
+    gateway.ask().receive(used(left - 1, 0)).end()
+    last = gateway.ask()
+    assert gateway.ask().headers["retry-after"] == "1"
+    last.receive(used(1, 0)).end()
     assert gateway.ask().headers["retry-after"] == WINDOW_LEFT
 
 

@@ -58,3 +58,13 @@ def test_tokens_are_shared_within_a_window_only() -> None:
     memory.worker = 0
     first.add(Usage("acme", 8), 1, 5, 0)
     assert (seen(8), seen(7)) == ((1, 5), (0, 0))
+
+
+def test_a_tenant_beyond_a_full_table_is_charged_to_no_other(monkeypatch) -> None:
+    monkeypatch.setattr("edge.filters.quota.worker_counts.MAX_TENANTS", 0)  # the spare rows hold 32
+    counts = WorkerCounts(SharedMemory(2), "quota")
+    tenants = [Usage(str(number), 7) for number in range(33)]
+    for usage in tenants:
+        counts.add(usage, 1, 5, 0)
+    assert [counts.read(usage) for usage in tenants] == [True] * 32 + [False]
+    assert {(usage.other_requests, usage.other_tokens) for usage in tenants[:32]} == {(1, 5)}
