@@ -81,7 +81,7 @@ class RateLimit(_FilterMetadata):
         left = self.buckets.take(key, self.rate, self.burst, self.max_entries, exchange.started_at)
         if left >= 0:
             return None
-        wait_s = 1 if math.isinf(left) else max(1, math.ceil(-left / self.rate))
+        wait_s = 1 if math.isinf(left) else math.ceil(-left / self.rate)
         return refuse(exchange, 429, _REFUSED, retry_after_s=wait_s)
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:

@@ -37,12 +37,10 @@ class SlotTable:
             self.slots[each.site] = by_key({**(each.periods or {}), ALL_TIME: each.micro_usd})
             self.marks[each.site] = by_key(each.period_starts or {})
 
-    def raise_to(self, site: str, key: SpendKey, micro_usd: int) -> bool:
-        """Raise a slot, and return whether it was lower."""
+    def raise_to(self, site: str, key: SpendKey, micro_usd: int) -> None:
         micro_usd = min(MAX_MICRO_USD, micro_usd)
-        if is_lower := self.slots[site].get(key, 0) < micro_usd:
+        if self.slots[site].get(key, 0) < micro_usd:
             self.slots[site][key] = micro_usd
-        return is_lower
 
     def merge(self, site: str, gossip: SpendGossip, published_at: float) -> None:
         """Take what a peer says about itself and about third sites."""
