@@ -46,6 +46,7 @@ def pytest_collection():
     finally:
         gc.collect()
         gc.freeze()
+        gc.set_threshold(20_000)  # at the default, collections take a twelfth of the tests' time
         gc.enable()
 
 

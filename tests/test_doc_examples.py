@@ -22,7 +22,9 @@ from tests.test_docs import PAGES
 
 CRDS = {
     crd["names"]["kind"]: crd["versions"][0]["schema"]["openAPIV3Schema"]
-    for crd in (yaml.safe_load(file.read_text())["spec"] for file in ROOT.glob("grid/deploy/crds/*"))
+    for crd in (
+        yaml.load(file.read_bytes(), yaml.CSafeLoader)["spec"] for file in ROOT.glob("grid/deploy/crds/*")
+    )
 }
 LISTENER = {
     "listeners": [{"name": "a", "address": "127.0.0.1:1", "filter_chains": ["a"]}],

@@ -190,7 +190,8 @@ def test_saves_leave_the_files_of_a_fresh_build_whether_they_are_copied_or_not(a
 
 
 @pytest.mark.docker
-@pytest.mark.parametrize("restart", ["no", pytest.param("always", marks=pytest.mark.long)])
+@pytest.mark.long
+@pytest.mark.parametrize("restart", ["no", "always"])
 def test_every_up_fails_while_a_worker_crashes_after_its_start(app, docker, restart):
     app.create(docker, 0, QUICK_TO_STOP)
     app.configure(services=[{"name": "worker", "image": app.image, "restart": restart}])

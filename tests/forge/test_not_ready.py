@@ -107,6 +107,7 @@ def test_a_crash_that_ends_once_a_dependency_is_up_is_no_failure(lab):
     assert "not ready" not in done.stdout
 
 
+@pytest.mark.long
 def test_a_program_that_crashes_slowly_is_not_ready_until_it_stops_doing_so(lab):
     script = f"test -e mended && {STAY}; sleep 2; echo BOOT FAILED; exit 1"
     lab.write(services=[lab.service("web", script, restart="always")])

@@ -33,8 +33,6 @@ GOAL = 0.9
 TIMEOUT_S = 300
 CPU_LIMIT_S = 40
 QUICK = "not (long or slow or docker or kind or apiserver or llama)"
-ON_A_FAKE_MACHINE = ["tests/forge/sweep/test_rounds.py"]
-"""Marked `slow`, though it starts nothing."""
 LIBRARIES = (
     "hypothesis.strategies",
     "pytest_asyncio",
@@ -107,8 +105,7 @@ def run_pytest(tests):
     sys.path.insert(0, str(Path.cwd()))
     del sys.modules["tests"]
     flags = ["-x", "--assert=plain", "--tb=no", "-p", "pytest_asyncio.plugin", "--basetemp=.temporary"]
-    markers = "slow" if list(tests) == ON_A_FAKE_MACHINE else QUICK
-    os._exit(pytest.main([*flags, "-m", markers, *tests]))
+    os._exit(pytest.main([*flags, "-m", QUICK, *tests]))
 
 
 def passes(tests):

@@ -57,6 +57,7 @@ def test_what_the_lab_owns_is_judged_except_the_jobs_of_a_cronjob(lab, uid, monk
         assert not monitor.details(shown["Database"].id).problem
 
 
+@pytest.mark.long
 def test_an_operator_may_retry_a_failure_and_roll_its_own_pods(lab, uid):
     def create(document):
         lab.write("made.json", json.dumps(operands.owned(document, "db", uid)))

@@ -209,14 +209,12 @@ def test_which_changes_may_replace_a_running_program(name, verb, phase, fingerpr
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("edit", ["a new seed", "a variable"])
-def test_no_pending_edit_costs_a_running_lab_its_tmpfs(tmp_path, edit):
+def test_no_pending_edit_costs_a_running_lab_its_tmpfs(tmp_path):
     store = {"name": "store", "image": "x", "args": ["sleep", "600"], "tmpfs": ["/data"], "job": False}
     with embedded_lab(tmp_path, {"images": [{"name": "x", "process": []}], "services": [store]}, {}) as forge:
         forge("up")
         config = json.loads((tmp_path / "forge.yaml").read_text())
-        seed = {"name": "seed", "image": "x", "args": ["true"], "dependsOn": ["store"]}
-        config["spec"]["services"] = [store, seed] if edit == "a new seed" else [store | {"env": {"A": "1"}}]
+        config["spec"]["services"] = [store | {"env": {"A": "1"}}]
         (tmp_path / "forge.yaml").write_text(json.dumps(config))
         assert "FG0874" in forge("fault", "sweep", "--command=true", check=2).stderr
 

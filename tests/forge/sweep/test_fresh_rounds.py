@@ -48,7 +48,7 @@ def proxy_lab(folder, mount="data:/data"):
     return embedded_lab(folder, spec, {"app/server.py": SERVER, "mine/rows": "200"})
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_failover_reaches_no_later_round_unless_older_data_carries_it(tmp_path):
     with proxy_lab(tmp_path) as forge:
         rows, _ = sweep_rows(forge, *QUICK, "kill:[ab]")
@@ -146,7 +146,7 @@ def test_a_set_up_service_that_ends_during_the_baseline_is_told_how_to_be_a_job(
     assert "service/setup is not running: it exited with 0; if it is meant to end" in done.stderr
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_no_round_follows_the_loss_of_what_a_job_has_set_up(tmp_path):
     services = [
         {"name": "store", "command": "sleep 600", "job": False},

@@ -16,8 +16,6 @@ from tests.forge.kit.compose import write_files
 from tests.forge.kit.fake_host import FakeHost
 from tests.forge.kit.fake_lab import HEAD, FakeLab
 
-pytestmark = pytest.mark.slow
-
 SERVER = {"job": False}
 DB = SERVER | {"volumes": ["rows:/data"]}
 MAY_BE_SEED = {"args": ["exit", "0"], "dependsOn": ["db"]}

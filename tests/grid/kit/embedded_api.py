@@ -55,4 +55,4 @@ async def prepare(client: KubeClient) -> None:
 
 @functools.cache
 def _definitions() -> list[Document]:
-    return [yaml.safe_load(file.read_text(encoding="utf-8")) for file in sorted(CRDS.glob("*.yaml"))]
+    return [yaml.load(file.read_bytes(), yaml.CSafeLoader) for file in sorted(CRDS.glob("*.yaml"))]
