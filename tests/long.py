@@ -55,10 +55,8 @@ REAL_LONG = {
     "docker-forge": Part(SERVERS, "tests/forge", 2),
     "servers": Part(SERVERS, "tests/real", 2),
     "docker-releases": Part(SERVERS, "tests", 2),
-    "kind-labs": Part(
-        KIND,
-        "tests/forge/test_two_clusters_kind.py tests/forge/test_hub_spoke_kind.py tests/forge/test_etcd_regions_kind.py",
-    ),
+    "kind-labs": Part(KIND, "tests/forge/test_two_clusters_kind.py tests/forge/test_hub_spoke_kind.py"),
+    "kind-etcd": Part(KIND, "tests/forge/test_etcd_regions_kind.py"),
     "kind-forge": Part(KIND, "tests/forge"),
     "kind-grid": Part(KIND, "tests/e2e"),
     "kind-fleet": Part(KIND, "tests/e2e/test_grid_fleet_kind.py"),
