@@ -52,6 +52,7 @@ REAL_LONG = {
     "engines": Part(SERVERS, "tests/forge/host", 2),
     "docker-faults": Part(SERVERS, "tests/forge/contract tests/forge/data_safety", 2),
     "docker-sweeps": Part(SERVERS, "tests/forge/sweep"),
+    "docker-projects": Part(SERVERS, "tests/forge/compose tests/forge/test_edit_loop.py", 2),
     "docker-forge": Part(SERVERS, "tests/forge", 2),
     "servers": Part(SERVERS, "tests/real", 2),
     "docker-releases": Part(SERVERS, "tests", 2),
