@@ -17,6 +17,7 @@ REAL = "(docker or kind or apiserver or llama)"
 EMBEDDED = f"long and not {REAL}"
 SERVERS = f"long and {REAL} and not kind"
 KIND = "long and kind"
+QEMU = ("tests.real.vm", "tests.real.stock_kernel")
 
 
 @dataclass(frozen=True)
@@ -63,12 +64,9 @@ REAL_LONG = {
     "kind-fleet": Part(KIND, "tests/e2e/test_grid_fleet_kind.py"),
     "kind-guides": Part(KIND, "tests/real"),
     "kind-releases": Part(KIND, "tests"),
-    "kernel": Part(
-        KIND,
-        "tests/real/test_stock_kernel.py tests/real/test_netem.py",
-        1,
-        ("tests.real.vm", "tests.real.stock_kernel"),
-    ),
+    "netem": Part(KIND, "tests/real/test_netem.py", installers=QEMU),
+    "kernel": Part(KIND, "tests/real/test_stock_kernel.py", installers=QEMU),
+    "kernel-kind": Part(KIND, "tests/real/test_stock_kernel_kind.py", installers=QEMU),
     "readme": Part("long", "tests/real/walk_readme.py"),
 }
 PARTS = LONG | REAL_LONG

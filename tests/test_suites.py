@@ -59,7 +59,7 @@ def test_every_test_belongs_to_a_suite():
 def test_a_file_of_tests_that_pytest_would_not_collect_is_named_by_a_suite():
     named = {path for run in pytest_runs("test-readme") for path in paths_of(run)}
     named.update(
-        re.findall(r"tests/\S+\.py", (ROOT / "tests/real/test_stock_kernel.py").read_text())
+        re.findall(r"tests/\S+\.py", (ROOT / "tests/real/test_stock_kernel_kind.py").read_text())
     )  # guests
     uncollected = set()
     for file in (ROOT / "tests").rglob("*.py"):

@@ -1,4 +1,4 @@
-"""One KIND cluster through `up`, a load, faults and `down`. test_stock_kernel.py runs this in its guest."""
+"""One KIND cluster through `up`, a load, faults and `down`. test_stock_kernel_kind.py runs this in a guest."""
 
 import json
 from pathlib import Path

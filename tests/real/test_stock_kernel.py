@@ -1,4 +1,4 @@
-"""Faults and KIND work on a kernel as users have it, with cgroup v2 and netem."""
+"""Faults work on a kernel as users have it, with cgroup v2 and netem."""
 
 import faulthandler
 
@@ -35,7 +35,3 @@ def test_faults_of_services(runtime, tmp_path):
     tests = [f"{CONTRACT}::{test}" for test in tests]
     tests.append(f"{NAMES}::test_a_partition_leaves_the_names_and_localhost[{runtime}]")
     passes_in_the_guest(tests, tmp_path, 3, may_trace=runtime == "docker")
-
-
-def test_a_kind_cluster(tmp_path):
-    passes_in_the_guest(["tests/real/kind_on_cgroup_v2.py"], tmp_path, 8)
