@@ -166,9 +166,10 @@ def test_the_command_listens_on_loopback_and_gives_the_browser_a_private_file(fo
         url = process.stdout.readline().strip()
         token = url.partition("#token=")[2]
         assert len(token) >= 43
+        # Until the browser has started, its fork shares the socket, and psutil names only one owner.
+        eventually(noted.exists, bool)
         listening = sockets_of(process.pid)
         assert [tuple(one.laddr) for one in listening] == [("127.0.0.1", urlsplit(url).port)]
-        eventually(noted.exists, bool)
         page = Path(noted.read_text().strip().removeprefix("file://"))
         assert url in page.read_text()
         assert stat.S_IMODE(page.stat().st_mode) == 0o600
