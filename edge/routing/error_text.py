@@ -85,6 +85,11 @@ def says_model_is_gone(text: bytes, request_body: bytes | bytearray) -> bool:
     return not _BLAMES_A_FIELD.search(text) and _says(_MODEL_IS_GONE, text, request_body)
 
 
+def may_lack_path(status: int, text: bytes) -> bool:
+    """Return whether an error may mean that the server has nothing at the request's path."""
+    return status in (404, 405) and not _BLAMES_A_FIELD.search(text)
+
+
 def _says(wording: re.Pattern[bytes], text: bytes, request_body: bytes | bytearray) -> bool:
     """Return whether *text* has that wording, other than as an echo of the request."""
     found = wording.search(text)

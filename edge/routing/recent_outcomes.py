@@ -17,13 +17,18 @@ from grid.contract.status import Outcome
 _MAX_CANDIDATES: Final = 2 * MAX_ALL_CANDIDATES
 _RECENT_S: Final = 60.0
 _MAX_CAUSE: Final = 64
+_LOST_PATH_AFTER: Final = 5
 # From a server that has never answered, any other refusal, such as a 404, points at its settings.
 _ABOUT_THE_BODY: Final = ("status 400", "status 413", "status 422")
 ANY_MODEL: Final = ""  # for a request that was refused before its model was read
 
 
 class _Latest:
-    """The fields of `Outcome`. listed_at: since when Grid had reported it as up, at its last failure."""
+    """The fields of `Outcome`.
+
+    listed_at: since when Grid had reported it as up, at its last failure.
+    path_misses: how often it has lacked the path of its last answer since then.
+    """
 
     def __init__(self) -> None:
         self.at = 0.0
@@ -31,6 +36,7 @@ class _Latest:
         self.failures = 0
         self.cause = ""
         self.listed_at = 0.0
+        self.path_misses = 0
 
 
 class RecentOutcomes:
@@ -68,6 +74,11 @@ class RecentOutcomes:
         latest.answered = True
         latest.failures = 0
         latest.cause = ""
+        latest.path_misses = 0
+
+    def note_path_miss(self, key: str) -> None:
+        """Note that a server lacks the path of its last answer. After several, its refusals are failures."""
+        self._entry(key).path_misses += 1
 
     def note_no_answer(
         self, key: str, result: Result, cause: str, now: float, listed_at: float, *, is_troubled: bool
@@ -82,7 +93,8 @@ class RecentOutcomes:
         latest.at = now
         if result is not Result.CIRCUIT_OPEN or latest.failures == 0:  # keep what opened the circuit
             latest.cause = "no answer before the client left" if result is Result.ABANDONED else cause
-        is_believed = not is_troubled and (latest.answered or cause == "error event")
+        is_doubted = is_troubled or latest.path_misses >= _LOST_PATH_AFTER
+        is_believed = not is_doubted and (latest.answered or cause == "error event")
         if result is Result.REFUSED and is_believed and latest.failures == 0:
             return
         latest.answered = False

@@ -12,7 +12,7 @@ from edge.filters.grid_route.probe_request import ProbeTarget, api_of
 from edge.filters.grid_route.prober import Prober
 from edge.money.token_usage import read_answer
 from edge.routing.avoidance import is_own
-from edge.routing.error_text import event_result, says_model_is_gone, status_result
+from edge.routing.error_text import event_result, may_lack_path, says_model_is_gone, status_result
 from edge.routing.health import AttemptReport, Result, State
 from edge.routing.health_registry import HealthRegistry
 from edge.routing.load import Load
@@ -186,10 +186,21 @@ class OutlierDetector:
             result = Result.ERROR
         retry_after_s = parse_retry_after(reply.get(b"retry-after") or b"", self._wall())
         cause = f"status {reply.status}" if reply.status >= 300 else "error event"
+        if may_lack_path(reply.status, exchange.excerpt):
+            self._note_path_miss(exchange)
         self._record(exchange, result, cause, retry_after_s or 0.0)
         prober = self._memory.probers.get(exchange.candidate or "")
         if prober is not None and result is Result.REFUSED and runs_model(exchange.request, exchange.model):
             prober.clients_refusal = read_refusal(reply.status, exchange.excerpt)
+
+    def _note_path_miss(self, exchange: Exchange) -> None:
+        """Count for `/status` what no probe will check, as at a model's only server. Routing ignores it."""
+        key = exchange.candidate
+        if key is None or not exchange.is_unjudged or _client_can_cause_404(exchange):
+            return
+        server = self.registry.server(key, exchange.cluster or "", exchange.model or "")
+        if exchange.probe_path == server.good_path and not self._may_probe(exchange):
+            self._memory.outcomes.note_path_miss(key)
 
     def _note_progress(self, exchange: Exchange, *, is_complete: bool) -> None:
         key = exchange.candidate
@@ -297,6 +308,13 @@ class OutlierDetector:
         prober.target = target
         prober.load = self.load
         prober.wake()
+
+
+def _client_can_cause_404(exchange: Exchange) -> bool:
+    """A request can name a missing response or voice, or need something that no host of a vendor has."""
+    if exchange.is_external or not runs_model(exchange.request, exchange.model):
+        return True
+    return api_of(exchange.probe_path) in (b"", b"/responses")
 
 
 def _lacks_media_model(exchange: Exchange) -> bool:

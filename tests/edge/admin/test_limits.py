@@ -25,6 +25,9 @@ pytestmark = pytest.mark.slow
 CAP = {"usd_per_month": 100, "input_price": 2000, "output_price": 0}
 PRICE = {"input": 1000}
 CHAT = "/v1/chat/completions"
+EMBEDDINGS = "/v1/embeddings"
+RESPONSES = "/v1/responses"
+SPEECH = "/v1/audio/speech"
 
 
 @pytest.fixture(scope="module")
@@ -35,11 +38,11 @@ def server():
 
 
 @asynccontextmanager
-async def gateway(folder, server, prices, usage, others=(), **overlay):
-    """Run a gateway whose model `m` is at the external cluster `vendor`, and yield it with a client."""
+async def gateway(folder, server, prices, usage, others=(), *, external=True, **overlay):
+    """Run a gateway whose model `m` is at the cluster `vendor`, and yield it with a client."""
     put(
         folder / "overlay.json",
-        current([candidate(name="m", cluster="vendor", external=True), *others], **overlay),
+        current([candidate(name="m", cluster="vendor", external=external), *others], **overlay),
     )
     key = create_key(folder / "keys.json", "acme")
     (folder / "affinity-key").write_text("k" * 32)
@@ -149,6 +152,40 @@ async def test_a_refusal_counts_unless_the_caller_caused_it(tmp_path, server, us
     async with gateway(tmp_path, server, {}, usage) as (made, client):
         assert (await client.post(path, json={"model": "m"})).status_code == code
         assert any(each.failures for each in full_status(made.readiness).outcomes) == is_failing
+
+
+@pytest.mark.parametrize(
+    ("answered", "refused", "code", "error", "external", "is_failing"),
+    [
+        pytest.param(CHAT, CHAT, 404, {}, False, True, id="the path is gone"),
+        pytest.param(EMBEDDINGS, EMBEDDINGS, 405, {}, False, True, id="a file server has the port"),
+        pytest.param(CHAT, CHAT, 400, {}, False, False, id="a bad body"),
+        pytest.param(CHAT, CHAT, 501, {}, False, False, id="a feature that it lacks"),
+        pytest.param(CHAT, CHAT, 404, {"param": "file_id"}, False, False, id="a field is blamed"),
+        pytest.param(CHAT, EMBEDDINGS, 404, {}, False, False, id="an API that it never had"),
+        pytest.param(RESPONSES, RESPONSES, 404, {}, False, False, id="a stored response may be gone"),
+        pytest.param(SPEECH, SPEECH, 404, {}, False, False, id="a voice may be unknown"),
+        pytest.param(CHAT, CHAT, 404, {}, True, False, id="a vendor may have no host for the request"),
+    ],
+)
+async def test_a_models_only_server_fails_once_it_has_lost_its_path(
+    tmp_path, answered, refused, code, error, external, is_failing
+):
+    with model_server() as server:
+        server.path = answered
+        async with gateway(tmp_path, server, {}, {}, external=external) as (made, client):
+
+            async def fails_after(times, path, status):
+                server.status = status
+                for _ in range(times):
+                    assert (await client.post(path, json={"model": "m"})).status_code == status
+                return any(each.failures for each in full_status(made.readiness).outcomes)
+
+            server.error |= error
+            for _ in range(2):
+                assert not await fails_after(1, answered, 200)
+                assert not await fails_after(4, refused, code)
+                assert await fails_after(1, refused, code) == is_failing
 
 
 async def test_an_answer_here_or_at_another_replica_ends_the_gateways_refusal(tmp_path, server):

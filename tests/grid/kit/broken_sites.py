@@ -24,6 +24,7 @@ class ModelServer(ThreadingHTTPServer):
         self.status = 200
         self.key = ""
         self.answer = "{}"
+        self.error = {"message": "out of order"}
         self.is_up = True
         self.models = ["m"]
         self.path = "/v1/chat/completions"
@@ -39,7 +40,7 @@ class _Call(BaseHTTPRequestHandler):
     def do_POST(self):
         self.rfile.read(int(self.headers["content-length"]))
         code = self.server.status if self.path == self.server.path else 404
-        self._answer(code, self.server.answer if code == 200 else '{"error": {"message": "out of order"}}')
+        self._answer(code, self.server.answer if code == 200 else json.dumps({"error": self.server.error}))
 
     def _answer(self, code, text):
         if not self.server.is_up:
