@@ -101,12 +101,13 @@ def test_caddy_which_avoids_a_server_for_minutes_after_a_failure(tmp_path):
     except fetch.CannotFetch as reason:
         pytest.skip(str(reason))
     apps = ["app-1", "app-2"]
-    serve = ("sh", "-c", 'exec python3 -m http.server 8000 --bind "$POD_IP"')
+    # After a pause, the proxy sends all waiting requests at once. Python's http.server would miss the timeouts.
+    serve = ("sh", "-c", 'exec "$0" respond --listen "$POD_IP:8000" ok', str(caddy))
     env = {"UPSTREAMS": " ".join(f"{address(name)}:8000" for name in apps)}
     proxy = service("proxy", "caddy", 8080, "run", "--config", "/app/Caddyfile", env=env, dependsOn=apps)
     spec = {
-        "images": [{"name": "caddy", "process": [str(caddy)]}, {"name": "python", "process": []}],
-        "services": [*(service(name, "python", 8000, *serve) for name in apps), proxy],
+        "images": [{"name": "caddy", "process": [str(caddy)]}, {"name": "shell", "process": []}],
+        "services": [*(service(name, "shell", 8000, *serve) for name in apps), proxy],
     }
     with embedded_lab(tmp_path, spec, {"app/Caddyfile": CADDYFILE}) as forge:
         swept = compare(forge, (), "proxy", warm_up_s=1, hold_s=5)
