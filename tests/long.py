@@ -55,6 +55,7 @@ REAL_LONG = {
     "docker-sweeps": Part(SERVERS, "tests/forge/sweep"),
     "docker-projects": Part(SERVERS, "tests/forge/compose tests/forge/test_edit_loop.py", 2),
     "docker-forge": Part(SERVERS, "tests/forge", 2),
+    "convergence": Part(SERVERS, "tests/real/convergence"),
     "servers": Part(SERVERS, "tests/real", 2),
     "docker-releases": Part(SERVERS, "tests", 2),
     "kind-labs": Part(KIND, "tests/forge/test_two_clusters_kind.py tests/forge/test_hub_spoke_kind.py"),
