@@ -20,3 +20,9 @@ def own_host_directory(tmp_path_factory: pytest.TempPathFactory, monkeypatch: py
 
     for module in (lock, registry):
         monkeypatch.setattr(module, "host_directory", folder)
+
+
+@pytest.fixture
+def brief_uptime(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Do not wait for a late crash, in tests whose fake programs have none."""
+    monkeypatch.setenv("FORGE_MIN_UPTIME", "0.001")

@@ -58,6 +58,10 @@ SLOWEST_FIRST: Final = (
     "tests/grid/test_whole_path.py",
     "tests/real/test_gateway_llama_cpp.py",
     "tests/real/test_standalone_guide.py",
+    # These mostly wait, which costs nothing while other workers have enough to do.
+    "tests/forge/test_every_command.py",
+    "tests/forge/app/test_one_judge.py",
+    "tests/e2e/steps/test_rejections.py",
 )
 ON_ONE_WORKER: Final = (
     # A lab under traffic takes half a core for as long as it runs, so at most two run at a time.

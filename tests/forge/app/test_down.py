@@ -11,6 +11,8 @@ from forge.app import down as down_case
 from forge.app import up as up_case
 from tests.forge.kit.fake_lab import FakeLab, file
 
+pytestmark = pytest.mark.usefixtures("brief_uptime")
+
 
 def test_user_files_in_the_state_directory_are_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "xdg"))

@@ -15,6 +15,8 @@ from forge.plan.values import Owner
 from forge.state import registry
 from tests.forge.kit.fake_lab import FakeLab, file
 
+pytestmark = pytest.mark.usefixtures("brief_uptime")
+
 
 @pytest.fixture(autouse=True)
 def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -19,6 +19,8 @@ from tests.forge.app.fake_deployment import SIM, Place
 from tests.forge.kit.fake_host import FakeHost, Killed, Machine
 from tests.forge.kit.fake_lab import FakeLab, checked, file
 
+pytestmark = pytest.mark.usefixtures("brief_uptime")
+
 WEB = "name: web, args: [serve], restart: always"
 DB = f"name: db, args: [serve], {checked(5432)}"
 

@@ -24,8 +24,7 @@ ENDS = "args: [exit, '0']"
 
 
 @pytest.fixture
-def lab(tmp_path, monkeypatch):
-    monkeypatch.setenv("FORGE_MIN_UPTIME", "0.001")
+def lab(tmp_path, brief_uptime):
     return FakeLab(tmp_path)
 
 

@@ -2,9 +2,13 @@
 
 from dataclasses import replace
 
+import pytest
+
 from forge.app.logs.bundle import export_logs
 from forge.plan.values import Key, Recorded, RecordPhase
 from tests.forge.kit.fake_lab import FakeLab, file
+
+pytestmark = pytest.mark.usefixtures("brief_uptime")
 
 
 def test_a_bundle_has_the_output_of_a_failed_tool_and_no_captured_value(tmp_path):

@@ -16,6 +16,8 @@ from forge.plan.interfaces.host import Host, LogLine
 from tests.forge.kit.fake_host import FakeHost
 from tests.forge.kit.fake_lab import FakeLab, file
 
+pytestmark = pytest.mark.usefixtures("brief_uptime")
+
 TWO = file("name: web, args: [say, up]", "name: db, args: [say, up]")
 
 

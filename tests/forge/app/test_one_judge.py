@@ -66,9 +66,8 @@ class Lab(FakeClusterLab):
 
 
 @pytest.fixture
-def lab(tmp_path, monkeypatch):
+def lab(tmp_path, monkeypatch, brief_uptime):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "xdg"))
-    monkeypatch.setenv("FORGE_MIN_UPTIME", "0.001")
     lab = Lab(tmp_path, Machine())
     lab.define()
     assert lab.up()[1].is_complete

@@ -10,14 +10,15 @@ from forge.app.lab import LabOptions, find
 from forge.errors import UsageError
 from tests.forge.kit.fake_lab import FakeLab, file
 
+pytestmark = pytest.mark.usefixtures("brief_uptime")
+
 OWN = file("name: a")
 OTHER = file("name: a", name="ci")
 
 
 @pytest.fixture(params=["state", "only the registry"])
-def fake(request, tmp_path, monkeypatch):
+def fake(request, tmp_path):
     """A lab that is up. The parameter says what has recorded its file."""
-    monkeypatch.setenv("FORGE_MIN_UPTIME", "0.001")
     fake = FakeLab(tmp_path / "shop")
     fake.write(OWN)
     fake.up()

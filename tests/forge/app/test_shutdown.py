@@ -10,6 +10,8 @@ from forge.app.stop import stop
 from forge.plan.shutdown import dependents_among
 from tests.forge.kit.fake_lab import FakeLab, file
 
+pytestmark = pytest.mark.usefixtures("brief_uptime")
+
 
 def shop(version=1, worker="dependsOn: {migrate: {condition: completed}}"):
     edited = f"env: {{V: '{version}'}}"
@@ -36,8 +38,7 @@ COMMANDS = {
 
 
 @pytest.fixture
-def lab(tmp_path, monkeypatch):
-    monkeypatch.setenv("FORGE_MIN_UPTIME", "0.001")
+def lab(tmp_path):
     return FakeLab(tmp_path)
 
 

@@ -11,6 +11,8 @@ from forge.plan.ignore import DockerIgnore
 from forge.stack.directories import list_files
 from tests.forge.kit.fake_lab import HEAD, FakeLab, file
 
+pytestmark = pytest.mark.usefixtures("brief_uptime")
+
 WEB = file("name: web, args: [serve]")
 
 

@@ -11,6 +11,8 @@ from forge.state.activity import Activity, ActivityLog
 from forge.state.lock import LockHolder, current_holder, locked
 from tests.forge.kit.fake_lab import FakeLab, file
 
+pytestmark = pytest.mark.usefixtures("brief_uptime")
+
 BEGUN = [
     Activity(10, "begin", "up", actions=3),
     Activity(11, "action", "service/a", "started", "create"),

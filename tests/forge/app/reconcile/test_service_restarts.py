@@ -7,6 +7,8 @@ import pytest
 from forge.app.status import status
 from tests.forge.kit.fake_lab import FakeLab, file
 
+pytestmark = pytest.mark.usefixtures("brief_uptime")
+
 
 @pytest.fixture
 def lab(tmp_path):
