@@ -44,7 +44,6 @@ def pytest_collection():
     try:
         return (yield)
     finally:
-        gc.collect()
         gc.freeze()
         gc.set_threshold(20_000)  # at the default, collections take a twelfth of the tests' time
         gc.enable()

@@ -260,7 +260,7 @@ def forge_yaml():
 def crds():
     yield "A duration is a whole number and a unit: `300ms`, `10s`, `5m` or `1h`."
     for file in sorted((ROOT / "grid/deploy/crds").glob("*.yaml")):
-        crd = yaml.safe_load(file.read_text("utf-8"))["spec"]
+        crd = yaml.load(file.read_bytes(), yaml.CSafeLoader)["spec"]
         schema = crd["versions"][0]["schema"]["openAPIV3Schema"]
         for part in ("spec", "status"):
             node = schema["properties"][part]

@@ -21,7 +21,9 @@ def objects(kind):
         for d in ("manifests", "policies", "examples")
         for f in (LAB / d).iterdir()
     )
-    return [found for text in texts for found in yaml.safe_load_all(text) if found["kind"] == kind]
+    return [
+        found for text in texts for found in yaml.load_all(text, yaml.CSafeLoader) if found["kind"] == kind
+    ]
 
 
 PODS = {found["metadata"]["name"]: found["spec"]["template"] for found in objects("Deployment")}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -10,16 +11,18 @@ import pytest
 from forge.state import lock, registry
 
 
-@pytest.fixture(autouse=True)
-def own_host_directory(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.fixture(autouse=True, scope="module")
+def own_host_directory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Serve tests that do not set XDG_STATE_HOME. Labs of one name in two workers would lock each other out."""
     everybodys = lock.host_directory
 
     def folder() -> Path:
         return everybodys() if os.environ.get("XDG_STATE_HOME") else tmp_path_factory.getbasetemp() / "host"
 
-    for module in (lock, registry):
-        monkeypatch.setattr(module, "host_directory", folder)
+    with pytest.MonkeyPatch.context() as patch:
+        for module in (lock, registry):
+            patch.setattr(module, "host_directory", folder)
+        yield
 
 
 @pytest.fixture

@@ -58,10 +58,7 @@ SLOWEST_FIRST: Final = (
     "tests/grid/test_whole_path.py",
     "tests/real/test_gateway_llama_cpp.py",
     "tests/real/test_standalone_guide.py",
-    # These mostly wait, which costs nothing while other workers have enough to do.
     "tests/forge/test_every_command.py",
-    "tests/forge/app/test_one_judge.py",
-    "tests/e2e/steps/test_rejections.py",
 )
 ON_ONE_WORKER: Final = (
     # A lab under traffic takes half a core for as long as it runs, so at most two run at a time.
@@ -77,6 +74,15 @@ ON_ONE_WORKER: Final = (
         "tests/real/test_grid_manifests.py",
     ),
     ("tests/grid/reconcile/test_operator.py", "tests/grid/reconcile/test_ownership.py"),
+    # These quick tests mostly wait. While only one worker does so, the others keep the cores busy.
+    (
+        "tests/forge/test_every_command.py",
+        "tests/forge/app/test_one_judge.py",
+        "tests/forge/host/clusters/kind/test_start.py",
+        "tests/forge/sweep/test_unused_ports.py",
+        "tests/e2e/runner/test_fleet_traffic.py",
+        "tests/e2e/steps/test_rejections.py",
+    ),
 )
 """Groups of modules, by the start of their paths. SLOWEST_FIRST names a group by its first entry."""
 

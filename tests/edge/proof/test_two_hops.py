@@ -8,7 +8,6 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-import openai
 import pytest
 
 from edge.simulator.process import SimulatorProcess
@@ -16,7 +15,7 @@ from tests.edge.kit.in_process_gateway import Edge, edge
 from tests.kit import simulators
 from tests.kit.certs import Authority, Leaf
 
-QUESTION: list[openai.types.chat.ChatCompletionMessageParam] = [{"role": "user", "content": "count to three"}]
+QUESTION = [{"role": "user", "content": "count to three"}]
 
 PUBLIC = """
 listeners:
@@ -72,7 +71,9 @@ class Lab:
     provider: Edge
     sim: SimulatorProcess
 
-    def client(self) -> openai.AsyncOpenAI:
+    def client(self):
+        import openai  # at the top, it would cost every worker a second
+
         return openai.AsyncOpenAI(
             base_url=f"{self.public.url()}/v1", api_key="customer", max_retries=0, timeout=20
         )
@@ -135,6 +136,8 @@ async def test_a_customer_is_served_through_both_gateways(
 async def test_a_certificate_of_the_grid_is_not_enough(
     tmp_path: Path, stack: AsyncExitStack, organization: str, spiffe: str
 ) -> None:
+    import openai
+
     lab = await bring_up(stack, tmp_path, organization, spiffe)
     async with lab.client() as api:
         with pytest.raises(openai.PermissionDeniedError) as refused:
@@ -146,6 +149,8 @@ async def test_a_certificate_of_the_grid_is_not_enough(
 async def test_a_provider_with_the_wrong_identity_gets_no_request(
     tmp_path: Path, stack: AsyncExitStack
 ) -> None:
+    import openai
+
     lab = await bring_up(stack, tmp_path, "praxis-grid", "spiffe://grid/edge-us-east")
     text = lab.public.file.read_text().replace("sni: provider-east", "sni: provider-west")
     lab.public.file.write_text(text)
