@@ -17,17 +17,28 @@ _SECRET_HEADER = re.compile(r"authorization|cookie|token|secret|api-?key|passwor
 def redact(value: object) -> object:
     """Return a copy of *value* with secrets redacted."""
     if isinstance(value, Mapping):
-        header = value.get("name")
-        is_secret_header = isinstance(header, str) and _SECRET_HEADER.search(header) is not None
-        return {
-            key: REDACTED
-            if _is_secret(str(key), inner) or (key == "value" and is_secret_header)
-            else redact(inner)
-            for key, inner in value.items()
-        }
+        return _redact_mapping(value)
     if isinstance(value, list | tuple):
         return [redact(item) for item in value]
     return value
+
+
+def _redact_mapping(fields: Mapping[object, object], *, are_headers: bool = False) -> dict[object, object]:
+    shown: dict[object, object] = {}
+    for key, value in fields.items():
+        sets_secret_header = key == "value" and _is_secret_header(fields.get("name"))
+        matches_secret_header = are_headers and _is_secret_header(key)
+        if _is_secret(str(key), value) or sets_secret_header or matches_secret_header:
+            shown[key] = REDACTED
+        elif key == "headers" and isinstance(value, Mapping):
+            shown[key] = _redact_mapping(value, are_headers=True)
+        else:
+            shown[key] = redact(value)
+    return shown
+
+
+def _is_secret_header(name: object) -> bool:
+    return isinstance(name, str) and _SECRET_HEADER.search(name) is not None
 
 
 def _is_secret(key: str, value: object) -> bool:

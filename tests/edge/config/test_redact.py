@@ -17,6 +17,7 @@ from edge.config.redact import REDACTED, redact
             id="a key and its hash",
         ),
         pytest.param({"key_path": "/k"}, {"key_path": REDACTED}, id="where a key lies"),
+        pytest.param({"token_file": "/t"}, {"token_file": "/t"}, id="a setting that is no header"),
         pytest.param({"cert_path": "/c"}, {"cert_path": "/c"}, id="where a certificate lies"),
         pytest.param(
             {"name": "X-Api-Key", "value": "x"}, {"name": "X-Api-Key", "value": REDACTED}, id="a header"
@@ -35,3 +36,13 @@ from edge.config.redact import REDACTED, redact
 )
 def test_redaction(value: object, shown: object) -> None:
     assert redact(value) == shown
+
+
+@pytest.mark.parametrize(
+    "name", ["Proxy-Authorization", "Cookie", "X-Api-Key", "apikey", "X-Auth-Token", "X-Secret", "X-Password"]
+)
+def test_a_secret_header_is_hidden_where_it_is_set_and_where_it_is_matched(name):
+    def config(value):
+        return [{"headers": [{"name": name, "value": value}]}, {"headers": {name: value, "X-Env": "prod"}}]
+
+    assert redact(config("x")) == config(REDACTED)
