@@ -178,3 +178,21 @@ def test_text_is_withheld_if_the_secrets_are_unknown(lab, tmp_path):
 def test_a_bad_argument_is_refused(lab, call):
     with pytest.raises(UsageError, match="FG0930"):
         call(lab)
+
+
+def test_a_saved_history_and_a_verdict_are_masked(tmp_path):
+    def mask(text):
+        return text.replace("hunter22", "***")
+
+    with Traffic(int, inputs=["hunter22"], timeout="1m", masker=lambda: mask) as calls:
+        pass
+    with pytest.raises(AssertionError) as failures:
+        calls.assert_no_failures()
+    with pytest.raises(AssertionError) as writes:
+        calls.assert_no_lost_writes([])
+    for text in (
+        calls.save_history(tmp_path / "history").read_text(),
+        str(failures.value),
+        str(writes.value),
+    ):
+        assert ("***" in text, "hunter22" in text) == (True, False)

@@ -9,6 +9,9 @@ import pytest
 
 from forge.app import down as down_case
 from forge.app import up as up_case
+from forge.app.state_cleanup import delete_state
+from forge.state.overrides import OVERRIDES_FILE
+from tests.forge.kit.compose import write_files
 from tests.forge.kit.fake_lab import FakeLab, file
 
 pytestmark = pytest.mark.usefixtures("brief_uptime")
@@ -61,3 +64,16 @@ def test_a_full_disk_does_not_block_removal(tmp_path: Path, monkeypatch: pytest.
     assert outcome.is_complete
     assert not lab.machine.containers
     assert lab.lab.store.read() is None
+
+
+@pytest.mark.parametrize("has_kept_data", [False, True])
+def test_a_password_from_set_stays_with_its_data_and_out_of_git(tmp_path, has_kept_data):
+    lab = FakeLab(tmp_path)
+    lab.write(file("name: web, args: [serve]"))
+    lab.up()
+    store = lab.lab.store
+    write_files(store.directory, {OVERRIDES_FILE: "{}"})
+    delete_state(store, (), has_kept_data=has_kept_data)
+    assert [(store.directory / name).exists() for name in (OVERRIDES_FILE, ".gitignore")] == [
+        has_kept_data
+    ] * 2

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from forge.app.faults import survey
+from forge.app.faults import renewal, survey
 from forge.errors import Unhealthy, UsageError
 from forge.plan.faults import FaultTarget, TargetType
 from forge.plan.listeners import Listener
@@ -195,3 +195,24 @@ def test_a_start_waits_for_the_new_pods(lab, monkeypatch):
     rounds._workloads = [web]  # this machine has no clusters
     rounds.start()
     assert awaited == [web]
+
+
+@pytest.mark.parametrize(("how", "grace_s"), [(Renewal.DISCARD, 1), (Renewal.RESTART, None)])
+def test_pods_whose_data_stays_get_their_own_grace_period(lab, monkeypatch, how, grace_s):
+    graces = []
+    monkeypatch.setattr(renewal, "_delete_pods", lambda _context, grace_s, _target: graces.append(grace_s))
+    lab.declare(db=SERVER)
+    lab.up()
+    web = FaultTarget(TargetType.WORKLOAD, "web", "dev", "Deployment", "default")
+    renewal.halt(lab.lab, how, [], [web], lab.listener, lab.cancel, lab.request)
+    assert graces == [grace_s]
+
+
+def test_a_renewal_leaves_another_labs_container_of_the_same_name(lab):
+    lab.declare(db=SERVER)
+    services = lab.begin().facts.services
+    container = lab.machine.containers["lab-db"]
+    container.owner = replace(container.owner, environment="other")
+    for how in (Renewal.DISCARD, Renewal.RESTART):
+        renewal.halt(lab.lab, how, services, [], lab.listener, lab.cancel, lab.request)
+        assert lab.running() == {"db"}

@@ -1,0 +1,169 @@
+"""A lab of two replicas behind a proxy, with its traffic and its renewals, on a virtual clock."""
+
+from contextlib import contextmanager
+from dataclasses import dataclass
+from types import SimpleNamespace
+
+from forge.api import FaultSpan, Request
+from forge.api.evidence import Recording
+from forge.api.observations import NOTE, TimelineEvent
+from forge.plan.renewal import LabFacts, LabSurvey
+from forge.plan.reports.status import Health
+from forge.plan.values import Key, Observed, Phase
+from forge.spec.services import Service
+from forge.sweep import run
+
+SECRET = "hunter22"
+TIMING = run.Timing(hold_s=4, rest_s=2, recovery_s=6, rate=4)
+
+
+def status_row(unhealthy="", phase=Phase.RUNNING, kind="service", **observed):
+    key = Key(kind, "a")
+    health = Health.UNHEALTHY if unhealthy else Health.HEALTHY
+    live = Observed(key, None, None, phase, **observed)
+    return SimpleNamespace(key=key, health=health, health_detail=unhealthy, live=live)
+
+
+@dataclass(frozen=True)
+class Effect:
+    """What one fault does.
+
+    Attributes:
+        outage_s: How long requests fail from its injection.
+        status: The service's row after the restore.
+        refusal, restore_error: What its injection and its restore raise.
+    """
+
+    outage_s: float = 0
+    status: object = None
+    refusal: Exception | None = None
+    restore_error: Exception | None = None
+    note: str = ""
+
+
+class VirtualTraffic:
+    """The clock and the sender. Requests are sent while somebody sleeps."""
+
+    def __init__(self):
+        self.now = 100.0
+        self.outage = (0, 0)
+        self.requests = []
+        self.spans = []
+        self.events = []
+        self._due_at = self.now
+
+    def time(self):
+        return self.now
+
+    monotonic = time
+
+    def sleep(self, seconds):
+        self.now += seconds
+        assert self.now < 1000, "the sweep never ends"
+        while self._due_at is not None and self._due_at < self.now:
+            fails = self.outage[0] <= self._due_at < self.outage[1]
+            self.requests.append(Request(self._due_at, 0.01, "refused" if fails else "", SECRET))
+            self._due_at += 1 / TIMING.rate
+
+    def fail_for(self, seconds):
+        self.outage = (self.now, self.now + seconds)
+
+    def pause(self):
+        self._due_at = None
+
+    def resume(self):
+        self._due_at = self.now
+        return self.now
+
+    def requests_since(self, began):
+        return [request for request in self.requests if request.at >= began]
+
+    def recording_since(self, began):
+        spans = [span for span in self.spans if span.at >= began]
+        return Recording(self.requests_since(began), began, self.now, TIMING.rate, spans, self.events)
+
+
+class ScriptedLab:
+    """Both the `Lab` and the `Rounds` of a sweep. Each fault has the next of `effects`."""
+
+    def __init__(self, monkeypatch):
+        self.lab = self.fault = self
+        self.traffic = VirtualTraffic()
+        self.facts = LabFacts([Service(name=name, image="app") for name in "ab"])
+        self.survey = LabSurvey()
+        self.has_halted = False
+        self.effects = []
+        self.row = status_row()
+        self.stale = []
+        self.completed = set()
+        self.unfinished = set()
+        self.after_renewal = lambda: None
+        self.renewed_at = []
+        self.kept_logs = []
+        monkeypatch.setenv("FORGE_MIN_UPTIME", "4")
+        monkeypatch.setattr(run, "time", self.traffic)
+        monkeypatch.setattr(run, "sender_of", lambda traffic: traffic)
+        monkeypatch.setattr(run, "recording_since", VirtualTraffic.recording_since)
+        monkeypatch.setattr(run, "in_background", _at_once)
+        self.progress = []
+        self.sweep = run.Sweep(self, self.traffic, TIMING, self.progress.append, "proxy")
+
+    def inject(self, fault, target, **settings):
+        self.settings = settings
+        effect = self.effects.pop(0)
+        if effect.refusal:
+            raise effect.refusal
+        return self._held(target, effect)
+
+    @contextmanager
+    def _held(self, target, effect):
+        traffic = self.traffic
+        began = traffic.now
+        traffic.fail_for(effect.outage_s)
+        if effect.note:
+            traffic.events.append(TimelineEvent(began, NOTE, effect.note))
+        yield
+        traffic.spans.append(FaultSpan(target, target, began, began, traffic.now, traffic.now))
+        self.row = effect.status or self.row
+        if effect.restore_error:
+            raise effect.restore_error
+
+    def renew(self):
+        self.renewed_at.append(self.traffic.now)
+        self.traffic.fail_for(0)
+        self.row = status_row()
+        self.after_renewal()
+
+    def status(self):
+        return SimpleNamespace(rows=[status_row(kind="network", phase=Phase.FAILED), self.row])
+
+    def masker(self):
+        return lambda text: text.replace(SECRET, "***")
+
+    def spec(self):
+        return self.facts
+
+    def ports(self):
+        return {"a": {80}, "b": {80}}
+
+    def stale_setups(self):
+        return self.stale
+
+    def services_in(self, phase):
+        return self.completed if phase is Phase.COMPLETED else set()
+
+    def await_jobs(self, timeout_s):
+        return self.unfinished
+
+    def keep_logs(self, name, target):
+        self.kept_logs.append(name)
+
+    def _ignore(self, *_):
+        pass
+
+    look_again = expect_crash = name_next_fault = _ignore
+
+
+def _at_once(function):
+    result = function()
+    return SimpleNamespace(result=lambda: result)

@@ -1,0 +1,167 @@
+"""The course of a sweep: which rounds run, and what each may conclude. No lab runs."""
+
+import math
+from dataclasses import replace
+
+import pytest
+
+from forge.errors import Interrupted, LockHeld, OperationFailed, ToolMissing, Unhealthy, UsageError
+from forge.plan.renewal import LabSurvey, StaleSetup
+from forge.plan.values import Phase
+from forge.sweep.probes import RequestFailed
+from forge.sweep.run import require_an_answer
+from forge.sweep.selection import Experiment
+from tests.forge.sweep.scripted_lab import SECRET, Effect, ScriptedLab, status_row
+
+A, B = (Experiment("kill", f"service/{name}", name) for name in "ab")
+TWIN = replace(A, has_twin=True)
+HARMLESS = Effect()
+OUTAGE = Effect(outage_s=4)
+NEVER_RENEWED = LabSurvey(obstacles=("a command",), remembering=frozenset({"proxy"}))
+
+
+@pytest.fixture
+def lab(monkeypatch):
+    return ScriptedLab(monkeypatch)
+
+
+def swept(lab, experiments, effects):
+    lab.effects = list(effects)
+    lab.sweep.check_baseline()
+    rows = list(lab.sweep.rows(experiments))
+    assert lab.effects == []
+    assert SECRET not in repr(rows)
+    assert sum(each.requests for each in (*rows, *lab.sweep.intervals())) == len(lab.traffic.requests)
+    return rows
+
+
+def raising(error, times=100):
+    errors = [error] * times
+
+    def call(*_):
+        if errors:
+            raise errors.pop()
+
+    return call
+
+
+def outcomes(rows):
+    return " ".join(row.outcome for row in rows)
+
+
+@pytest.mark.parametrize(
+    ("effect", "outcome", "said"),
+    [
+        (Effect(note="b restarted without a fault"), "unaffected", "b restarted"),
+        (Effect(outage_s=1), "recovered", "***"),
+        (Effect(outage_s=9), "down", "***"),
+        (Effect(outage_s=11), "broken", "8 of the last 8 requests fail after 6 s"),
+        (Effect(status=status_row(SECRET)), "broken", "service/a is unhealthy: ***"),
+        (Effect(status=status_row(phase=Phase.FAILED, exit_code=1)), "broken", "is not running"),
+        (Effect(status=status_row(restarts=1, started_at=math.inf)), "broken", "must stay up"),
+        (Effect(status=status_row(restarts=1, started_at=111)), "unaffected", ""),
+        (Effect(restore_error=Unhealthy("FG0782", SECRET)), "broken", "FG0782: ***"),
+        (Effect(restore_error=OperationFailed("FG0782", SECRET)), "broken", "FG0782: ***"),
+        (Effect(restore_error=AssertionError("it ran again")), "not-judged", "it ran again"),
+        (Effect(outage_s=11, restore_error=AssertionError("it ran again")), "broken", "requests fail"),
+        (Effect(refusal=UsageError("FG0783", "no", why="it has no disk")), "skipped", "it has no disk"),
+        (Effect(refusal=UsageError("FG0781", SECRET)), "not-judged", "***"),
+        (Effect(refusal=ToolMissing("FG0784", "no tc")), "not-judged", "no tc"),
+    ],
+)
+def test_a_round_and_the_next_on_a_renewed_lab(lab, effect, outcome, said):
+    first, second = swept(lab, [A, B], [effect, HARMLESS])
+    assert (first.outcome, second.outcome, second.notes) == (outcome, "unaffected", ())
+    assert said in first.errors + "".join(first.notes)
+    assert len(lab.renewed_at) == (0 if effect.refusal else 1)
+    assert lab.kept_logs == ([] if effect.refusal or outcome == "unaffected" else ["kill:a"])
+    assert lab.sweep.finish() == ""
+
+
+def test_skipped_faults_and_a_fault_on_one_pod(lab):
+    lab.completed = {"a"}
+    experiments = [replace(B, skip_reason="not chosen"), A, replace(B, pod="any")]
+    rows = swept(lab, experiments, [Effect(refusal=UsageError("FG0781", "it has ended")), HARMLESS])
+    assert outcomes(rows) == "skipped skipped unaffected"
+    assert (lab.settings["pod"], lab.progress[-1]) == ("any", "3 of 3: kill:b")
+
+
+@pytest.mark.parametrize(
+    ("survey", "experiments", "effects", "expected"),
+    [
+        pytest.param(LabSurvey(), [TWIN, TWIN], [OUTAGE] * 3, "down down", id="confirmed once"),
+        pytest.param(LabSurvey(), [TWIN], [OUTAGE, HARMLESS], "not-judged", id="two tries disagree"),
+        pytest.param(LabSurvey(), [replace(TWIN, is_outage_expected=True)], [OUTAGE], "down", id="expected"),
+        pytest.param(LabSurvey(), [TWIN, B], [HARMLESS, OUTAGE], "unaffected down", id="forgotten"),
+        pytest.param(NEVER_RENEWED, [A, B], [HARMLESS, OUTAGE], "unaffected not-judged", id="remembered"),
+        pytest.param(NEVER_RENEWED, [TWIN], [OUTAGE], "down", id="no second try"),
+        pytest.param(NEVER_RENEWED, [A, B, A], [Effect(900)], "broken not-judged not-judged", id="it lasts"),
+    ],
+)
+def test_an_outage(lab, survey, experiments, effects, expected):
+    lab.survey = survey
+    assert outcomes(swept(lab, experiments, effects)) == expected
+    assert bool(lab.sweep.finish()) == ("broken" in expected)
+    assert bool(lab.renewed_at) == (survey is not NEVER_RENEWED)
+
+
+def test_later_rounds_name_older_data_and_give_replicas_time_to_join(lab):
+    lab.survey = LabSurvey(other_data=("volume rows",))
+    rows = swept(lab, [B, B, TWIN], [HARMLESS, HARMLESS, OUTAGE, OUTAGE])
+    assert [row.carried_data for row in rows] == [(), ("volume rows",), ("volume rows",)]
+    ages_s = [span.at - at for span, at in zip(lab.traffic.spans[1:], lab.renewed_at, strict=True)]
+    assert ages_s == pytest.approx([2, 5, 15], abs=0.2)
+    assert lab.kept_logs == ["kill:a", "kill:a again"]
+
+
+@pytest.mark.parametrize(
+    ("server", "has_disk", "effects", "outcome", "is_named"),
+    [
+        ("proxy", False, [], "not-judged", True),
+        ("proxy", True, [OUTAGE], "not-judged", True),
+        ("proxy", True, [HARMLESS], "unaffected", True),
+        ("a", True, [OUTAGE], "down", False),
+    ],
+)
+def test_a_server_that_is_newer_than_its_job(lab, server, has_disk, effects, outcome, is_named):
+    lab.stale = [StaleSetup("seed", server, has_disk)]
+    (row,) = swept(lab, [A], effects)
+    assert (row.outcome, "may have undone" in "".join(row.notes)) == (outcome, is_named)
+
+
+@pytest.mark.parametrize(
+    ("after_renewal", "renewals", "said"),
+    [
+        (lambda lab: lab.traffic.fail_for(9), 2, ""),
+        (lambda lab: lab.traffic.fail_for(90), 2, "requests fail"),
+        (lambda lab: lab.unfinished.add("seed"), 2, "the job seed has not completed"),
+        (raising(Unhealthy("FG0782", "late", hint=SECRET)), 1, "late; ***"),
+    ],
+)
+def test_a_lab_that_does_not_come_back(lab, after_renewal, renewals, said):
+    lab.after_renewal = lambda: after_renewal(lab)
+    _, row = swept(lab, [A, B], [HARMLESS] * (1 if said else 2))
+    assert (row.outcome, len(lab.renewed_at)) == ("not-judged" if said else "unaffected", renewals)
+    problem = lab.sweep.finish()
+    assert (said in problem, bool(problem), len(lab.renewed_at)) == (True, bool(said), renewals + 1)
+
+
+@pytest.mark.parametrize("error", [Interrupted("FG0406", "", signal_number=2), LockHeld("FG0401", "")])
+def test_an_interrupted_renewal_is_no_verdict(lab, error):
+    lab.after_renewal = raising(error)
+    with pytest.raises(type(error)):
+        swept(lab, [A, B], [HARMLESS])
+
+
+@pytest.mark.parametrize("outage", [(0, math.inf), (104, 104.3)], ids=["always", "one late request"])
+def test_a_baseline_with_failures_is_refused(lab, outage):
+    lab.traffic.outage = outage
+    with pytest.raises(Unhealthy, match=r"(?s)FG0940.*\*\*\*"):
+        lab.sweep.check_baseline()
+
+
+def test_a_running_lab_must_answer_before_it_is_restarted(lab):
+    require_an_answer(lab, raising(RequestFailed("status 404"), times=1), 5)
+    require_an_answer(lab, raising(RequestFailed("status 502")), 5)
+    with pytest.raises(Unhealthy, match=r"FG0940.*status 404 \*\*\*"):
+        require_an_answer(lab, raising(RequestFailed(f"status 404 {SECRET}")), 5)
