@@ -86,7 +86,7 @@ compiled: $(TOOLS) ## compile the gateway into .native, for test-compiled and fo
 
 test-compiled: compiled ## run the gateway's tests against the compiled build: TESTED=tests/edge/wire for a part
 	cd $(NATIVE) && $(CURDIR)/$(BIN)/python -m edge --version | grep compiled
-	cd $(NATIVE) && $(CURDIR)/$(BIN)/python -m tests.run -q $(PARALLEL) -m 'not long' $(TESTED)
+	cd $(NATIVE) && $(CURDIR)/$(BIN)/python -m tests.run $(ARGS) -q $(PARALLEL) -m 'not long' $(TESTED)
 
 # ARGS go to pytest: make test ARGS='tests/grid -k gossip'
 PYTEST   := $(BIN)/python -m tests.run $(ARGS)

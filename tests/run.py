@@ -5,7 +5,8 @@ second time is reported as UNSTEADY: a defect to fix, but not a regression. The 
 arguments and takes whole modules, because a test may fail for what an earlier one left behind.
 
 There is no second run after a failed property, whose counterexample stands whatever happens next, or after a
-failed teardown, which is how fixtures report leaks. PRAXIS_TEST_RETRY=0 forbids it, as for a release.
+failed teardown, which is how fixtures report leaks. A quick test gets none, as in `make test`.
+PRAXIS_TEST_RETRY=0 forbids it for all, as for a release.
 """
 
 from __future__ import annotations

@@ -13,6 +13,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.long
+
 
 def failed_before():
     mark = Path("failed")
@@ -64,6 +66,7 @@ def test_a_test_that_fails_once_is_named_and_only_its_module_runs_again(tmp_path
         pytest.param(f"{GIVEN}\ndef test_it():\n fixed = failed_before()\n @given(strategies.none())\n def law(x): assert fixed\n law()", [], id="an inner property", marks=pytest.mark.long),
         pytest.param("@pytest.mark.parametrize('seed', [1])\ndef test_it(seed): assert failed_before()", [], id="a seeded property", marks=pytest.mark.long),
         pytest.param("FIXED = failed_before()\n@pytest.mark.parametrize('n', range(6))\ndef test_it(n): assert FIXED", [], id="many failures"),
+        pytest.param(f"del pytestmark\n{ONCE}", [], id="a quick test"),
         pytest.param(f"{ONCE}\ndef test_later(): ...", ["-x"], id="the run stopped early"),
     ],
 )  # fmt: skip

@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+_NOT_QUICK = ("slow", "long", "docker", "kind", "apiserver", "llama")
+
 
 def pytest_addoption(parser):
     parser.addoption("--record-retryable", type=Path, help="list the failures here if all may run again")
@@ -21,8 +23,14 @@ def pytest_collection_modifyitems(config, items):
 def pytest_runtest_makereport(item, call):
     report = yield
     # A report's attributes reach the controller from xdist's workers. A crashed worker sets none.
-    report.retryable = report.failed and call.when != "teardown" and not _is_property(item, report)
+    report.retryable = (
+        report.failed and call.when != "teardown" and not _is_quick(item) and not _is_property(item, report)
+    )
     return report
+
+
+def _is_quick(item) -> bool:
+    return not any(mark.name in _NOT_QUICK for mark in item.iter_markers())
 
 
 def _is_property(item, report) -> bool:
