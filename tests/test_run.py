@@ -29,7 +29,7 @@ CONFTEST = "def pytest_addoption(parser): parser.addoption('--harsh', action='st
 
 
 def run(folder, tests, *arguments, **env):
-    (folder / "pytest.ini").write_text("")
+    (folder / "pytest.ini").write_text("[pytest]\nmarkers = long")
     (folder / "conftest.py").write_text(CONFTEST)
     (folder / "test_toy.py").write_text(f"{HEAD}\n{tests}\n")
     (folder / "test_other.py").write_text("def test_other(): open('other', 'a').write('x')")

@@ -188,7 +188,8 @@ class FakeKube:
             and wanted.items() <= found["metadata"].get("labels", {}).items()
         )
 
-    def select(self, resource: str, namespace: str) -> tuple[Object, ...]:
+    def select(self, resource: str, namespace: str, *, fields: str = "") -> tuple[Object, ...]:
+        assert not fields or fields.startswith("type!="), "the only field selector that this fake knows"
         self._reach()
         known = self.cluster.index.resolve(resource)
         if known is None:
@@ -196,7 +197,9 @@ class FakeKube:
         return tuple(
             copy.deepcopy(found)
             for key, found in self.cluster.objects.items()
-            if key[:2] == (known.api_version, known.kind) and namespace in ("", key[2])
+            if key[:2] == (known.api_version, known.kind)
+            and namespace in ("", key[2])
+            and fields != f"type!={found.get('type')}"
         )
 
     def job_changes(self, namespace: str, cancel):

@@ -29,12 +29,13 @@ class Effect:
     """What one fault does.
 
     Attributes:
-        outage_s: How long requests fail from its injection.
+        outage_s: How long requests fail, from `delay_s` after its injection.
         status: The service's row after the restore.
         refusal, restore_error: What its injection and its restore raise.
     """
 
     outage_s: float = 0
+    delay_s: float = 0
     status: object = None
     refusal: Exception | None = None
     restore_error: Exception | None = None
@@ -65,8 +66,8 @@ class VirtualTraffic:
             self.requests.append(Request(self._due_at, 0.01, "refused" if fails else "", SECRET))
             self._due_at += 1 / TIMING.rate
 
-    def fail_for(self, seconds):
-        self.outage = (self.now, self.now + seconds)
+    def fail_for(self, seconds, delay_s=0):
+        self.outage = (self.now + delay_s, self.now + delay_s + seconds)
 
     def pause(self):
         self._due_at = None
@@ -119,7 +120,7 @@ class ScriptedLab:
     def _held(self, target, effect):
         traffic = self.traffic
         began = traffic.now
-        traffic.fail_for(effect.outage_s)
+        traffic.fail_for(effect.outage_s, effect.delay_s)
         if effect.note:
             traffic.events.append(TimelineEvent(began, NOTE, effect.note))
         yield

@@ -13,6 +13,7 @@ from forge.plan.listeners import Listener
 from forge.plan.renewal import Renewal
 from forge.sweep.rounds import Rounds
 from tests.forge.kit.compose import write_files
+from tests.forge.kit.fake_adapters import FakeClusterLab
 from tests.forge.kit.fake_host import FakeHost
 from tests.forge.kit.fake_lab import HEAD, FakeLab
 
@@ -199,13 +200,26 @@ def test_a_start_waits_for_the_new_pods(lab, monkeypatch):
 
 @pytest.mark.parametrize(("how", "grace_s"), [(Renewal.DISCARD, 1), (Renewal.RESTART, None)])
 def test_pods_whose_data_stays_get_their_own_grace_period(lab, monkeypatch, how, grace_s):
-    graces = []
-    monkeypatch.setattr(renewal, "_delete_pods", lambda _context, grace_s, _target: graces.append(grace_s))
-    lab.declare(db=SERVER)
+    lab = FakeClusterLab(lab.folder, lab.machine)
+    lab.write(f"{HEAD}  clusters: [{{name: dev}}]\n")
     lab.up()
-    web = FaultTarget(TargetType.WORKLOAD, "web", "dev", "Deployment", "default")
-    renewal.halt(lab.lab, how, [], [web], lab.listener, lab.cancel, lab.request)
-    assert graces == [grace_s]
+    api = lab.adapters(lab.lab, "", None).kube("dev").cluster
+    for name in ("web", "other"):
+        metadata = {"name": name, "namespace": "shop", "labels": {"app": name}}
+        spec = {"selector": {"matchLabels": {"app": name}}}
+        api.put({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec})
+        api.put({"apiVersion": "v1", "kind": "Pod", "metadata": metadata})
+    deleted = {}
+
+    def delete(pods, _kube, _context, grace_s):
+        deleted.update({pod.name: grace_s for pod in pods})
+
+    monkeypatch.setattr("forge.delete.pods", delete)
+    targets = [
+        FaultTarget(TargetType.WORKLOAD, name, "dev", "Deployment", "shop") for name in ("web", "gone")
+    ]
+    renewal.halt(lab.lab, how, [], targets, lab.listener, lab.cancel, lab.request)
+    assert deleted == {"web": grace_s}
 
 
 def test_a_renewal_leaves_another_labs_container_of_the_same_name(lab):

@@ -2,6 +2,7 @@
 
 import math
 from dataclasses import replace
+from itertools import chain, repeat
 
 import pytest
 
@@ -56,6 +57,9 @@ def outcomes(rows):
         (Effect(outage_s=1), "recovered", "***"),
         (Effect(outage_s=9), "down", "***"),
         (Effect(outage_s=11), "broken", "8 of the last 8 requests fail after 6 s"),
+        pytest.param(
+            Effect(outage_s=90, delay_s=7.5), "broken", "requests fail", id="a crash after the restart"
+        ),
         (Effect(status=status_row(SECRET)), "broken", "service/a is unhealthy: ***"),
         (Effect(status=status_row(phase=Phase.FAILED, exit_code=1)), "broken", "is not running"),
         (Effect(status=status_row(restarts=1, started_at=math.inf)), "broken", "must stay up"),
@@ -158,6 +162,32 @@ def test_a_baseline_with_failures_is_refused(lab, outage):
     lab.traffic.outage = outage
     with pytest.raises(Unhealthy, match=r"(?s)FG0940.*\*\*\*"):
         lab.sweep.check_baseline()
+
+
+def test_a_status_is_read_again_after_failed_requests(lab):
+    healthy = lab.status()
+    lab.row = status_row("it has crashed")
+    statuses = chain([healthy], repeat(lab.status()))
+    lab.status = lambda: next(statuses)
+    lab.traffic.fail_for(2)
+    with pytest.raises(Unhealthy, match="it has crashed"):
+        lab.sweep.check_baseline()
+
+
+def test_a_lab_works_only_once_enough_requests_have_ended(lab):
+    sent_since = lab.traffic.requests_since
+    lab.traffic.requests_since = lambda began: sent_since(began) if lab.traffic.now > 120 else []
+    lab.traffic.fail_for(90)
+    with pytest.raises(Unhealthy, match="8 of the last 8 requests fail"):
+        lab.sweep.check_baseline()
+
+
+@pytest.mark.parametrize(("code", "may_be_a_job"), [(0, True), (1, False)])
+def test_a_service_that_has_ended_before_the_baseline(lab, code, may_be_a_job):
+    lab.row = status_row(phase=Phase.FAILED, exit_code=code)
+    with pytest.raises(Unhealthy, match="is not running") as refused:
+        lab.sweep.check_baseline()
+    assert ("it exited with 0" in refused.value.why) == may_be_a_job
 
 
 def test_a_running_lab_must_answer_before_it_is_restarted(lab):
