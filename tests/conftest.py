@@ -59,6 +59,13 @@ def pytest_itemcollected(item):
         item.add_marker(pytest.mark.long)
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_logreport(report):
+    """Nothing reads the keywords of a pass, and they are a large part of what a worker sends for it."""
+    if report.passed:
+        report.keywords = {}
+
+
 @pytest.fixture(scope="session", autouse=True)
 def _private_kubectl_cache(tmp_path_factory):
     """kubectl would otherwise leave a folder for each test's API server in ~/.kube."""

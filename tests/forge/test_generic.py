@@ -7,7 +7,7 @@ from pathlib import Path
 
 import forge
 
-WORDS = re.compile(r"gridsite|gridnetwork|inferenceprovider|\boverlay(?!fs)|praxis-edge", re.IGNORECASE)
+WORDS = re.compile(r"gridsite|gridnetwork|inferenceprovider|\boverlay(?!fs)|praxis-edge")
 FOLDER = Path(str(forge.__file__)).parent
 TEXTS = (".py", ".md", ".txt", ".json", ".yaml")
 
@@ -19,7 +19,7 @@ def test_forge_contains_no_grid_terms() -> None:
         f"{path.relative_to(FOLDER)}:{number}: {line.strip()}"
         for path in files
         for number, line in enumerate(path.read_text(encoding="utf-8").splitlines(), 1)
-        if WORDS.search(line)
+        if WORDS.search(line.lower())
     ]
     assert len(files) > 200
     assert found == []

@@ -58,7 +58,6 @@ SLOWEST_FIRST: Final = (
     "tests/grid/test_whole_path.py",
     "tests/real/test_gateway_llama_cpp.py",
     "tests/real/test_standalone_guide.py",
-    "tests/forge/test_every_command.py",
 )
 ON_ONE_WORKER: Final = (
     # A lab under traffic takes half a core for as long as it runs, so at most two run at a time.
@@ -76,7 +75,10 @@ ON_ONE_WORKER: Final = (
     ("tests/grid/reconcile/test_operator.py", "tests/grid/reconcile/test_ownership.py"),
     # These quick tests mostly wait. While only one worker does so, the others keep the cores busy.
     (
+        "tests/forge/test_daily_use.py",
         "tests/forge/test_every_command.py",
+        "tests/forge/embedded/process/test_relay.py",
+        "tests/forge/embedded/process/test_shapers.py",
         "tests/forge/app/test_one_judge.py",
         "tests/forge/host/clusters/kind/test_start.py",
         "tests/forge/sweep/test_unused_ports.py",

@@ -99,7 +99,7 @@ filter_chains:
       - {{filter: forwarded_headers, trusted_proxies: ["192.0.2.0/24"], use_standard_header: true}}
       - {{filter: ip_acl, allow: ["10.0.0.0/8"]}}
       - {{filter: cors, allow_origins: ["*"]}}
-      - {{filter: jwt_auth, issuer: "https://issuer.test", audiences: [grid], allow_api_keys: true}}
+      - {{filter: jwt_auth, issuer: "https://issuer.test", audiences: [grid], allow_api_keys: true, ca_path: {ca}}}
       - filter: api_key_auth
         keys: [{{sha256: {digest}, tenant: acme}}]
       - {{filter: rate_limit, mode: per_tenant, rate: 10, burst: 10}}
