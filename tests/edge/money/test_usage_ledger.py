@@ -1,9 +1,10 @@
-"""The bounds of usage by tenant and model."""
+"""Usage by tenant and model, and its bounds."""
 
 from __future__ import annotations
 
 import pytest
 
+from edge.money.token_usage import UsageReader
 from edge.money.usage_ledger import MAX_MODELS, MAX_ROWS, UsageLedger
 
 ONE = [1, 2, 3, 0, 0, 0, 0]
@@ -23,3 +24,12 @@ def test_a_full_ledger_loses_names_but_no_tokens() -> None:
     ledger.merge({f"t{n}": {"m": ONE} for n in range(MAX_ROWS + 5)})
     totals = ledger.take()
     assert (len(totals), totals["*"]) == (MAX_ROWS + 1, {"*": [5, 10, 15, 0, 0, 0, 0]})
+
+
+def test_paid_tokens_are_those_of_the_paid_requests_alone() -> None:
+    ledger, usage = UsageLedger(), UsageReader()
+    usage.tokens, usage.estimated = (100, 20), (1, 2)
+    for is_paid in (False, True, True):
+        ledger.add("acme", "m", usage, is_paid=is_paid)
+    (row,) = ledger.report()
+    assert (row["input_tokens"], row["output_tokens"], row["paid_tokens"]) == (303, 66, 246)
