@@ -164,12 +164,15 @@ def test_a_baseline_with_failures_is_refused(lab, outage):
         lab.sweep.check_baseline()
 
 
-def test_a_status_is_read_again_after_failed_requests(lab):
+@pytest.mark.parametrize("ended_at_first", [1, 8])
+def test_a_status_is_read_again_after_a_failed_request(lab, ended_at_first):
     healthy = lab.status()
     lab.row = status_row("it has crashed")
     statuses = chain([healthy], repeat(lab.status()))
     lab.status = lambda: next(statuses)
-    lab.traffic.fail_for(2)
+    limits = iter([ended_at_first])
+    lab.traffic.requests_since = lambda _: lab.traffic.requests[: next(limits, None)]
+    lab.traffic.fail_for(0.1)
     with pytest.raises(Unhealthy, match="it has crashed"):
         lab.sweep.check_baseline()
 
