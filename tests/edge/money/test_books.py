@@ -7,13 +7,14 @@ import pytest
 
 from edge.config.spending import Spending
 from edge.money import breakdowns, reservations
+from edge.money.books import upstream_costs
 from edge.money.caps import Admission, Claim, Reservation
 from edge.money.charges import Basis, Charge, ChargeKey, Entries, book
 from edge.money.file_totals import daily_totals
 from edge.money.price_list import PriceList
 from edge.money.schema import CORRECTION
 from edge.money.shares import Breakdown, Sharing
-from edge.money.tariffs import Payee, Payer, Tariff
+from edge.money.tariffs import ANY_EXTERNAL, Payee, Payer, Tariff
 from edge.money.transaction import Batch, commit, commit_past_month
 from edge.money.usage_file import Amounts, UsageKey, add_rows, totals_in
 
@@ -99,3 +100,15 @@ def test_a_file_with_a_quarter_of_the_usage_bears_a_quarter_of_a_correction(tabl
     for writer, entries in received.items():
         breakdowns.merge(tables, "p", [Breakdown(own.item, writer, 1, breakdowns.encode(entries))])
     assert daily_totals({tables: "p"}, DAY, DAY) == {ROW: Amounts(1, usd=ours.usd + 2.0)}
+
+
+@pytest.mark.parametrize(("total", "rest"), [(2.0, {}), (5.0, {(DAY, Payee("m", ANY_EXTERNAL)): 3.0})])
+def test_a_cost_that_names_only_its_model_still_counts(total, rest):
+    named = {(DAY, PAYEE): 2.0}
+    assert upstream_costs(named, {(DAY, "m"): total}) == named | rest
+
+
+def test_a_tenant_is_told_of_its_unpriced_requests(tables, memory_connection, tmp_path):
+    batch = Batch(DAY, one_request(Charge(5, unpriced_requests=1)), [], [], {PAYEE: ""}, frozenset({"alice"}))
+    result = commit(tmp_path / "usage.db", LOCK, batch, connection=memory_connection)
+    assert sum(result.unpriced["alice"].values()) == 1

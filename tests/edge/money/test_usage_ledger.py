@@ -33,3 +33,12 @@ def test_paid_tokens_are_those_of_the_paid_requests_alone() -> None:
         ledger.add("acme", "m", usage, is_paid=is_paid)
     (row,) = ledger.report()
     assert (row["input_tokens"], row["output_tokens"], row["paid_tokens"]) == (303, 66, 246)
+
+
+@pytest.mark.parametrize("estimated", [(7, 0), (0, 7)])
+def test_an_estimate_of_one_side_counts(estimated):
+    ledger, usage = UsageLedger(), UsageReader()
+    usage.estimated = estimated
+    ledger.add("acme", "m", usage)
+    (row,) = ledger.report()
+    assert (row["input_tokens"], row["output_tokens"], row["paid_tokens"]) == (*estimated, 0)

@@ -15,8 +15,6 @@ from grid.swim.tuning import MAX_PAYLOAD
 from tests.grid.kit.observed_states import NOW, capacity
 from tests.grid.mesh.signing import pin, self_signed
 
-pytestmark = pytest.mark.slow
-
 KEY = load_signing_key(*self_signed("east"))
 NEXT_KEY = load_signing_key(*self_signed("east", ec.generate_private_key(ec.SECP256R1())))
 WEST_KEY = load_signing_key(*self_signed("west"))
@@ -57,6 +55,7 @@ def test_signed_state_is_accepted_whichever_lane_arrives_first(required):
         assert Peer(KEY, required=required).hear(order) == ({"real"}, VERIFIED)
 
 
+@pytest.mark.slow
 def test_an_rsa_key_signs():
     key = load_signing_key(*self_signed("east", rsa.generate_private_key(65537, 2048)))
     assert Peer(key).hear(facts("real", key)) == ({"real"}, VERIFIED)
@@ -129,6 +128,7 @@ def test_state_is_signed_again_when_anything_that_it_covers_changes(changes, rev
 
 
 @pytest.mark.parametrize(("providers", "models", "length"), [(30, 250, 250), (1100, 2, 10), (400, 250, 10)])
+@pytest.mark.slow
 def test_a_site_over_the_gossip_limits_leaves_out_its_largest_providers(providers, models, length):
     offered = [
         capacity("east", f"big-{n}", models=tuple(f"{n}-{m}".ljust(length, "x") for m in range(models)))

@@ -12,7 +12,7 @@ from edge.filters.circuit_breaker.filter import CircuitBreaker
 from edge.routing.decision import Reason
 from edge.routing.health import BRIEFLY_S
 from edge.wire.faults import Cause, RemoteFault
-from tests.edge.filters.grid_route.test_filter import CLUSTERS, REFUSED, Lab, lab
+from tests.edge.filters.grid_route.test_filter import CLUSTERS, REFUSED, Lab, code, lab
 from tests.edge.kit.filter_bench import field_of
 from tests.kit.overlays import candidate
 
@@ -165,3 +165,27 @@ def test_a_provider_that_grid_saw_recover_takes_all_requests_at_once(lab, cause,
     breaker.on_end(failed)
     assert lab.ask(route)[0].cluster == "gateway-far"
     assert breaker.rules["gateway-near-a"].circuit.state() != "closed"
+
+
+def test_a_refused_request_may_go_elsewhere_unless_it_is_pinned(lab):
+    route = lab.filter(affinity=None)
+    route.routing.retried_clusters = frozenset(CLUSTERS)
+    exchange, _ = lab.ask(route)
+    assert exchange.take_back is not None
+    failover = exchange.next_upstream.__self__
+    failover.pin(failover.candidate)
+    assert (exchange.take_back, failover.next(REFUSED)) == (None, None)
+
+
+@pytest.mark.parametrize("is_exhausted", [False, True])
+def test_a_failover_after_a_reload_checks_the_budget_again(lab, is_exhausted):
+    exchange, _ = lab.ask(lab.filter(affinity=None))
+    lab.write(revision=43, exhausted_tenants=["tenant-42"] if is_exhausted else [])
+    reloaded, _ = lab.ask(lab.filter(affinity=None))
+    exchange.configuration.successor = reloaded.configuration
+    exchange.configuration.is_retired = True
+    outcome = exchange.next_upstream(REFUSED)
+    if is_exhausted:
+        assert code(outcome) == "budget_exhausted"
+    else:
+        assert outcome.name == "gateway-near-b"

@@ -209,3 +209,21 @@ def test_gossip_cannot_change_a_manual_or_pinned_sovereignty_zone(manager, pinne
     ]
     (write,) = site_writes(world(found, labels=OPEN))
     assert (write.spec["zone"], (spec | write.spec)["sovereigntyZone"]) == ("1a", zone)
+
+
+def under_a_ca(spec, **trust):
+    """Return a grid that the discovered site `new` has left."""
+    found = resource("GridSite", "new", spec, labels={LABEL_AUTO_DISCOVERED: "true"})
+    grid = read_network(network(trust={"caBundle": "x", "domain": "grid.internal", **trust}))
+    left = dataclasses.replace(ALIVE, state=Membership.LEFT)
+    return dataclasses.replace(world(found, member=left), networks=(grid,))
+
+
+@pytest.mark.parametrize(("spec", "removed"), [(FOUND, []), ({"gridNetworkRef": "production"}, ["new"])])
+def test_the_only_record_of_a_sites_region_stays(spec, removed):
+    assert [each.name for each in site_removals(under_a_ca(spec), 0.0)] == removed
+
+
+def test_a_listed_grant_reaches_a_silent_site():
+    (write,) = site_writes(under_a_ca(FOUND, grants=[{"site": "new", "region": "eu-west"}]))
+    assert write.spec["region"] == "eu-west"
