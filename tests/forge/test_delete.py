@@ -2,12 +2,16 @@
 
 import ast
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 import forge
-from forge.errors import ForgeError
+from forge.delete import with_data
+from forge.errors import ForgeError, OperationFailed
 from forge.plan.deletion_policy import Deletion, DeletionPolicy
+from forge.plan.interfaces.kube import FORBIDDEN
+from forge.plan.objects import ObjectRef
 
 ROOT = Path(forge.__file__).parent
 ABOVE_THE_ADAPTERS = ("api", "app", "cli", "kinds", "plan", "render", "spec", "stack", "sweep", "ui")
@@ -96,3 +100,36 @@ def test_the_policy(policy, deletion, code):
     else:
         refusal = None
     assert refusal == code
+
+
+DATABASE = ObjectRef("example.com/v1", "Database", "shop", "db")
+
+
+def owned_by(kind):
+    owner = {"apiVersion": "example.com/v1", "kind": kind, "name": "db"}
+    return {"metadata": {"namespace": "shop", "ownerReferences": [owner]}}
+
+
+@pytest.mark.parametrize(
+    ("claim_owner", "holding"),
+    [("Database", [DATABASE]), ("StatefulSet", [DATABASE]), ("Pod", []), ("Backup", [])],
+)
+def test_an_object_holds_the_data_of_the_claims_that_go_with_it(claim_owner, holding):
+    by_kind = {"StatefulSet": owned_by("Database"), "Pod": owned_by("StatefulSet")}
+    kube = SimpleNamespace(
+        select=lambda *_: [owned_by(claim_owner)], get=lambda _version, kind, *_: by_kind.get(kind)
+    )
+    assert with_data([DATABASE], kube) == holding
+
+
+def failing_kube(code):
+    def select(*_):
+        raise OperationFailed(code, "cannot list the claims")
+
+    return SimpleNamespace(select=select)
+
+
+def test_unreadable_claims_count_as_absent_only_if_they_are_forbidden():
+    assert with_data([DATABASE], failing_kube(FORBIDDEN)) == []
+    with pytest.raises(OperationFailed):
+        with_data([DATABASE], failing_kube("FG0205"))

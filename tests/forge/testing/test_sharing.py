@@ -1,0 +1,64 @@
+"""Tests remove only a lab that they started, and keep the data of any other."""
+
+import os
+from types import SimpleNamespace
+
+import pytest
+
+from forge.testing import sharing
+from forge.testing.sharing import SharedLab
+
+
+class LabWithData:
+    name = "lab"
+    fault = SimpleNamespace(active=tuple)
+
+    def __init__(self, folder):
+        self.config = folder / "forge.yaml"
+        self.state_dir = folder / ".forge"
+        self.is_up = False
+        self.has_data = True
+
+    def up(self, *, keep_data=False):
+        self.is_up = True
+        if not keep_data:
+            self.has_data = False
+
+    def down(self):
+        self.is_up = False
+        self.has_data = False
+
+
+@pytest.fixture
+def fake_lab(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    monkeypatch.setattr(sharing.subprocess, "Popen", lambda *_, **__: None)  # no watchdog
+    return LabWithData(tmp_path)
+
+
+def joined(lab, *, keep=False):
+    shared = SharedLab.join(lab, lambda _: None)
+    shared.start(keep=keep)
+    return shared
+
+
+@pytest.mark.parametrize(
+    ("was_up", "keep", "is_removed"), [(False, False, True), (False, True, False), (True, False, False)]
+)
+def test_which_lab_is_removed(fake_lab, was_up, keep, is_removed):
+    fake_lab.is_up = was_up
+    joined(fake_lab, keep=keep).leave()
+    assert fake_lab.is_up is not is_removed
+
+
+def test_a_running_lab_is_updated_without_losing_data(fake_lab):
+    fake_lab.is_up = True
+    joined(fake_lab).leave()
+    assert fake_lab.has_data
+
+
+def test_a_lab_that_outlived_a_killed_run_is_the_users(fake_lab):
+    killed = joined(fake_lab)
+    os.close(killed._users)
+    joined(fake_lab).leave()
+    assert fake_lab.is_up
