@@ -1,11 +1,15 @@
-"""What `export logs` takes from the state directory."""
+"""What `export logs` takes from the state directory, services and pods."""
 
 from dataclasses import replace
+from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
-from forge.app.logs.bundle import export_logs
-from forge.plan.values import Key, Recorded, RecordPhase
+from forge.app.logs import bundle
+from forge.app.logs.bundle import export_logs, workload_logs
+from forge.plan.values import Key, Owner, Recorded, RecordPhase
+from forge.state.model import State
 from tests.forge.kit.fake_lab import FakeLab, file
 
 pytestmark = pytest.mark.usefixtures("brief_uptime")
@@ -29,3 +33,40 @@ def test_a_bundle_has_the_output_of_a_failed_tool_and_no_captured_value(tmp_path
     assert files["logs/kind-dev.failed.log"] == "kubeadm refused\n"
     assert key.name in files["state.json"]
     assert "a captured value" not in "".join(files.values())
+
+
+def test_a_bundle_masks_current_secrets_and_has_no_log_of_a_service_with_older_ones(tmp_path, monkeypatch):
+    lab = FakeLab(tmp_path)
+    lab.write(file("name: same", "name: edited, env: {TOKEN: old-canary}"))
+    lab.up()
+    lab.write(file("name: same", "name: edited, env: {TOKEN: new-canary}"))
+    monkeypatch.setattr(bundle, "status", partial(bundle.status, request=lab.request))
+    monkeypatch.setattr(bundle, "observe_services", partial(bundle.observe_services, open_host=lab.open_host))
+
+    names, _ = export_logs(lab.lab, tmp_path / "bundle", 10, {"earlier.log": "got new-canary"})
+
+    assert [name for name in names if name.startswith("services/")] == ["services/same.log"]
+    assert (tmp_path / "bundle/earlier.log").read_text() == "got ***\n"
+
+
+def test_a_pods_log_is_masked_before_a_fault_removes_the_pod_and_its_secrets(tmp_path, monkeypatch):
+    pod = {
+        "metadata": {"name": "web-1", "namespace": "shop"},
+        "spec": {"containers": [{"image": "app:1", "env": [{"name": "TOKEN", "value": "canary"}]}]},
+        "status": {"containerStatuses": [{"name": "app"}]},
+    }
+
+    def select(resource, _namespace, **_):
+        return [pod] if resource == "pods" else []
+
+    kube = SimpleNamespace(select=select, find=select, pod_log=lambda *_, **__: ["got canary"])
+    monkeypatch.setattr(bundle.Adapters, "kube", lambda *_: kube)
+    lab = FakeLab(tmp_path)
+    lab.write(file("name: a"))
+    east = Key("cluster", "east")
+    state = State(Owner("", ""), resources={east: Recorded(east, RecordPhase.CREATED)})
+    monkeypatch.setattr(bundle.Lab, "state", lambda _: state)
+
+    files = workload_logs(lab.lab, "east/shop/deployment/web")
+
+    assert files["removed/east/shop/web-1/app.log"] == "got ***"

@@ -1,0 +1,61 @@
+"""Which of a lab's values are collected as secrets."""
+
+import base64
+from contextlib import closing
+from types import SimpleNamespace
+
+import pytest
+
+from forge.app.adapters import Adapters
+from forge.app.secrets import add_cluster_secrets, local_secrets
+from forge.errors import ForgeError
+from forge.plan.values import Owner
+from forge.spec.redaction.origins import KnownValues
+from forge.stack.service_env import secret_path
+from tests.forge.kit.fake_lab import HEAD, FakeLab
+
+
+def secrets_in(**objects):
+    known = KnownValues()
+    kube = SimpleNamespace(select=lambda resource, _namespace, **_: objects.get(resource, []))
+    add_cluster_secrets(known, kube, ["shop"])
+    return known.secret
+
+
+@pytest.mark.parametrize(
+    ("entry", "is_secret"), [("tls.key", True), ("token", True), ("tls.crt", False), ("namespace", False)]
+)
+def test_which_entries_of_a_secret_are_secret(entry, is_secret):
+    secret = {"data": {entry: base64.b64encode(b"canary").decode()}}
+    assert (b"canary" in secrets_in(secrets=[secret])) is is_secret
+
+
+@pytest.mark.parametrize("group", ["containers", "initContainers"])
+@pytest.mark.parametrize(
+    "given",
+    [
+        {"env": [{"name": "PASSWORD", "value": "canary"}]},
+        {"command": ["psql", "postgres://app:canary@db"]},
+        {"args": ["postgres://app:canary@db"]},
+    ],
+)
+def test_a_password_of_any_container_is_secret(group, given):
+    pod = {"spec": {"containers": [], group: [{"image": "app:1", **given}]}}
+    assert b"canary" in secrets_in(pods=[pod])
+
+
+def test_a_generated_secret_may_be_missing_but_not_unreadable(tmp_path, monkeypatch):
+    def read_secret(name):
+        raise ForgeError("FG0205", f"cannot read secret {name}")
+
+    fake = FakeLab(tmp_path)
+    fake.write(HEAD + "  secrets: [{name: key}]\n")
+    loaded = fake.lab.load()
+    monkeypatch.setattr(Adapters, "material", SimpleNamespace(read_secret=read_secret))
+    with closing(Adapters(fake.lab, "embedded", Owner("", ""))) as adapters:
+        assert not local_secrets(loaded, None, adapters).secret
+        value = tmp_path / secret_path("key")
+        value.parent.mkdir(parents=True)
+        value.touch()
+        with pytest.raises(ForgeError, match="cannot read secret key"):
+            local_secrets(loaded, None, adapters)
