@@ -133,3 +133,10 @@ def test_unreadable_claims_count_as_absent_only_if_they_are_forbidden():
     assert with_data([DATABASE], failing_kube(FORBIDDEN)) == []
     with pytest.raises(OperationFailed):
         with_data([DATABASE], failing_kube("FG0205"))
+
+
+def test_every_owner_of_a_claim_counts():
+    claim = owned_by("Pod")
+    claim["metadata"]["ownerReferences"] += owned_by("Database")["metadata"]["ownerReferences"]
+    kube = SimpleNamespace(select=lambda *_: [claim], get=lambda *_: None)
+    assert with_data([DATABASE], kube) == [DATABASE]

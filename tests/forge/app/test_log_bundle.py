@@ -8,6 +8,7 @@ import pytest
 
 from forge.app.logs import bundle
 from forge.app.logs.bundle import export_logs, workload_logs
+from forge.plan.resources import Driver
 from forge.plan.values import Key, Owner, Recorded, RecordPhase
 from forge.state.model import State
 from tests.forge.kit.fake_lab import FakeLab, file
@@ -70,3 +71,11 @@ def test_a_pods_log_is_masked_before_a_fault_removes_the_pod_and_its_secrets(tmp
     files = workload_logs(lab.lab, "east/shop/deployment/web")
 
     assert files["removed/east/shop/web-1/app.log"] == "got ***"
+
+
+def test_only_the_labs_namespaces_are_exported_from_an_existing_cluster():
+    kube = SimpleNamespace(find=lambda *_: [{"metadata": {"name": name}} for name in ("shop", "theirs")])
+    adapters = SimpleNamespace(clusters=SimpleNamespace(driver=Driver), kube=lambda _: kube)
+    state = SimpleNamespace(used_namespaces=lambda _: ["shop"])
+    assert bundle._namespaces(adapters, state, "existing") == ["shop"]
+    assert bundle._namespaces(adapters, state, "kind") == ["shop", "theirs"]

@@ -7,12 +7,14 @@ from types import SimpleNamespace
 import pytest
 
 from forge.app.adapters import Adapters
-from forge.app.secrets import add_cluster_secrets, local_secrets
+from forge.app.secrets import add_cluster_secrets, add_service_values, all_secrets, local_secrets
 from forge.errors import ForgeError
 from forge.plan.values import Owner
 from forge.spec.redaction.origins import KnownValues
 from forge.stack.service_env import secret_path
-from tests.forge.kit.fake_lab import HEAD, FakeLab
+from tests.forge.kit.fake_adapters import FakeClusterLab
+from tests.forge.kit.fake_host import Machine
+from tests.forge.kit.fake_lab import HEAD, FakeLab, file
 
 
 def secrets_in(**objects):
@@ -59,3 +61,27 @@ def test_a_generated_secret_may_be_missing_but_not_unreadable(tmp_path, monkeypa
         value.touch()
         with pytest.raises(ForgeError, match="cannot read secret key"):
             local_secrets(loaded, None, adapters)
+
+
+def test_a_clusters_secrets_are_skipped_only_on_request_and_if_it_is_unreachable(tmp_path, monkeypatch):
+    fake = FakeClusterLab(tmp_path, Machine())
+    fake.write(HEAD + "  clusters: [{name: dev}]\n")
+    fake.up()
+    adapters = fake.adapters(fake.lab, "", None)
+    adapters.close = lambda: None
+    monkeypatch.setattr("forge.app.secrets.Adapters", lambda *_: adapters)
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db", "namespace": "shop"}}
+    adapters.kube("dev").cluster.put(secret | {"data": {"word": base64.b64encode(b"canary").decode()}})
+    assert all_secrets(fake.lab, skip_unreachable=True).secret == {b"canary"}
+    fake.fleet.clusters.clear()
+    assert all_secrets(fake.lab, skip_unreachable=True).secret == set()
+    with pytest.raises(ForgeError):
+        all_secrets(fake.lab)
+
+
+def test_a_password_in_a_services_rendered_variable_is_secret(tmp_path, brief_uptime):
+    fake = FakeLab(tmp_path)
+    fake.write(file("name: web, env: {URL: 'postgres://app:canary@db'}"))
+    known = KnownValues()
+    add_service_values(known, fake.up()[0].desired)
+    assert b"canary" in known.secret

@@ -10,12 +10,12 @@ from hypothesis import strategies as st
 from forge.api import FaultSpan, Request
 from forge.api.evidence import Recording
 from forge.errors import UsageError
-from forge.plan.renewal import LabSurvey
+from forge.plan.renewal import LabSurvey, StaleSetup
 from forge.render.style import Style
 from forge.sweep.intervals import Interval, Period, count_intervals
 from forge.sweep.outcomes import Outcome, Row, SweepResult, judge, of_both_tries, sweep_passes
 from forge.sweep.page import opening_html
-from forge.sweep.report import Table, junit_xml, result_text, summary_lines, sweep_json
+from forge.sweep.report import Table, findings, junit_xml, result_text, summary_lines, sweep_json
 from forge.sweep.selection import Experiment, select
 from forge.sweep.workloads import loss_when_scaled_down, loss_with_memory
 
@@ -241,3 +241,27 @@ def test_a_round_is_judged_only_with_its_one_fault(faults):
         judge(KILL, replace(recorded, spans=recorded.spans * faults), 1, "", str).outcome
         is Outcome.NOT_JUDGED
     )
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "last_line"),
+    [
+        ("unaffected skipped", "No fault failed a request."),
+        ("unaffected recovered", "No fault caused an outage."),
+        ("unaffected down", "Single points of failure"),
+        ("unaffected broken", "The lab never recovered from kill:db."),
+        ("unaffected not-judged", "1 of 2 faults were judged."),
+        ("skipped", "0 of 1 faults were judged."),
+    ],
+)
+def test_a_summary_claims_no_more_than_its_rows(outcomes, last_line):
+    result = SweepResult([Row(KILL, Outcome(each)) for each in outcomes.split()])
+    assert list(findings(result, 4))[-1].startswith(last_line)
+
+
+@pytest.mark.parametrize(
+    ("has_disk", "problem", "warns"), [(True, "", False), (True, "502", True), (False, "", True)]
+)
+def test_a_summary_warns_of_a_lost_setup(has_disk, problem, warns):
+    result = SweepResult(final_problem=problem, stale_setups=[StaleSetup("seed", "db", has_disk)])
+    assert ("may lack its set-up" in "".join(summary_lines(result, 4))) == warns

@@ -18,3 +18,12 @@ def test_a_status_outside_2xx_fails(status):
 def test_a_command_fails_with_any_exit_code_but_zero(code):
     with pytest.raises(RequestFailed, match=f"exit code {code}"):
         run_command(f"exit {code}", 30)
+
+
+@pytest.mark.parametrize(("location", "why"), [("/login", "status 503"), ("http://cdn/login", "leads away")])
+def test_a_redirect_is_followed_only_within_the_lab(location, why):
+    def answer(request):
+        return httpx.Response(302 if request.url.path == "/" else 503, headers={"location": location})
+
+    with pytest.raises(RequestFailed, match=why):
+        _send(httpx.MockTransport(answer), httpx.URL("http://web/"), 1, PLAIN_GET)

@@ -62,3 +62,32 @@ def test_a_lab_that_outlived_a_killed_run_is_the_users(fake_lab):
     os.close(killed._users)
     joined(fake_lab).leave()
     assert fake_lab.is_up
+
+
+def test_a_turn_restores_only_its_own_faults_even_after_a_kill(fake_lab):
+    users, tests = (SimpleNamespace(name=name, at=1.0) for name in ("the user's", "the test's"))
+    active = [users]
+    fake_lab.fault = SimpleNamespace(active=active.copy, _restore=lambda _, faults: active.remove(*faults))
+    shared = joined(fake_lab, keep=True)
+    for _ in range(2):
+        with shared.turn():
+            active.append(tests)
+            with shared.turn():
+                record = (shared._folder / "before").read_bytes()
+            assert active == [users, tests]
+        assert active == [users]
+    (shared._folder / "before").write_bytes(record)
+    active.append(tests)
+    shared.leave()
+    assert active == [users]
+
+
+def test_the_watchdog_gets_the_same_copy_of_the_lab_and_outlives_ctrl_c(fake_lab, monkeypatch):
+    started = {}
+    monkeypatch.setattr(
+        sharing.subprocess, "Popen", lambda argv, **options: started.update(options, argv=argv)
+    )
+    joined(fake_lab).leave()
+    *_, config, state_dir, name, folder, _ = started["argv"]
+    assert (config, state_dir, name) == (fake_lab.config, fake_lab.state_dir, "lab")
+    assert (started["start_new_session"], folder.stat().st_mode & 0o777) == (True, 0o700)
