@@ -258,3 +258,14 @@ def test_a_correction_withdraws_what_a_gateway_has_since_corrected_itself(tables
     _, shares, bill = reprice(tables)
     assert bill == {"alice": 12}
     assert [share.amount for share in shares if share.item.detail == UNPRICED_REQUESTS] == [0]
+
+
+@pytest.mark.parametrize("has_copy_done_it", [False, True])
+def test_earlier_charges_are_broken_down_by_only_one_copy_of_a_file(tables, has_copy_done_it):
+    entries = entries_of({key(): TEXT})
+    book(tables, entries)
+    if has_copy_done_it:
+        for item, part in breakdowns.by_key(entries).items():
+            breakdowns.merge(tables, "store", [Breakdown(item, "the copy", 1, breakdowns.encode(part))])
+    assert len(SharedDay(tables, "store", DAY).news) == (0 if has_copy_done_it else 1)
+    assert reprice(tables)[2] == {"alice": 12}

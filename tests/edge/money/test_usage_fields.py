@@ -66,3 +66,8 @@ def test_only_the_structure_shows_a_failure(answer, said):
     text = json.dumps(answer).encode()
     assert json.loads(error_of(text) or "null") == said
     assert error_of(text[:-1]) == b""
+
+
+def test_a_nested_count_in_quotes_is_read_from_lenient_json():
+    text = b'{"response": {"usage": {"input_tokens": "7"}}, "logprob": %b}'
+    assert read_event(text % b"-Infinity") == read_event(text % b"0")

@@ -8,6 +8,7 @@ import pytest
 
 from forge.app.logs import bundle
 from forge.app.logs.bundle import export_logs, workload_logs
+from forge.errors import OperationFailed
 from forge.plan.resources import Driver
 from forge.plan.values import Key, Owner, Recorded, RecordPhase
 from forge.state.model import State
@@ -79,3 +80,25 @@ def test_only_the_labs_namespaces_are_exported_from_an_existing_cluster():
     state = SimpleNamespace(used_namespaces=lambda _: ["shop"])
     assert bundle._namespaces(adapters, state, "existing") == ["shop"]
     assert bundle._namespaces(adapters, state, "kind") == ["shop", "theirs"]
+
+
+@pytest.mark.parametrize(
+    ("phase", "has_steps", "is_exported"),
+    [
+        (RecordPhase.CREATED, False, False),
+        (RecordPhase.CREATING, True, False),
+        (RecordPhase.CREATING, False, True),
+    ],
+)
+def test_a_kubelets_log_is_left_out_if_its_clusters_secrets_cannot_be_read(phase, has_steps, is_exported):
+    def unreachable(_):
+        raise OperationFailed("FG0706", "cannot access the cluster")
+
+    logs = {"dev/serial.log": "", "dev/kubelet.log": ""}
+    clusters = SimpleNamespace(driver=lambda _: Driver.KIND, node_logs=lambda *_: logs)
+    keys = [Key("cluster", "dev"), *([Key("step", "dev/app/01-helm")] if has_steps else [])]
+    state = State(Owner("", ""), resources={key: Recorded(key, phase) for key in keys})
+    found = bundle.LogBundle()
+    with found.part("dev"):
+        bundle._collect_cluster(found, SimpleNamespace(clusters=clusters, kube=unreachable), state, "dev", 1)
+    assert [f"nodes/{name}" in found.files for name in logs] == [True, is_exported]

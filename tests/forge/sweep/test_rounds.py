@@ -3,6 +3,7 @@
 import json
 import time
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -89,6 +90,19 @@ def test_a_new_seed_does_not_start_on_a_mounted_folder_of_data(lab):
     ]:
         lab.declare(db=db, seed=seed)
         assert survey.find_facts(lab.lab, lab.request).jobs == set()
+
+
+def test_a_running_lab_is_not_restarted_on_a_folder_that_compose_writes(lab, monkeypatch):
+    monkeypatch.setattr("forge.spec.load.Loaded.compose_projects", ["shop"])
+    write_files(lab.folder, {"data/rows.db": "mine"})
+    lab.declare(db=SERVER | {"volumes": ["./data:/data"]})
+    writers = []
+    monkeypatch.setattr("forge.app.user_folders._writers", lambda _: writers)
+    lab.up()
+    writers.append(SimpleNamespace(path=str(lab.folder / "data"), container="shop-db-1", project="shop"))
+    assert lab.up()[1].is_complete
+    with pytest.raises(UsageError, match="your Compose project is using"):
+        lab.begin()
 
 
 def test_a_running_lab_keeps_its_data_from_every_pending_edit(lab):
