@@ -58,6 +58,11 @@ SLOWEST_FIRST: Final = (
     "tests/grid/test_whole_path.py",
     "tests/real/test_gateway_llama_cpp.py",
     "tests/real/test_standalone_guide.py",
+    # These have one quick test of about a second, which would otherwise run last.
+    "tests/edge/test_edge_main.py",
+    "tests/forge/cli/test_released_flags.py",
+    "tests/forge/host/kube/test_client.py",
+    "tests/grid/sync/test_main.py",
 )
 ON_ONE_WORKER: Final = (
     # A lab under traffic takes half a core for as long as it runs, so at most two run at a time.
@@ -82,6 +87,10 @@ ON_ONE_WORKER: Final = (
         "tests/forge/app/test_one_judge.py",
         "tests/forge/host/clusters/kind/test_start.py",
         "tests/forge/sweep/test_unused_ports.py",
+        "tests/forge/host/forwards/test_tunnel.py",
+        "tests/edge/test_overlay_reload.py",
+        "tests/edge/wire/test_drain.py",
+        "tests/edge/wire/test_failover.py",
         "tests/e2e/runner/test_fleet_traffic.py",
         "tests/e2e/steps/test_rejections.py",
     ),
