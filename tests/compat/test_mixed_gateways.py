@@ -15,7 +15,7 @@ from tests.kit.eventually import soon
 from tests.kit.overlays import candidate
 from tests.kit.ports import free_port
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 
 class MixedHops(TwoHops):

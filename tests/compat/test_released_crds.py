@@ -27,6 +27,8 @@ from tests.kit import release
 from tests.kit.eventually import soon
 from tests.real.control_plane import started
 
+pytestmark = pytest.mark.slow
+
 PEER = "provider-east"
 OLDEST, *_, NEWEST = release.COMMITS
 
@@ -130,14 +132,12 @@ async def embedded_client(folder, crds):
         yield api.client
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("version", release.COMMITS)
 async def test_a_site_joins_changes_and_leaves_and_the_writes_stop(version, tmp_path):
     async with embedded_client(tmp_path, crds_of(version)) as kube, running(kube, tmp_path) as operator:
         await whole_life(operator, kube)
 
 
-@pytest.mark.slow
 async def test_a_site_is_maintained_while_no_status_can_be_written(tmp_path):
     class WithoutStatus:
         def __getattr__(self, name):

@@ -9,7 +9,7 @@ from tests.forge.kit.released_forge import run_released
 from tests.forge.kit.runtime_labs import runtime_environ, write_lab
 from tests.kit.ports import free_port
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 SERVE = """
 import os, signal, socket

@@ -21,6 +21,8 @@ from tests.kit import release
 from tests.kit.backends import free_port
 from tests.kit.images import python_image
 
+pytestmark = pytest.mark.slow
+
 BASE = "praxis.test/echo-base:dev"
 
 
@@ -122,7 +124,6 @@ def test_a_released_lab_is_taken_over_with_nothing_lost(runtime, version, reques
     assert not (checkout.lab / ".forge").exists()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("version", [pytest.param("0.6.0", marks=pytest.mark.long), "0.7.0"])
 def test_a_lab_from_a_procfile_keeps_its_processes_and_runs_its_release_once(version, tmp_path) -> None:
     checkout = Checkout(tmp_path, version, {"FORGE_RUNTIME": "embedded"})

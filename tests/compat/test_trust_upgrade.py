@@ -10,6 +10,8 @@ from tests.grid.kit.three_cluster_grid import EAST, REGIONS, WEST, declare, grid
 from tests.kit import release
 from tests.kit.eventually import becomes
 
+pytestmark = pytest.mark.slow
+
 # The default suspicion timeout, which a change of leader must fit in.
 SWIM = {"probeInterval": "300ms", "suspicionTimeout": "10s"}
 

@@ -20,7 +20,7 @@ from tests.e2e.kit.grid_labs import brought_up, run_one, transcript
 from tests.forge.kit.praxis_forge import processes_with
 from tests.kit.repeats import some_of
 
-pytestmark = [needs_programs, pytest.mark.long]
+pytestmark = [pytest.mark.slow, needs_programs, pytest.mark.long]
 
 
 @pytest.fixture(scope="module")

@@ -14,6 +14,8 @@ from tests.kit.eventually import eventually
 from tests.kit.images import import_tree, python_image, python_tree
 from tests.kit.podman_engine import podman  # noqa: F401 - a fixture
 
+pytestmark = pytest.mark.slow
+
 LAB = """
 apiVersion: forge.praxis.dev/v1alpha1
 kind: Environment
@@ -292,7 +294,6 @@ def test_from_python_an_exit_on_a_full_disk_is_no_crash_and_random_draws_both(fo
     run_pytest(forge)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("forge", ["rootless"], indirect=True)
 def test_without_root_it_says_what_it_cannot_do_and_spares_mounted_folders(forge):
     require_ext4(forge.folder)

@@ -14,7 +14,7 @@ from tests.kit import images
 from tests.kit.docker_engine import new_name
 from tests.kit.repeats import some_of
 
-pytestmark = pytest.mark.needs("busybox")
+pytestmark = [pytest.mark.slow, pytest.mark.needs("busybox")]
 
 BASE = "ARG OS\nFROM $OS\nCOPY library /srv/library\n"
 APP = """\

@@ -14,6 +14,8 @@ from tests.kind.fixtures import left_over, use_test_node
 from tests.kit.eventually import eventually
 from tests.kit.images import python_image
 
+pytestmark = pytest.mark.slow
+
 WHOLE = "door > west > east"
 BASE = "praxis.test/echo-base:dev"
 EAST_ECHO = "east/echo/deployment/echo"

@@ -16,6 +16,8 @@ from tests.kind.fixtures import import_node
 from tests.kit import docker_engine
 from tests.kit.images import python_image
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["free_port"]
 
 IMAGE = "platform/python:dev"

@@ -10,6 +10,8 @@ from tests.forge.kit.readiness_table import CLUES, Lab, check_row, rows
 from tests.kind import fetch
 from tests.kit.docker_engine import new_name
 
+pytestmark = pytest.mark.slow
+
 OF_SERVICES = ("source", "command", "image name", "manifest")
 UPTIME = {"FORGE_MIN_UPTIME": "2"}
 
@@ -47,13 +49,11 @@ def docker_service(engine, tmp_path_factory):
     yield from opened(tmp_path_factory.mktemp("docker"), engine.environ(), is_service=True, has_engine=True)
 
 
-@pytest.mark.slow
 @rows(OF_SERVICES, in_ci=[("source", False), ("command", True), ("image name", True), ("manifest", False)])
 def test_an_embedded_service(embedded_service, place, has_probe):
     check_row(embedded_service, place, has_probe)
 
 
-@pytest.mark.slow
 @pytest.mark.needs("kubectl")
 @rows([place for place in CLUES if place != "chart value"], in_ci=[("source", True), ("ConfigMap", False)])
 def test_an_embedded_workload(embedded_workload, place, has_probe):

@@ -22,6 +22,8 @@ from tests.kit.docker_engine import new_name
 from tests.kit.eventually import eventually
 from tests.kit.images import import_tree, python_image, tar
 
+pytestmark = pytest.mark.slow
+
 HOST = "upstream.test"
 
 

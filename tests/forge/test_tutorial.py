@@ -10,7 +10,7 @@ import pytest
 from tests.kit.guides import blocks, shell
 from tests.kit.ports import free_port
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 PAGE = "docs/guides/forge/tutorial.md"
 SERVER, TEST = blocks(PAGE, "python")

@@ -12,6 +12,8 @@ from tests.forge.kit.released_forge import run_released
 from tests.kit.eventually import eventually
 from tests.kit.images import import_tree, python_tree
 
+pytestmark = pytest.mark.slow
+
 IMAGE = "praxis.test/volume:dev"
 APPEND = 'echo $LOG >>$DIR/rows; echo rows: $(cat $DIR/rows); trap "exit 0" TERM; sleep 600 & wait'
 NAMED = [{"name": "rows", "target": "/data"}]
@@ -124,7 +126,6 @@ def test_gc_deletes_an_images_volume_and_no_named_one(lab, docker):
     docker.run("volume", "rm", f"{lab.folder.name}_rows")  # the fixture checks that nothing else is left
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("lab", ["embedded"], indirect=True)
 def test_a_named_volume_survives_a_kill_at_any_point(lab):
     lab.write("first", keep=False)
@@ -138,7 +139,6 @@ def test_a_named_volume_survives_a_kill_at_any_point(lab):
     assert (rows[0], rows[-1]) == ("first", str(point))
 
 
-@pytest.mark.slow
 @on_both
 def test_a_named_volume_outlives_down_only_if_kept(lab):
     lab.write("a", keep=False)
@@ -202,7 +202,6 @@ def test_a_volume_that_is_mounted_again_shows_what_the_image_declares_below_it(l
     lab("up")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("lab", ["embedded"], indirect=True)
 def test_a_mount_inside_a_kept_volume_costs_it_no_data(lab):
     (lab.folder / "conf").mkdir()
@@ -214,7 +213,6 @@ def test_a_mount_inside_a_kept_volume_costs_it_no_data(lab):
     assert lab.rows() == ["a", "b"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("lab", ["embedded"], indirect=True)
 def test_a_volume_with_a_mount_inside_is_whole_after_a_stop_and_after_a_move(lab):
     (lab.folder / "conf").mkdir()
@@ -231,7 +229,6 @@ def test_a_volume_with_a_mount_inside_is_whole_after_a_stop_and_after_a_move(lab
     assert rows.read_text() == "b\n"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("lab", ["embedded"], indirect=True)
 def test_a_later_edit_of_a_mounted_file_outlasts_down(lab):
     for name in ("site", "conf"):
@@ -243,7 +240,6 @@ def test_a_later_edit_of_a_mounted_file_outlasts_down(lab):
     assert (lab.folder / "site/rows").read_text() == "mine"
 
 
-@pytest.mark.slow
 @on_both
 def test_only_up_replaces_a_service_with_files_of_its_own(lab):
     lab.write("a", env={"LOG": "a", "DIR": "."})
@@ -279,7 +275,6 @@ def test_the_fields_that_compose_files_need(lab, docker, tmp_path):
     assert "the image has no HEALTHCHECK" in lab("up", check=6).stderr
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("lab", ["embedded"], indirect=True)
 def test_an_embedded_service_starts_in_its_working_directory(lab):
     lab.write("a", keep=False, workingDir="/data/new", env={"LOG": "a", "DIR": "."})

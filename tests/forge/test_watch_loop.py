@@ -15,6 +15,8 @@ from tests.forge.kit.forked_forge import ForkedForge
 from tests.forge.kit.web_app import RELOADING_SERVER, SERVER, WebApp
 from tests.kit.docker_engine import new_name
 
+pytestmark = pytest.mark.slow
+
 WATCHING = "watching for changes"
 RULE = {"source": "src", "target": "/srv/app"}
 # As PID 1 without a handler, it ignores SIGTERM.

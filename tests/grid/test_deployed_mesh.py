@@ -32,7 +32,7 @@ GATEWAY = {
     },
 }
 
-pytestmark = [pytest.mark.needs("kubectl"), pytest.mark.long]
+pytestmark = [pytest.mark.slow, pytest.mark.needs("kubectl"), pytest.mark.long]
 
 
 def resource(kind: str, name: str, spec: dict[str, Any]) -> dict[str, Any]:

@@ -28,6 +28,8 @@ from tests.kit.ports import free_port
 from tests.kit.repeats import some_of
 from tests.kit.virtual_time import VirtualTimeLoop
 
+pytestmark = pytest.mark.slow
+
 SETTLE_S = 45
 
 

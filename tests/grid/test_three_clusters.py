@@ -36,7 +36,7 @@ from tests.grid.kit.three_cluster_grid import (
 from tests.kit import simulators
 from tests.kit.eventually import becomes
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 
 async def start_all(made: Grid) -> Grid:

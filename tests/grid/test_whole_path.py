@@ -25,6 +25,8 @@ from tests.grid.kit.joined_sites import NETWORK, JoinedSite, by_helm, converge, 
 from tests.grid.kit.observed_states import NOW
 from tests.kit.repeats import some_of
 
+pytestmark = pytest.mark.slow
+
 NAMES = ("lyon", "ohio", "rome")
 RESTRICTIONS = {"tenant_regions": {"eu-only": ["eu"]}}
 
@@ -158,7 +160,6 @@ class Grid:
                 assert policy.items() <= self.labels[caller.name].items()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seeds", "chart"),
     [

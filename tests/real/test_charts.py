@@ -12,6 +12,8 @@ from edge.telemetry.metrics import EdgeMetrics
 from tests.kind import fetch
 from tests.kit.guides import ROOT
 
+pytestmark = pytest.mark.slow
+
 
 def render(chart, values):
     argv = [

@@ -25,6 +25,8 @@ from tests.kit.backends import Backend, Received, Wire, backend
 from tests.kit.certs import Authority, client_context
 from tests.kit.eventually import soon
 
+pytestmark = pytest.mark.slow
+
 LOAD_S = float(os.environ.get("EDGE_LOAD_S", "6"))
 SEED = int(os.environ.get("EDGE_LOAD_SEED", str(time.time_ns() % 1_000_000_007)))
 CLIENTS = 24

@@ -11,7 +11,7 @@ from tests.edge.kit import raw_http
 from tests.edge.kit.in_process_gateway import edge
 from tests.kit.backends import backend
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 SO_ATTACH_FILTER = 26
 DROP_EVERYTHING = ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0))  # BPF: return 0

@@ -7,6 +7,8 @@ import pytest
 from tests.forge.kit.sweeps import embedded_lab
 from tests.kit.eventually import eventually
 
+pytestmark = pytest.mark.slow
+
 WORKER = """
 trap 'sleep 0.5; echo saving; touch saved; exit' TERM
 touch begun
@@ -14,7 +16,6 @@ while :; do sleep 0.1; done
 """
 
 
-@pytest.mark.slow
 def test_stop_behind_a_pipe_and_then_exec(tmp_path):
     services = [
         {"name": "db", "command": "sleep 600"},

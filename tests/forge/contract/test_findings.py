@@ -20,7 +20,7 @@ from tests.kit.docker_engine import USER
 from tests.kit.guides import blocks
 from tests.kit.repeats import some_of
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 IMAGES = {
     "postgres-failover": lambda docker: postgres_image(docker, "postgres:15"),

@@ -11,6 +11,8 @@ from tests.forge.kit.runtime_labs import running_lab, write_lab
 from tests.kit.images import python_image
 from tests.kit.ports import free_port
 
+pytestmark = pytest.mark.slow
+
 RUNTIMES = [
     pytest.param("embedded", marks=pytest.mark.slow),
     pytest.param("docker", marks=pytest.mark.docker),

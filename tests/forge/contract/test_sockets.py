@@ -21,6 +21,8 @@ from forge.errors import ToolMissing
 from tests.forge.kit.runtime_labs import running_lab, write_lab
 from tests.kit.images import python_image
 
+pytestmark = pytest.mark.slow
+
 RUNTIMES = [
     pytest.param("embedded", marks=pytest.mark.slow),
     pytest.param("docker", marks=pytest.mark.docker),

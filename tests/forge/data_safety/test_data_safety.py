@@ -20,6 +20,8 @@ from tests.kit.eventually import eventually
 from tests.kit.images import compiled, import_tree, python_files, tar
 from tests.kit.repeats import some_of
 
+pytestmark = pytest.mark.slow
+
 
 class Session:
     """A user's random day with one lab."""

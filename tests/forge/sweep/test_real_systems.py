@@ -5,7 +5,7 @@ import pytest
 from tests.forge.kit.sweeps import embedded_lab, outcome_by_hand, service, sweep_rows
 from tests.kind import fetch
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 REDIS = """
 cd "$1"

@@ -14,6 +14,8 @@ from grid.swim.tuning import tuned
 from tests.grid.kit.sim_network import NetworkConditions, SimHost, SimNetwork
 from tests.kit.repeats import some_of
 
+pytestmark = pytest.mark.slow
+
 SEED_ADDRESS = "site-0000:7946"
 
 

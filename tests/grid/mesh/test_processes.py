@@ -13,7 +13,7 @@ import pytest
 from tests.grid.mesh.mesh_processes import MEMORY_KB, PORT, MeshCommand, all_started, is_one
 from tests.kit.eventually import soon
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 
 def starts(count: int) -> list[MeshCommand]:

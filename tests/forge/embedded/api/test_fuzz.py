@@ -17,7 +17,7 @@ from forge.embedded.api.handlers.paths import parse
 from tests.forge.embedded.in_process_api import InProcessApi
 from tests.forge.kit.embedded_cluster import config_map, definition
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 
 SCALED = {"scale": {"specReplicasPath": ".spec.n", "statusReplicasPath": ".status.n"}, "status": {}}

@@ -10,7 +10,7 @@ import pytest
 from tests.forge.kit.embedded_node import KUBECTL, EmbeddedNode, fetch, pod, server, shell
 from tests.kit.eventually import eventually
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 
 CONFIG = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "conf"}, "data": {"color": "blue"}}

@@ -50,6 +50,8 @@ from tests.kit.docker_api import DockerApi
 from tests.kit.docker_engine import new_name
 from tests.kit.eventually import eventually
 
+pytestmark = pytest.mark.slow
+
 
 @dataclass(frozen=True, slots=True)
 class Made:

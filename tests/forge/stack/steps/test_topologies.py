@@ -21,6 +21,8 @@ from tests.forge.kit.kube_contract import thing
 from tests.forge.spec.reading import SHARED
 from tests.forge.stack.step_lab import OWNER, StepLab
 
+pytestmark = pytest.mark.slow
+
 TOOLS = ("helm", "url", "exec")
 APPLIED = {
     "grid-combined-site": {"vcr-backend"},
