@@ -8,6 +8,7 @@ from contextlib import AsyncExitStack
 import pytest
 
 from edge.keys.key_store import create_key, revoke_keys
+from edge.server.runtime_config import digest
 from tests.edge.kit import raw_http
 from tests.edge.kit.in_process_gateway import edge
 from tests.edge.kit.model_servers import STREAM_END, STREAM_HEAD
@@ -226,9 +227,14 @@ async def test_a_running_gateway_follows_its_key_files(team):
         await team.add(None)
         await team.start(follow=True)
 
+        def is_current():
+            """One change may cause two reloads, so a new configuration may still lack the next change."""
+            config = team.edge.server.config
+            return config.digest == digest(config.files)
+
         async def after(change):
-            before, result = team.edge.server.config, change()
-            await soon(lambda: team.edge.server.config is not before, "the reload")
+            result = change()
+            await soon(is_current, "the reload")
             return result
 
         bob = await after(lambda: create_key(team.folder / "keys.json", "bob"))
