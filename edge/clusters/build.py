@@ -19,6 +19,7 @@ from edge.config.clusters import Cluster as Model
 from edge.config.load import LoadedConfig, lacks_sni
 from edge.config.problems import ConfigProblem, Path
 from edge.config.proxy_url import choose_proxy
+from edge.config.snapshot import FileSnapshot
 from edge.config.values import split_address
 from edge.filters.load_balancer import options as load_balancer
 from edge.tls import TlsConfigError, UpstreamContext, UpstreamFiles
@@ -64,12 +65,14 @@ class ClusterSet:
     live: the valid clusters by name.
     generated: names of those that come from a topology.
     unusable: names of the invalid ones; None if one of them has no readable name.
+    snapshot: what their TLS files held.
     """
 
     live: dict[str, ManagedCluster] = field(default_factory=dict)
     generated: set[str] = field(default_factory=set)
     unusable: set[str] | None = field(default_factory=set)
     problems: list[ConfigProblem] = field(default_factory=list)
+    snapshot: FileSnapshot = field(default_factory=FileSnapshot)
 
     def mark_unusable(self, names: Iterable[str] | None) -> None:
         self.unusable = None if names is None or self.unusable is None else self.unusable.union(names)
@@ -97,6 +100,7 @@ def build_clusters(
         except ValueError as invalid:
             found.problems.append(loaded.document.problem((*path, "proxy"), str(invalid)))
             proxy = None
+        found.snapshot.add_before_reading(tls_files(model))
         try:
             found.live[model.name] = _build_cluster(model, previous.get(model.name), idle, tls_context, proxy)
         except TlsConfigError as unusable:

@@ -14,6 +14,7 @@ from typing import Any, Protocol, TypeVar
 from pydantic import BaseModel
 
 from edge.chain import Filter
+from edge.config.snapshot import FileSnapshot
 from edge.money.tenant_spend import SpendCounter
 from edge.routing.health_registry import HealthRegistry
 from edge.shared_memory import SharedMemory
@@ -77,10 +78,12 @@ class SecretReader:
     Attributes:
         seen: The files that the configuration needs.
         optional: Files that it uses if they exist.
+        snapshot: What the files held when they were read.
     """
 
     seen: set[Path] = field(default_factory=set)
     optional: set[Path] = field(default_factory=set)
+    snapshot: FileSnapshot = field(default_factory=FileSnapshot)
 
     def read(self, path: str, *at: str | int, limit: int = _MAX_SECRET) -> bytes:
         """Read a file of at most *limit* bytes. Raises FilterConfigError, which never quotes the content."""
@@ -93,6 +96,7 @@ class SecretReader:
             raise FilterConfigError(f"{path} cannot be read: {error.strerror}", *at) from None
         if len(content) > limit:
             raise FilterConfigError(f"{path} is larger than {limit} bytes", *at)
+        self.snapshot.add(file, content)
         return content
 
 

@@ -16,6 +16,7 @@ from edge.clusters.topology import TopologyFiles, read_topologies
 from edge.config.load import LoadedConfig
 from edge.config.model import ListenerTls as TlsModel
 from edge.config.problems import ConfigProblem, ConfigRejected, Path
+from edge.config.snapshot import FileSnapshot
 from edge.filters.context import FilterConfigError, FilterContext, SecretReader
 from edge.filters.registry import build_chains
 from edge.server.effective_config import effective_config
@@ -39,6 +40,7 @@ def build(
         loaded.gateway.topology,
         read_topologies(loaded, previous.topologies if previous else {}),
     )
+    files.snapshot.add_before_reading(topology.watched(options))
     found = build_clusters(loaded, previous.clusters if previous else {}, pool, topology.upstreams().values())
     routing = topology.routing(options, found.generated) if options else None
     problems, clusters = [*loaded.problems, *topology.problems, *found.problems], found.live
@@ -66,6 +68,7 @@ def build(
     if chains and plan is not None and plan.settings.keys_secret and plan.keys_file is None:
         why = "has no key file to share: set keys_file, or the file of api_key_auth"
         problems.append(loaded.document.problem(("store", "keys_secret_file"), why))
+    files.snapshot.add_before_reading(_tls_paths(loaded, {}))
     tls = _listeners_tls(loaded, problems)
     status_tls = _status_tls(loaded, problems)
     read = frozenset(
@@ -80,7 +83,7 @@ def build(
         clusters,
         tls,
         read,
-        _digest(loaded, read, topology),
+        _digest(loaded, read, topology, files.snapshot, found.snapshot),
         partial(effective_config, loaded, [clusters[name].model for name in sorted(found.generated)]),
         status_tls,
         frozenset(files.seen),
@@ -106,12 +109,14 @@ def _placeholder_clusters(found: ClusterSet) -> dict[str, Cluster]:
     return {name: Cluster(name, [Endpoint("127.0.0.1", 1)]) for name in found.unusable or ()}
 
 
-def _digest(loaded: LoadedConfig, read: frozenset[FilesystemPath], topology: TopologyFiles) -> str:
-    """Hash the files that were read; empty if the configuration or a topology changed during the build."""
+def _digest(
+    loaded: LoadedConfig, read: frozenset[FilesystemPath], *sources: TopologyFiles | FileSnapshot
+) -> str:
+    """Hash the files that were read; empty if one of them changed during the build."""
     found = digest(read)
     try:
         is_same = FilesystemPath(loaded.document.file).read_bytes() == loaded.document.text.encode()
-        is_same = is_same and topology.is_current()
+        is_same = is_same and all(source.is_current() for source in sources)
     except OSError:
         is_same = False
     return found if is_same else ""

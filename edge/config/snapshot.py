@@ -1,0 +1,38 @@
+"""Tell whether the files that a configuration was built from have changed since they were read."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from hashlib import sha256
+from pathlib import Path
+
+
+@dataclass(slots=True)
+class FileSnapshot:
+    """The hash of each file at its first use; None for a file that could not be read."""
+
+    _hashes: dict[Path, bytes | None] = field(default_factory=dict, repr=False)
+
+    def add(self, file: Path, content: bytes) -> None:
+        """Record what was read from a file."""
+        self._hashes.setdefault(file, sha256(content).digest())
+
+    def add_before_reading(self, files: Iterable[Path]) -> None:
+        """Record files that may not exist, or that a library reads by their path."""
+        for file in files:
+            if file not in self._hashes:
+                self._hashes[file] = _hash(file)
+
+    def is_current(self) -> bool:
+        """Return whether no file has other content now. One that cannot be read again has none."""
+        return all(_hash(file) in (known, None) for file, known in self._hashes.items())
+
+
+def _hash(file: Path) -> bytes | None:
+    try:
+        if not file.is_file():  # a pipe can be read only once
+            return None
+        return sha256(file.read_bytes()).digest()
+    except OSError:
+        return None
