@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.forge.kit.disks import needs_loop_devices, require_ext4
+from tests.forge.kit.disks import needs_loop_devices, require_ext4, writeback_witness
 from tests.forge.kit.forked_forge import ForkedForge, UserForge
 from tests.forge.kit.user_pytest import run_pytest
 from tests.kit.eventually import eventually
@@ -104,14 +104,22 @@ def attached_images():
 
 
 @pytest.mark.parametrize("forge", [ON_EMBEDDED, ON_DOCKER, ON_ENGINES_LONG[1]], indirect=True)
-def test_a_power_loss_keeps_exactly_what_was_synced(forge):
+def test_a_power_loss_keeps_exactly_what_was_synced(forge, tmp_path):
     forge("up")
     unsynced = "os.pwrite(f, b'new', 0); os.rename('synced', 'renamed'); open('other', 'wb', 0).write(b'x')"
-    run(forge, f"{WRITE_SYNCED}; {unsynced}")
-    assert "warning" not in forge("fault", "power-loss", "a", "--whole-disk").stderr
-    assert faults(forge) == {"service/a": "power-loss"}
-    forge("fault", "restore", "a")
-    assert run(forge, "print(os.listdir(), open('synced').read())") == "['synced'] old"
+    for trial in range(5):
+        with writeback_witness(tmp_path / f"witness{trial}") as was_written_back:
+            run(forge, f"{WRITE_SYNCED}; {unsynced}")
+            assert "warning" not in forge("fault", "power-loss", "a", "--whole-disk").stderr
+            assert faults(forge) == {"service/a": "power-loss"}
+            forge("fault", "restore", "a")
+            left = run(forge, "print({name: open(name).read() for name in os.listdir()})")
+            if left == "{'synced': 'old'}":
+                return
+            assert "old" in left or "new" in left, f"the synced file is lost: {left}"
+            assert was_written_back(), f"unsynced writes survived: {left}"
+        run(forge, "[os.unlink(name) for name in os.listdir()]")
+    pytest.fail("the machine wrote its caches back before every power loss")
 
 
 @pytest.mark.long

@@ -24,6 +24,18 @@ def mounted_ext4(folder, features=(), options="defaults"):
         subprocess.run(["umount", folder], check=True)
 
 
+@contextmanager
+def writeback_witness(folder):
+    """Leave an unsynced write on a disk of its own, and yield a function that tells if it was written back.
+
+    The kernel writes back to all disks when it reclaims memory, or when any program calls sync.
+    """
+    mark = os.urandom(16)
+    with mounted_ext4(folder) as image:
+        (folder / "unsynced").write_bytes(mark)
+        yield lambda: mark in image.read_bytes()
+
+
 def require_ext4(folder):
     found = subprocess.check_output(["findmnt", "-no", "FSTYPE", "-T", folder], text=True).split()[-1]
     if found != "ext4":
