@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 _MARKERS = ("docker", "kind", "apiserver", "llama", "slow")
+NOT_QUICK = ("long", *_MARKERS)
 _WHOLE_MODULE = re.compile(rf"(?m)^pytestmark = [^#\n]*\bmark\.({'|'.join(_MARKERS)})\b")
 
 
@@ -29,7 +30,7 @@ def pytest_cmdline_main(config):
     """Select before xdist counts its workers and hands them the options."""
     names_no_path = config.args_source is pytest.Config.ArgsSource.TESTPATHS
     if names_no_path and not config.option.markexpr and not _wanted(config):
-        config.option.markexpr = f"not (long or {' or '.join(_MARKERS)})"
+        config.option.markexpr = f"not ({' or '.join(NOT_QUICK)})"
         config.option.quick_modules = True
     return (yield)
 

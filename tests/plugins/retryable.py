@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-_NOT_QUICK = ("slow", "long", "docker", "kind", "apiserver", "llama")
+from tests.plugins.marked_modules import NOT_QUICK
 
 
 def pytest_addoption(parser):
@@ -30,7 +30,7 @@ def pytest_runtest_makereport(item, call):
 
 
 def _is_quick(item) -> bool:
-    return not any(mark.name in _NOT_QUICK for mark in item.iter_markers())
+    return not any(mark.name in NOT_QUICK for mark in item.iter_markers())
 
 
 def _is_property(item, report) -> bool:
