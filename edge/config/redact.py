@@ -11,7 +11,9 @@ from collections.abc import Mapping
 
 REDACTED = "[REDACTED]"
 _SECRET_KEY = re.compile(r"(^|_)(api_key|key_path|password|secret|secret_file|sha256|token|database_url)$")
-_SECRET_HEADER = re.compile(r"authorization|cookie|token|secret|api-?key|password", re.IGNORECASE)
+_SECRET_HEADER = re.compile(
+    r"authorization|cookie|token|secret|api-?key|password|-(auth|key)$", re.IGNORECASE
+)
 
 
 def redact(value: object) -> object:

@@ -25,6 +25,12 @@ from edge.config.redact import REDACTED, redact
         pytest.param(
             {"name": "X-Frame", "value": "x"}, {"name": "X-Frame", "value": "x"}, id="a harmless header"
         ),
+        pytest.param({"key": "session"}, {"key": "session"}, id="what a balancer hashes"),
+        pytest.param(
+            {"headers": {"X-Auth-User": "x", "X-Key-Id": "y"}},
+            {"headers": {"X-Auth-User": "x", "X-Key-Id": "y"}},
+            id="headers about a secret",
+        ),
         pytest.param([{"a": {"password": "x"}}], [{"a": {"password": REDACTED}}], id="deep inside"),
         pytest.param(
             {"headers": {"Authorization": "x"}}, {"headers": {"Authorization": REDACTED}}, id="a condition"
@@ -39,7 +45,18 @@ def test_redaction(value: object, shown: object) -> None:
 
 
 @pytest.mark.parametrize(
-    "name", ["Proxy-Authorization", "Cookie", "X-Api-Key", "apikey", "X-Auth-Token", "X-Secret", "X-Password"]
+    "name",
+    [
+        "Proxy-Authorization",
+        "Cookie",
+        "X-Api-Key",
+        "apikey",
+        "X-Auth-Token",
+        "X-Secret",
+        "X-Password",
+        "X-Auth",
+        "Ocp-Apim-Subscription-Key",
+    ],
 )
 def test_a_secret_header_is_hidden_where_it_is_set_and_where_it_is_matched(name):
     def config(value):
