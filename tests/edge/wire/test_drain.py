@@ -120,15 +120,12 @@ async def test_an_answer_that_is_read_slowly_is_not_cut() -> None:
         await wire.send(b"HTTP/1.1 200 OK\r\ncontent-length: %d\r\n\r\n" % size)
         await wire.send(b"x" * size)
 
-    limits = Limits(keepalive_s=0.2, keepalive_least_s=0.1)
-    async with (
-        backend(answer) as upstream,
-        gateway(cluster(upstream.port), limits=limits) as edge,
-        client(edge.port) as raw,
-    ):
+    async with backend(answer) as upstream, gateway(cluster(upstream.port)) as edge, client(edge.port) as raw:
         raw.stop_reading()
         await raw.send(get())
         await soon(lambda: upstream.received != [], "the request")
+        # Only now, or a stall closes the new connection as idle before it has sent its request.
+        edge.listener.limits = Limits(keepalive_s=0.2, keepalive_least_s=0.1)
         draining = asyncio.ensure_future(edge.listener.drain(20))
         await asyncio.sleep(0.5)  # verify that nothing happens in this time
         raw.read_again()
