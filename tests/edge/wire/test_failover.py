@@ -194,13 +194,17 @@ def full() -> Iterator[int]:
 
 
 async def test_a_dial_that_hangs_is_given_up_and_the_next_endpoint_tried(full: int) -> None:
-    timeouts = Timeouts(connect_s=0.5)
+    timeouts = Timeouts(connect_s=0.1)
     async with (
         backend(OK) as upstream,
         gateway(cluster(full, upstream.port, timeouts=timeouts)) as edge,
         client(edge.port) as raw,
     ):
-        assert (await raw.exchange(post(b"x"))).status == 200
+        await raw.send(post(b"x"))
+        await soon(lambda: edge.clusters[0].open, "the first dial")
+        await asyncio.sleep(0)  # its task reads the timeout
+        edge.clusters[0].timeouts = Timeouts(connect_s=60)  # a stall must not time out the second dial too
+        assert (await raw.reply()).status == 200
 
 
 async def test_a_dial_that_hangs_everywhere_is_a_504(full: int) -> None:
@@ -254,7 +258,11 @@ async def test_the_total_time_cuts_a_stream_that_keeps_going() -> None:
         gateway(cluster(upstream.port, timeouts=Timeouts(total_s=0.3))) as edge,
         client(edge.port) as raw,
     ):
-        reply = await raw.exchange(post(b"x"))
+        edge.engine.stop_timers()  # or a stall uses up the total time before the stream begins
+        await raw.send(post(b"x"))
+        await soon(lambda: any(each.status for each in edge.service.exchanges), "the stream has begun")
+        edge.engine.start_timers()
+        reply = await raw.reply()
         assert (reply.status, reply.whole) == (200, False)
     fault = edge.service.exchanges[0].fault
     assert fault is not None
