@@ -29,6 +29,8 @@ from tests.kit.backends import backend
 from tests.kit.eventually import soon
 from tests.kit.ports import dead_port
 
+pytestmark = pytest.mark.usefixtures("start_of_day")
+
 SSE = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\n"
 WORD = b'data: {"choices":[{"delta":{"content":"word"}}]}\n\n'
 USAGE = b'data: {"choices":[],"usage":{"prompt_tokens":7,"completion_tokens":9}}\n\n'

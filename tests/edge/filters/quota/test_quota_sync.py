@@ -15,6 +15,8 @@ from tests.kit import release
 from tests.kit.backends import backend
 from tests.kit.eventually import soon
 
+pytestmark = pytest.mark.usefixtures("start_of_day")
+
 
 @pytest.fixture
 def server(tmp_path):
