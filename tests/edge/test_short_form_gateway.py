@@ -213,6 +213,7 @@ async def test_only_inference_and_the_list_of_models_are_served(team):
     assert [each.line for each in server.received] == [b"POST /v1/embeddings HTTP/1.1"]
 
 
+@pytest.mark.usefixtures("start_of_day")
 async def test_each_tenant_has_its_own_quota(team):
     usage = b'{"usage":{"prompt_tokens":600,"completion_tokens":600}}'
     async with team:
