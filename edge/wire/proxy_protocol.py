@@ -99,11 +99,14 @@ class ProxyHeaderReader(asyncio.Protocol, Timer):
         self._transport: asyncio.Transport | None = None
         self._received = b""
         self._is_invalid = False
+        self._is_aborted = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
         if peer_of(self._transport).address not in self._trusted:
             self._hand_over(self._transport, ProxyHeader(0))
+        elif self._is_aborted:  # the deadline passed while the process was stalled
+            self._transport.abort()
 
     def data_received(self, data: bytes) -> None:
         self._received += data
@@ -123,6 +126,7 @@ class ProxyHeaderReader(asyncio.Protocol, Timer):
         self.abort()
 
     def abort(self) -> None:
+        self._is_aborted = True
         if self._transport is not None:
             self._transport.abort()
 

@@ -3,7 +3,7 @@
 import asyncio
 import socket
 import ssl
-from contextlib import suppress
+from contextlib import closing, suppress
 
 import httpx
 import pytest
@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from edge.wire.handler import Peer
 from edge.wire.limits import Limits
-from edge.wire.proxy_protocol import ProxyHeader, parse_header
+from edge.wire.proxy_protocol import ProxyHeader, ProxyHeaderReader, parse_header
 from tests.edge.kit.raw_http import client, get
 from tests.edge.kit.two_hops import BODY, TwoHops, key_pair
 from tests.edge.wire.bare_gateway import cluster, gateway
@@ -77,6 +77,18 @@ async def test_a_trusted_peer_without_a_header_is_disconnected(sent, head_s):
     async with gateway(cluster(dead_port()), limits=limits) as edge, client(edge.port) as raw:
         await raw.send(sent)
         assert await raw.rest() == b""
+
+
+@pytest.mark.parametrize(("trusted", "is_closed"), [("127.0.0.1", True), ("127.0.0.2", False)])
+async def test_the_deadline_for_a_header_may_pass_before_the_connection_is_set_up(trusted, is_closed):
+    """As when the process stalls. Only a trusted peer owes a header."""
+    reader = ProxyHeaderReader({trusted}, lambda _: asyncio.Protocol(), lambda *_: None)
+    reader.expire()
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()):
+        accepted, _ = server.accept()
+        transport, _ = await asyncio.get_running_loop().connect_accepted_socket(lambda: reader, accepted)
+        with closing(transport):
+            assert transport.is_closing() == is_closed
 
 
 async def test_other_peers_cannot_claim_an_address():
