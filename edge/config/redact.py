@@ -11,9 +11,8 @@ from collections.abc import Mapping
 
 REDACTED = "[REDACTED]"
 _SECRET_KEY = re.compile(r"(^|_)(api_key|key_path|password|secret|secret_file|sha256|token|database_url)$")
-_SECRET_HEADER = re.compile(
-    r"authorization|cookie|token|secret|api-?key|password|-(auth|key)$", re.IGNORECASE
-)
+_SECRET_HEADER = re.compile(r"authorization|cookie|token|secret|api-?key|password", re.IGNORECASE)
+_SECRET_HEADER_ENDING = re.compile(r"(auth|authentication|credentials?|jwt|key)$", re.IGNORECASE)
 
 
 def redact(value: object) -> object:
@@ -40,7 +39,7 @@ def _redact_mapping(fields: Mapping[object, object], *, are_headers: bool = Fals
 
 
 def _is_secret_header(name: object) -> bool:
-    return isinstance(name, str) and _SECRET_HEADER.search(name) is not None
+    return isinstance(name, str) and bool(_SECRET_HEADER.search(name) or _SECRET_HEADER_ENDING.search(name))
 
 
 def _is_secret(key: str, value: object) -> bool:

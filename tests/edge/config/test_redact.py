@@ -55,6 +55,10 @@ def test_redaction(value: object, shown: object) -> None:
         "X-Secret",
         "X-Password",
         "X-Auth",
+        "Authentication",
+        "X_API_KEY",
+        "X-Jwt",
+        "X-Credential",
         "Ocp-Apim-Subscription-Key",
     ],
 )
