@@ -296,3 +296,9 @@ def _overlay_or_rejected(data: bytes) -> None:
     except OverlayRejected:
         return
     assert isinstance(overlay, Overlay)
+
+
+@pytest.mark.parametrize(("given_as", "external"), [(None, None), (False, False), (True, True), ("no", True)])
+def test_only_false_says_that_a_candidate_is_not_external(given_as, external):
+    (found,) = parse(encoded(document([candidate(external=given_as)]))).candidates
+    assert found.external is external
