@@ -15,7 +15,7 @@ class FileSnapshot:
     _hashes: dict[Path, bytes | None] = field(default_factory=dict, repr=False)
 
     def add(self, file: Path, content: bytes) -> None:
-        """Record what was read from a file."""
+        """Record what was read from a regular file."""
         self._hashes.setdefault(file, sha256(content).digest())
 
     def add_before_reading(self, files: Iterable[Path]) -> None:
@@ -25,8 +25,8 @@ class FileSnapshot:
                 self._hashes[file] = _hash(file)
 
     def is_current(self) -> bool:
-        """Return whether no file has other content now. One that cannot be read again has none."""
-        return all(_hash(file) in (known, None) for file, known in self._hashes.items())
+        """Return whether no file was changed, created or deleted since."""
+        return all(_hash(file) == known for file, known in self._hashes.items())
 
 
 def _hash(file: Path) -> bytes | None:

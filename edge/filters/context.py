@@ -6,6 +6,8 @@ reload, such as rate limit buckets, comes from `context.state`.
 
 from __future__ import annotations
 
+import os
+import stat
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -92,12 +94,19 @@ class SecretReader:
         try:
             with file.open("rb") as opened:
                 content = opened.read(limit + 1)
+                is_regular = stat.S_ISREG(os.fstat(opened.fileno()).st_mode)
         except OSError as error:
             raise FilterConfigError(f"{path} cannot be read: {error.strerror}", *at) from None
         if len(content) > limit:
             raise FilterConfigError(f"{path} is larger than {limit} bytes", *at)
-        self.snapshot.add(file, content)
+        if is_regular:  # a pipe can be read only once
+            self.snapshot.add(file, content)
         return content
+
+    def watch_optional(self, file: Path) -> None:
+        """Watch a file that may come or go. Call this before checking whether it exists."""
+        self.optional.add(file)
+        self.snapshot.add_before_reading([file])
 
 
 @dataclass(frozen=True, slots=True)

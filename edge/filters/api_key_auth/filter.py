@@ -69,6 +69,8 @@ class ApiKeyAuth(_FilterMetadata):
 
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> ApiKeyAuth:
+        if options.file:
+            context.files.watch_optional(revocations_file(options.file))
         in_file = _read(context, options.file) if options.file else []
         revoked: set[str] = read_revoked(options.file, context.files) if options.file else set()
         in_file = [key for key in in_file if key.sha256 not in revoked]

@@ -17,6 +17,7 @@ from edge.filters.api_key_auth.options import ApiKey, KeyFile
 from edge.filters.context import FilterConfigError, SecretReader
 
 _MAX_REVOKED_BYTES = 64 * 1024 * 1024  # a million keys
+_MAX_LINKS = 40  # as many as Linux follows
 
 
 def parse_keys(content: bytes, file: str) -> list[ApiKey]:
@@ -47,8 +48,17 @@ def render_keys(keys: Iterable[ApiKey]) -> bytes:
 
 
 def revocations_file(keys_file: Path | str) -> Path:
-    """Return the file that has the SHA-256 of a revoked key on each line."""
-    return Path(f"{os.path.realpath(keys_file)}.revoked")
+    """Return the file that has the SHA-256 of a revoked key on each line, beside the real key file.
+
+    Links to directories stay in the path, because the kubelet moves a mounted Secret at each update.
+    """
+    file = Path(keys_file)
+    for _ in range(_MAX_LINKS):
+        try:
+            file = file.parent / file.readlink()
+        except OSError:  # not a link
+            break
+    return Path(f"{file}.revoked")
 
 
 def read_revoked(keys_file: Path | str, reader: SecretReader) -> set[str]:

@@ -51,8 +51,7 @@ def read_secrets(options: Options, context: FilterContext) -> tuple[AffinitySecr
 
 def _accepted_keys(path: str, context: FilterContext) -> tuple[bytes, ...]:
     """Read the further keys of a rotation, if there are any. Raises FilterConfigError."""
-    context.files.optional.add(Path(path))
-    context.files.snapshot.add_before_reading([Path(path)])
+    context.files.watch_optional(Path(path))
     if not os.path.lexists(path):
         return ()
     content = context.files.read(path, "affinity", "secret_file")

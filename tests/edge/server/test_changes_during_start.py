@@ -32,6 +32,18 @@ def issue(folder):
     leaf.key.replace(folder / "tls.key")
 
 
+def list_a_revocation(folder):
+    (folder / "keys.json.revoked").write_text("0" * 64)
+
+
+def after_reading(monkeypatch, change):
+    def last_step(*_):
+        monkeypatch.undo()
+        change()
+
+    monkeypatch.setattr(build, "_status_tls", last_step)
+
+
 @pytest.fixture
 def folder(tmp_path):
     create_key(tmp_path / "keys.json", "alice")
@@ -45,6 +57,7 @@ def folder(tmp_path):
     ("change", "reloads"),
     [
         pytest.param(lambda folder: revoke_keys(folder / "keys.json", "alice"), True, id="a revoked key"),
+        pytest.param(list_a_revocation, True, id="the first revocation alone"),
         pytest.param(lambda folder: (folder / "token").write_text("new"), True, id="a credential"),
         pytest.param(issue, True, id="a certificate"),
         pytest.param(lambda folder: Authority(folder, "upstream"), True, id="an upstream's CA"),
@@ -53,14 +66,27 @@ def folder(tmp_path):
     ],
 )
 async def test_a_change_just_after_the_files_were_read(folder, monkeypatch, change, reloads):
-    def last_step(*_):
-        monkeypatch.undo()
-        change(folder)
-
-    monkeypatch.setattr(build, "_status_tls", last_step)
+    after_reading(monkeypatch, lambda: change(folder))
     async with edge(folder, CONFIG) as gateway:
         assert await gateway.reloader.reload() == reloads
         assert gateway.reloader.rejections == 0
+
+
+@pytest.mark.parametrize(
+    ("name", "reloads", "rejections"), [("keys.json.revoked", True, 0), ("token", False, 1)]
+)
+@pytest.mark.parametrize("is_starting", [True, False])
+async def test_a_deleted_file_has_the_same_effect_as_later(
+    folder, monkeypatch, is_starting, name, reloads, rejections
+):
+    list_a_revocation(folder)
+    if is_starting:
+        after_reading(monkeypatch, (folder / name).unlink)
+    async with edge(folder, CONFIG) as gateway:
+        if not is_starting:
+            (folder / name).unlink()
+        assert await gateway.reloader.reload() == reloads
+        assert gateway.reloader.rejections == rejections
 
 
 async def test_a_secret_from_a_pipe_is_not_read_again(folder):

@@ -159,3 +159,40 @@ def test_which_keys_end_without_a_reload(tmp_path, key_file, revocations, remove
     (tmp_path / "keys.json.revoked").write_text("\n".join(lines))
     found = [auth.tenants[digest] for auth, digests in removed_keys(config) for digest in digests]
     assert found == list(removed)
+
+
+def mount(folder, version):
+    """Publish the keys a and b as the kubelet publishes a Secret."""
+    (folder / version).mkdir()
+    configure(folder / version, "file", entries("ab"))
+    (folder / "..data_tmp").symlink_to(version)
+    (folder / "..data_tmp").replace(folder / "..data")
+
+
+@pytest.mark.parametrize("key_file", ["..1/keys.json", "..data/keys.json", "link", "link-to-link"])
+@pytest.mark.parametrize(("revoked", "left"), [("", "abc"), ("b", "ac"), ("c", "ab")])
+async def test_a_first_revocation_needs_no_change_to_the_key_file(tmp_path, key_file, revoked, left):
+    mount(tmp_path, "..1")
+    (tmp_path / "link").symlink_to("..data/keys.json")
+    (tmp_path / "link-to-link").symlink_to(tmp_path / "link")
+    async with edge(tmp_path, CONFIG % f"file: {key_file}, keys: {entries('c')}") as gateway:
+        assert not await gateway.reloader.reload()
+        (tmp_path / "..1/keys.json.revoked").write_text("".join(each["sha256"] for each in entries(revoked)))
+        await gateway.reloader.reload()
+        assert await accepted(gateway) == left
+
+
+async def test_a_mounted_secret_reloads_once_for_a_change_and_may_gain_revocations(tmp_path):
+    mount(tmp_path, "..1")
+    (tmp_path / "keys.json").symlink_to("..data/keys.json")
+    async with edge(tmp_path, CONFIG % "file: keys.json") as gateway:
+        mount(tmp_path, "..2")
+        assert not await gateway.reloader.reload()
+        configure(tmp_path / "..2", "file", entries("abc"))
+        assert await gateway.reloader.reload()
+        assert not await gateway.reloader.reload()
+        mount(tmp_path, "..3")
+        configure(tmp_path / "..3", "file", entries("abc"))
+        (tmp_path / "..3/keys.json.revoked").write_text(entries("a")[0]["sha256"])
+        assert await gateway.reloader.reload()
+        assert await accepted(gateway) == "bc"
