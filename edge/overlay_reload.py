@@ -197,7 +197,7 @@ async def _watch(folder: Path, signal: _ChangeSignal, step_ms: int) -> None:
             await _watch_one(folder, signal, step_ms)
         except FileNotFoundError:
             pass  # the directory may appear later
-        except (OSError, RuntimeError) as error:  # watchfiles raises either when out of watches
+        except (OSError, RuntimeError, ExceptionGroup) as error:  # watchfiles raises any of these
             log.warning("cannot watch the overlay, polling", extra={"reason": type(error).__name__})
         signal.event.set()
         await asyncio.sleep(_POLL_S)

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -197,16 +198,22 @@ class ConfigReloader:
         while True:
             folders = watched_folders(self._files)
             if not folders:  # for example while a directory is being replaced
-                await asyncio.sleep(_POLL_MS / 1000)
+                await self._poll_once()
                 continue
             try:
                 await self._watch_folders(folders, polls=polls)
-            except (
-                OSError,
-                RuntimeError,
-            ) as error:  # watchfiles raises either when out of watches
-                log.warning("cannot watch, polling instead", extra={"reason": type(error).__name__})
-                polls = True
+            except (OSError, RuntimeError, ExceptionGroup) as error:  # watchfiles raises any of these
+                if polls:
+                    await self._poll_once()
+                else:
+                    log.warning("cannot watch, polling instead", extra={"reason": type(error).__name__})
+                    polls = True
+
+    async def _poll_once(self) -> None:
+        """Wait for one interval, and check the files without listing their directories."""
+        await asyncio.sleep(_POLL_MS / 1000)
+        if await self._differs():
+            self.requested.set()
 
     async def _watch_folders(self, folders: tuple[Path, ...], *, polls: bool) -> None:
         """Watch until the set of directories changes. Raises OSError or RuntimeError."""
@@ -255,5 +262,6 @@ def _deleted_files(files: frozenset[Path]) -> frozenset[Path]:
 
 
 def watched_folders(files: frozenset[Path]) -> tuple[Path, ...]:
-    """Return the distinct existing directories of *files*."""
-    return tuple(sorted({file.parent for file in files if file.parent.is_dir()}))
+    """Return the distinct directories of *files* that can be listed. Files in the others are polled."""
+    folders = {file.parent for file in files}
+    return tuple(sorted(folder for folder in folders if os.access(folder, os.R_OK) and folder.is_dir()))
