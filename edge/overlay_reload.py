@@ -213,6 +213,7 @@ async def _watch_one(folder: Path, signal: _ChangeSignal, step_ms: int) -> None:
         debounce=10 * step_ms,
         rust_timeout=int(_POLL_S * 1000),
         yield_on_timeout=True,
+        watch_filter=None,  # an event that is filtered out would postpone the timeout
     )
     async for change in changes:
         signal.changes += bool(change)

@@ -225,6 +225,7 @@ class ConfigReloader:
             poll_delay_ms=_POLL_MS // 10,
             rust_timeout=_POLL_MS,
             yield_on_timeout=True,
+            watch_filter=None,  # an event that is filtered out would postpone the timeout
         )
         async for change in changes:
             await self._warn_of_deleted_files()

@@ -62,3 +62,18 @@ async def test_an_overlay_is_polled(tmp_path, monkeypatch, error):
             await soon(signal.event.is_set, "a poll")
             signal.event.clear()
         assert watching.cancel()
+
+
+@pytest.mark.parametrize("name", ["notes.txt", ".notes.swp", "usage.db"])
+async def test_a_busy_file_does_not_hide_a_change_that_has_no_event(tmp_path, name):
+    (tmp_path / "praxis.yaml").symlink_to(write(tmp_path / "elsewhere", CONFIG % 200))
+    async with edge(tmp_path, None, follow=True) as gateway:
+        reloads = gateway.process.metrics.reloads
+        await soon(lambda: reloads.value("unchanged") >= 1, "the first check")
+        write(tmp_path / "elsewhere", CONFIG % 201)
+
+        def write_and_check():
+            (tmp_path / name).write_text("busy")
+            return reloads.value("applied") >= 1
+
+        await soon(write_and_check, "applied")
