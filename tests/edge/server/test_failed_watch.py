@@ -77,3 +77,16 @@ async def test_a_busy_file_does_not_hide_a_change_that_has_no_event(tmp_path, na
             return reloads.value("applied") >= 1
 
         await soon(write_and_check, "applied")
+
+
+async def test_a_busy_swap_file_does_not_stop_the_checks_of_an_overlay(tmp_path):
+    signal = overlay_reload._ChangeSignal()
+
+    def write_and_check():
+        (tmp_path / ".notes.swp").write_text("busy")
+        return signal.event.is_set()
+
+    async with asyncio.TaskGroup() as group:
+        watching = group.create_task(overlay_reload._watch(tmp_path, signal, 1))
+        await soon(write_and_check, "a check")
+        assert watching.cancel()
