@@ -40,7 +40,12 @@ def lab(docker, tmp_path):
 
 @pytest.mark.parametrize(
     "version",
-    [pytest.param("0.5.0", marks=pytest.mark.long), pytest.param("0.6.0", marks=pytest.mark.long), "0.7.0"],
+    [
+        pytest.param("0.5.0", marks=pytest.mark.long),
+        pytest.param("0.6.0", marks=pytest.mark.long),
+        pytest.param("0.7.0", marks=pytest.mark.long),
+        "0.8.0",
+    ],
 )
 def test_nothing_is_replaced_and_the_volumes_keep_their_data(lab, version):
     def in_service(script):

@@ -59,6 +59,7 @@ MODULES["0.7.0"] = (
     *("edge/arguments.py", "edge/key_commands.py", "edge/key_store.py"),
     *("edge/reports.py", "edge/reprice_command.py"),
 )
+MODULES["0.8.0"] = (*MODULES["0.7.0"], "forge/threads.py")
 PROGRAMS = (
     *("forge", "forge.embedded", "forge.embedded.process", "grid.reconcile.main", "grid.sync.main"),
     *("edge", "edge.main", "edge.simulator", "edge.simulator.main", "e2e.main"),

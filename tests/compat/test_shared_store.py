@@ -47,7 +47,8 @@ class Gateway(ExitStack):
         return httpx.post(url, headers=headers, json=chat(), timeout=60, verify=False).status_code
 
 
-async def test_a_rolling_upgrade_keeps_keys_revocations_and_budgets(tmp_path):
+@pytest.mark.parametrize("version", [pytest.param("0.7.0", marks=pytest.mark.long), "0.8.0"])
+async def test_a_rolling_upgrade_keeps_keys_revocations_and_budgets(version, tmp_path):
     async with backend(lambda _, wire: wire.send(USES_100)) as api:
         dollar_an_answer = {"input_price": 10_000, "output_price": 10_000}
         server = {"url": f"http://127.0.0.1:{api.port}", "spending": dollar_an_answer}
@@ -58,11 +59,11 @@ async def test_a_rolling_upgrade_keeps_keys_revocations_and_budgets(tmp_path):
                 "models": [{"name": "shared-model", "servers": [server]}],
                 "store": {"url": store.url, "keys_secret_file": "secret", **PATIENT},
             }
-            await asyncio.to_thread(upgrade, tmp_path, settings)
+            await asyncio.to_thread(upgrade, tmp_path, settings, version)
 
 
-def upgrade(folder, settings):
-    released = release.source("0.7.0")
+def upgrade(folder, settings, version):
+    released = release.source(version)
     with Gateway(folder / "one", settings) as one, Gateway(folder / "two", settings) as two:
         alice, bob = (one.key(released, "create", name) for name in ("alice", "bob"))
         one.restart(released)

@@ -18,6 +18,7 @@ COMMITS = {
     "0.5.0": "6e5584b4",
     "0.6.0": "42abb900",
     "0.7.0": "ac96ed28",
+    "0.8.0": "9e4175f3",
 }
 OLDEST, *BETWEEN, NEWEST = COMMITS
 VERSIONS = [OLDEST, *(pytest.param(version, marks=pytest.mark.long) for version in BETWEEN), NEWEST]
