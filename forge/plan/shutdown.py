@@ -40,10 +40,11 @@ def dependents_among(ending: Collection[Key], dependencies: Dependencies) -> dic
 
 
 def report_forced_end(service: Key, how: str, note: Callable[[str], None]) -> None:
-    """Warn if a service's grace period was too short. *how* is the result of `Host.stop_service`."""
+    """Warn if a service's grace period ran out. *how* is the result of `Host.stop_service`."""
     if how:
         note(
             f"warning: {service} {how}, and may have lost work; "
+            "if a script starts its program, put `exec` before that, so that it gets the signal; "
             "if it needs more time to stop, raise its `stopGracePeriod` in forge.yaml"
         )
 

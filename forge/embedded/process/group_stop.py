@@ -78,7 +78,7 @@ class GroupStop:
         parent = self._waiting[pid]
         if parent is None or parent not in living:
             return Member(
-                Parent.ENDED,
+                Parent.ENDED_BELOW_WRAPPER if self._has_wrapper(pid, living) else Parent.ENDED,
                 has_handler=procfs.catches(pid, self._number),
                 is_fed_by_handler=any(procfs.catches(one, self._number) for one in _upstream(pid, living)),
             )
@@ -90,6 +90,13 @@ class GroupStop:
             has_handler=procfs.catches(pid, self._number),
             is_in_background=procfs.standard_input(pid) == os.devnull,  # POSIX gives that to `COMMAND &`
         )
+
+    def _has_wrapper(self, pid: int, living: list[int]) -> bool:
+        """Whether an ancestor still runs, and those in between have ended without a signal from here."""
+        ancestor = self._waiting[pid]
+        while ancestor is not None and ancestor not in living:
+            ancestor = self._waiting.get(ancestor)
+        return ancestor is not None
 
     def has_survivors(self) -> bool:
         living = members.find(self._leader, self._ticks)

@@ -4,6 +4,9 @@ Celery, gunicorn and PostgreSQL end their own children, and lose work if someone
 `npm start` or `redis-server >>log` may end without passing the signal on. So a process gets the signal once
 its parent has ended. The exceptions are for a wrapper that neither ends nor passes the signal on,
 and for the `tee` of `worker | tee log`, without which the worker would die at its next line of output.
+
+If a wrapper has ended that parent itself and still runs, as `concurrently` does, it may have signalled the
+whole tree. A second signal would end a worker at once, so the process waits for that wrapper.
 """
 
 from __future__ import annotations
@@ -14,6 +17,7 @@ from enum import Enum, auto
 
 class Parent(Enum):
     ENDED = auto()
+    ENDED_BELOW_WRAPPER = auto()
     NOT_SIGNALLED = auto()
     SIGNALLED = auto()
     SIGNALLED_SHELL = auto()
@@ -50,6 +54,8 @@ def turn_of(member: Member) -> Turn:
         return Turn.AFTER_WRITER
     if member.parent is Parent.ENDED:
         return Turn.NOW
+    if member.parent is Parent.ENDED_BELOW_WRAPPER:
+        return Turn.LAST_CALL
     if member.parent is Parent.SIGNALLED_SHELL:
         # A shell runs its trap only after the command in the foreground, so it cannot pass the signal on.
         if member.has_handler and not member.is_in_background:

@@ -185,7 +185,7 @@ class SupervisedProcess:
         how = self._forced_end
         self._forced_end = ""
         if not how and self._group_stop is not None and self._group_stop.made_last_call:
-            how = "was about to get SIGKILL, so its child processes were told to end"
+            how = "had child processes that Forge signalled only just before SIGKILL"
         if how:
             self._log.write(self.status.run, logs.STDERR, f"[{self.spec.name} {how}]\n".encode(), time.time())
         return how

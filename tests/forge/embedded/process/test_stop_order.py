@@ -10,6 +10,7 @@ ROWS = {
     "a worker behind a producer": (Member(Parent.ENDED, has_handler=True, is_fed_by_handler=True), Turn.NOW),
     "Redis after its wrapper has ended": (Member(Parent.ENDED, has_handler=True), Turn.NOW),
     "a pool whose parent has died": (Member(Parent.ENDED, is_fork=True), Turn.NOW),
+    "a worker under concurrently": (Member(Parent.ENDED_BELOW_WRAPPER, has_handler=True), Turn.LAST_CALL),
     "Celery's pool": (Member(Parent.SIGNALLED, is_fork=True, has_handler=True), Turn.AFTER_PARENT),
     "a command of a pool's task": (Member(Parent.NOT_SIGNALLED, has_handler=True), Turn.AFTER_PARENT),
     "a server that npm may have signalled": (Member(Parent.SIGNALLED, has_handler=True), Turn.LAST_CALL),
