@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import NamedTuple
 
-from forge.app.lab import Lab
+from forge.app.lab import Lab, open_host
 from forge.app.service_ports import published_ports
 from forge.errors import UsageError
 from forge.plan.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
 from forge.plan.listeners import main_port
 from forge.plan.resources import PortBinding
+from forge.plan.values import Key
 from forge.spec.services import Service
 
 _LOOPBACK = {ALL_ADDRESSES: "127.0.0.1", "::": "::1"}
@@ -25,22 +28,65 @@ class Address(NamedTuple):
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
-def find_address(lab: Lab, name: str, port: int | str | None) -> Address:
-    """A service wins over a forward of the same name. Raises UsageError FG0408."""
-    spec = lab.load().environment.spec
-    forward = next((forward for forward in spec.forwards if forward.name == name), None)
-    if forward is not None and not any(s.name == name and s.ports for s in spec.services):
-        found = forward_binding(forward, lab.state().allocation.ports)
-        if not found.host:
-            raise UsageError("FG0408", f"forward {name!r} has no port yet", hint="run `up`", changed=False)
-    else:
-        hint = f"for a Service in a cluster, call lab.forward(CLUSTER, {name!r})"
-        ports = published_ports(lab, name, None if port is None else str(port), if_unknown=hint)
+class Addresses:
+    """Finds addresses, and remembers where a bare name only meant the one port that was open so far."""
+
+    def __init__(self, lab: Lab, warn: Callable[[str], None]) -> None:
+        self._lab = lab
+        self._warn = warn
+        self._only_ports: set[tuple[str, int]] = set()
+
+    def find(self, name: str, port: int | str | None) -> Address:
+        """A service wins over a forward of the same name. Raises UsageError FG0408."""
+        lab = self._lab
+        spec = lab.load().environment.spec
         service = next((service for service in spec.services if service.name == name), None)
-        found = ports[0]
-        if port is None and service is not None:
-            found = _main_port(lab, service, ports)
-    return Address(_LOOPBACK.get(found.bind, found.bind), found.host)
+        forward = next((forward for forward in spec.forwards if forward.name == name), None)
+        if forward is not None and not (service and service.ports):
+            found = forward_binding(forward, lab.state().allocation.ports)
+            if not found.host:
+                raise UsageError(
+                    "FG0408", f"forward {name!r} has no port yet", hint="run `up`", changed=False
+                )
+        elif port is None and service is not None:
+            found = self._of_bare_name(service)
+        else:
+            hint = f"for a Service in a cluster, call lab.forward(CLUSTER, {name!r})"
+            found = published_ports(lab, name, None if port is None else str(port), if_unknown=hint)[0]
+        return Address(_LOOPBACK.get(found.bind, found.bind), found.host)
+
+    def _of_bare_name(self, service: Service) -> PortBinding:
+        name = service.name
+        found = _main_port(self._lab, service, published_ports(self._lab, name))
+        assigned = service.env.get("PORT", "")
+        if service.image or service.ports or found.target == assigned:
+            return found
+        if name == "web" and assigned:  # every line of a Procfile gets a PORT, but only `web` must use it
+            self._warn(
+                f"web listens on {found.target}, and gets a minute from its start to open its PORT. "
+                f"If {found.target} is its port, set PORT to that in its `env`"
+            )
+            with suppress(UsageError):
+                return published_ports(self._lab, name, assigned)[0]
+        self._only_ports.add((name, found.container))
+        return found
+
+    def changed_meanings(self) -> Iterator[str]:
+        """Say which of those services has opened another port since, which may be the one that was meant."""
+        state = self._lab.store.read() if self._only_ports else None
+        if state is None or state.suspension:
+            return
+        host = open_host(state.runtime, self._lab.state_dir)
+        for name, port in sorted(self._only_ports):
+            ports = {listener.port for listener in host.listeners(Key("service", name)) or ()}
+            if ports > {port}:
+                listed = ", ".join(map(str, sorted(ports)))
+                what = f"{name} meant port {port}, and now listens on several ports: {listed}"
+                yield f"{what} ({_say_which(name)})"
+
+
+def _say_which(name: str) -> str:
+    return f"say which one, as in lab.address({name!r}, PORT) or --url http://{name}:PORT/"
 
 
 def _main_port(lab: Lab, service: Service, ports: tuple[PortBinding, ...]) -> PortBinding:
@@ -51,7 +97,7 @@ def _main_port(lab: Lab, service: Service, ports: tuple[PortBinding, ...]) -> Po
         raise UsageError(
             "FG0408",
             f"service {name!r} listens on several ports: {', '.join(port.target for port in ports)}",
-            hint=f"say which one, as in lab.address({name!r}, PORT) or --url http://{name}:PORT/",
+            hint=_say_which(name),
             changed=False,
         )
     return found

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
 
 from forge.api import verdicts
-from forge.api.addresses import Address, find_address
+from forge.api.addresses import Address
 from forge.api.bounds import Duration, MeasuredTime, invalid, seconds
 from forge.api.calls import await_now, function_name
 from forge.api.certificates import Certificate, find_certificate
@@ -31,7 +31,6 @@ from forge.app import lab as labs
 from forge.app.logs.bundle import export_logs
 from forge.app.logs.follow import LabLogs, LogRequest
 from forge.app.monitor.monitor import Monitor
-from forge.app.outsiders import OUTSIDE
 from forge.app.run_options import DEFAULT_PARALLEL, DEFAULTS, RunOptions
 from forge.errors import ForgeError, UsageError
 from forge.host import command
@@ -242,7 +241,7 @@ class Lab:
         keeps its address during a fault. If it has several ports and none is its `PORT`, say which.
         """
         with self._runner.reading():
-            return find_address(self._lab, name, port)
+            return self._timeline.addresses.find(name, port)
 
     def forward(
         self, cluster: str, service: str, port: int | str | None = None, *, namespace: str | None = None
@@ -416,7 +415,7 @@ class Lab:
         self._crashes_reported = len(crashed)
         if new:
             text = "; ".join(dict.fromkeys(new))
-            if OUTSIDE not in text:
+            if "without a fault" in text:
                 text += ". If that is intended, call lab.expect_crash first"
             raise AssertionError(text)
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 
 from forge.api import evidence
+from forge.api.addresses import Addresses
 from forge.api.bounds import MeasuredTime
 from forge.api.observations import CRASH, NOTE, FaultSpan, Request, TimelineEvent
 from forge.api.runner import Runner
@@ -165,6 +166,10 @@ class Timeline:
     def _outsiders(self) -> OutsiderWatch:
         return OutsiderWatch(self.runner.lab)
 
+    @cached_property
+    def addresses(self) -> Addresses:
+        return Addresses(self.runner.lab, self.warn)
+
     def forget_runs(self) -> None:
         """Take the services as the next look finds them, because they are about to be replaced."""
         with self._lock:
@@ -177,7 +182,7 @@ class Timeline:
         """
         with self._lock:
             runs = service_runs(self.runner.lab)
-            replaced = self._outsiders.look()
+            replaced = [*self._outsiders.look(), *self.addresses.changed_meanings()]
             now = time.time()
             for text in replaced:
                 self.events.append(

@@ -95,9 +95,10 @@ def _snapshot_services(lab: Lab, open_host: labs.HostFactory) -> EvidenceMark:
 
 
 def _snapshot(instance: Observed) -> ServiceSnapshot:
-    return ServiceSnapshot(
-        instance.id, instance.pid, instance.started_at, instance.restarts, instance.phase.value
-    )
+    started_at = instance.started_at
+    if started_at is not None:  # the engine's own time is the same for every command
+        started_at += instance.clock_lead_s
+    return ServiceSnapshot(instance.id, instance.pid, started_at, instance.restarts, instance.phase.value)
 
 
 def _path(lab: Lab, name: str) -> Path:

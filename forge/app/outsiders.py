@@ -3,24 +3,52 @@
 On the embedded runtime a service can listen on a port that another program holds on this machine's localhost.
 That is sound for a Redis that the lab reaches by name. But a test of `localhost:PORT` would judge the other
 program, which no fault touches. Nothing is watched until such a program is found.
+
+The kernel does not say whose a closed connection was, so any connection to that program spoils a verdict.
+A published port settles it: the user has then said where this machine reaches the service.
 """
 
 from __future__ import annotations
 
 import sys
 import time
+from collections.abc import Collection
 from contextlib import suppress
 from functools import cache, cached_property
 
-from forge.app.faults.entrances import SocketTable, read_socket_table
+from forge.app.faults.entrances import Endpoint, SocketTable, read_socket_table
 from forge.app.lab import Lab, open_host
-from forge.errors import ForgeError
+from forge.errors import ForgeError, Unhealthy
 from forge.plan.listeners import Listener, OutsiderUse, is_test_misled
 from forge.spec.services import Service
 from forge.threads import IMPORT_LOCK
 
-OUTSIDE = "outside the lab"
 _LOCALHOST = ("127.0.0.1", "::1", "localhost", "0.0.0.0")  # noqa: S104 - compared, not bound
+
+
+def refuse_held_ports(lab: Lab, *, of_labs_too: bool = False) -> None:
+    """Raise Unhealthy FG0942 if another program holds an unpublished port that a service has asked for.
+
+    It is for a verdict on a command, whose connections Forge cannot follow.
+
+    Args:
+        of_labs_too: Another embedded lab, such as a parallel copy, counts as such a program.
+    """
+    for name, listener in OutsiderWatch(lab).held_ports():
+        if of_labs_too or not listener.is_outsider_a_lab:
+            what = "the command may reach another program in place of the lab"
+            raise Unhealthy("FG0942", what, why=_mix_up(name, listener), hint=_advice(name, listener))
+
+
+def _mix_up(name: str, listener: Listener) -> str:
+    return f"localhost:{listener.port} led to {listener.outsider}, outside the lab, and not to service {name}"
+
+
+def _advice(name: str, listener: Listener) -> str:
+    line = f'ports: ["127.0.0.1::{listener.port}"]'
+    return (
+        f"end that program; to run both, give {name} `{line}` in forge.yaml, and use the address that it gets"
+    )
 
 
 class OutsiderWatch:
@@ -35,7 +63,7 @@ class OutsiderWatch:
 
     def look(self) -> list[str]:
         """Say in which services' place another program was reached since the last look."""
-        held = self._held_ports()
+        held = self.held_ports()
         if not held:
             self._table = None
             return []
@@ -45,27 +73,24 @@ class OutsiderWatch:
         table = read_socket_table()
         if table is None:
             return []
-        closed = _closed_ports(self._table or table, table)
+        before = self._table or table
+        closed = _local_ports(table.closed - before.closed - before.open)
         self._table = table
         found = []
         for name, listener in held:
-            # A health check leaves only closed connections. Parallel copies of a lab may leave no others.
-            connections = table.open | table.closed if listener.is_outsider_a_lab else table.open
-            if any(listener.address in ends for ends in connections):
+            if any(listener.address in ends for ends in table.open | table.closed):
                 self._used.add(name)
+            has_client = not listener.is_outsider_a_lab and listener.port in _local_ports(table.open)
             use = OutsiderUse(
                 by_test=listener.port in dialled,
-                by_unknown_client=listener.port in closed,
-                is_service_used=name in self._used,
+                by_unknown_client=has_client or listener.port in closed,
+                are_parallel_copies=listener.is_outsider_a_lab and name in self._used,
             )
             if is_test_misled(use):
-                found.append(
-                    f"localhost:{listener.port} led to {listener.outsider}, {OUTSIDE}, and not to "
-                    f"service {name} (end that program, ask for the service by name, or publish its port)"
-                )
+                found.append(f"{_mix_up(name, listener)} ({_advice(name, listener)})")
         return found
 
-    def _held_ports(self) -> list[tuple[str, Listener]]:
+    def held_ports(self) -> list[tuple[str, Listener]]:
         """Return the unpublished ports that other programs hold. A published one has its own address."""
         state = self._lab.store.read()
         if state is None or state.runtime != "embedded" or state.suspension:
@@ -125,9 +150,8 @@ def _open_ports() -> set[int]:
     return ports
 
 
-def _closed_ports(before: SocketTable, now: SocketTable) -> set[int]:
-    """Return the ports of localhost whose connections came and went. The kernel no longer knows whose."""
+def _local_ports(connections: Collection[tuple[Endpoint, Endpoint]]) -> set[int]:
     ports: set[int] = set()
-    for ends in now.closed - before.closed - before.open:
+    for ends in connections:
         ports.update(port for address, port in ends if address in _LOCALHOST)
     return ports

@@ -44,7 +44,8 @@ class RunOptions:
         reload: Copy live updates into the programs that reload them, instead of restarting those.
         repeats_one_offs: Run the finished Compose services again. A save, a test and a sweep do not.
         known_state: If the state is still this, a live update is planned from its records.
-        wait: A program that does not become ready is a failure, as with `spec.wait`.
+        wait: A program that does not become ready is a failure, as with `spec.wait`. So is a failed repeat.
+        left_alone: Services that have exited, and that the run neither starts nor edits.
         stay_up_s: Shortens the last wait for programs without a probe, for a caller that then tests them
             itself.
     """
@@ -61,6 +62,7 @@ class RunOptions:
     known_state: State | None = None
     wait: bool = False
     repeats_one_offs: bool = True
+    left_alone: frozenset[Key] = frozenset()
     stay_up_s: float = math.inf
 
     def factories(self, lab: Lab, owner: Owner) -> RuntimeFactories:

@@ -37,7 +37,7 @@ def plan(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS) 
     if state is not None and state.suspension is not None:
         note("the lab is suspended, so it looks stopped to this plan; `up` resumes it and plans again")
     prepared = _prepare(lab, state, note, request)
-    missing = _unsupported(prepared) or _missing_tool(prepared) or folder_in_use(prepared)
+    missing = _unsupported(prepared) or _missing_tool(prepared) or folder_in_use(prepared, note)
     if missing is not None:
         note(f"warning: {missing.what}: {missing.why}; `up` will refuse to start")
     _preflight(lab, prepared, note)
@@ -115,7 +115,8 @@ def up(
         prepared = _prepare(lab, state, listener.note, request, pull=cancel)
         listener.plan(prepared.plan)
         deletions = DeletionPolicy(command).admit(prepared.plan)
-        if missing := _unsupported(prepared) or _missing_tool(prepared) or folder_in_use(prepared):
+        missing = _unsupported(prepared) or _missing_tool(prepared) or folder_in_use(prepared, listener.note)
+        if missing is not None:
             raise missing
         _preflight(lab, prepared, listener.note)
         same_runtime = replace(lab, options=replace(lab.options, runtime=prepared.plan.runtime))
@@ -182,4 +183,6 @@ def _prepare(
         trust_records=state is not None and state == request.known_state,
         reload=request.reload,
         repeats_one_offs=request.repeats_one_offs,
+        repeats_must_succeed=request.wait,
+        left_alone=request.left_alone,
     )

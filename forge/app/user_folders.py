@@ -1,24 +1,47 @@
-"""Keep a lab's services away from folders that the user's running Compose project writes.
+"""Keep services away from another running lab's data, and from what the user's Compose project writes.
 
 A database's lock file does not hold across containers, so a second server would corrupt the first one's data.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from forge.app.lab import Lab, LabOptions
+from forge.app.live_services import observe_services
 from forge.app.reconcile.prepare import PreparedPlan
-from forge.errors import UsageError
+from forge.errors import ForgeError, UsageError
+from forge.host.data_folders import holds_data
 from forge.plan.folders import FolderWriter, is_in_state, overlap, writable_sources
-from forge.plan.runtimes import traits_of
 from forge.plan.values import Key, Verb
 from forge.spec.services import Service
+from forge.state import registry
 from forge.threads import IMPORT_LOCK
 
 FOLDER_IN_USE: Final = "FG0843"
+_IF_SAFE = (
+    "if two writers are safe there, as in source code, list the path under spec.sharedFolders in forge.yaml"
+)
 _STARTS_A_PROCESS = (Verb.CREATE, Verb.START, Verb.UPDATE, Verb.REPLACE)
+
+
+@dataclass(frozen=True, slots=True)
+class _Sharing:
+    """A path that a service is about to write, with its *source* in forge.yaml, and another writer of it."""
+
+    service: str
+    source: str
+    path: Path
+    writer: FolderWriter
+
+    def __str__(self) -> str:
+        what = "it too" if self.writer.path == str(self.path) else self.writer.path
+        other = f"the running {self.writer.program} writes {what}"
+        return f"service {self.service} would write {self.path}, and {other}"
 
 
 def user_folders(service: Service, root: Path) -> dict[str, Path]:
@@ -41,36 +64,53 @@ def _is_special(path: Path) -> bool:
         return False
 
 
-def folder_in_use(prepared: PreparedPlan, *, restarts_all: bool = False) -> UsageError | None:
-    """Return the refusal of a plan that starts a service on a folder that the Compose project writes.
+def folder_in_use(
+    prepared: PreparedPlan, note: Callable[[str], None], *, restarts_all: bool = False
+) -> UsageError | None:
+    """Return the refusal of a plan that starts a second writer, or warn if the folder shows no data.
 
     Args:
         restarts_all: The services that the plan leaves alone will start again too.
     """
-    if not prepared.desired_state.loaded.compose_projects:
-        return None
     mounts = list(_mounts_to_start(prepared, restarts_all=restarts_all))
-    writers = _writers(prepared) if mounts else []
-    conflicts: dict[str, str] = {}
-    projects = set()
+    writers = _other_writers(prepared) if mounts else []
+    shared = []
     for service, source, path in mounts:
-        for writer in writers:
-            if overlap(str(path), writer.path):
-                why = f"service {service} would write {path}, and the running container {writer.container} "
-                why += "writes it too" if writer.path == str(path) else f"writes {writer.path}"
-                conflicts.setdefault(source, why)
-                projects.add(writer.project)
-    if not conflicts:
-        return None
-    stop = " and ".join(f"`docker compose -p {project} stop`" for project in sorted(projects))
-    return UsageError(
-        FOLDER_IN_USE,
-        f"your Compose project is using {', '.join(conflicts)}",
-        why="\n".join(conflicts.values()),
-        hint=f"run {stop} first; if two writers are safe there, as in source code, "
-        "list the path under spec.sharedFolders in forge.yaml",
-        changed=False,
-    )
+        shared += [_Sharing(service, source, path, one) for one in writers if overlap(str(path), one.path)]
+
+    with_compose = [one for one in shared if one.writer.project]
+    if with_compose:
+        commands = sorted({f"`docker compose -p {one.writer.project} stop`" for one in with_compose})
+        return _refusal("your Compose project", with_compose, f"run {' and '.join(commands)} first")
+    with_data = [one for one in shared if _is_data(one)]
+    if with_data:
+        advice = "stop that lab, or keep the data in a named volume, of which each copy gets its own"
+        return _refusal(_labs(with_data), with_data, advice)
+    mounted = [one for one in shared if one.writer.target]
+    if mounted and not prepared.partial:
+        sources = ", ".join(dict.fromkeys(one.source for one in mounted))
+        note(f"warning: {_labs(mounted)} can write {sources} too; {_IF_SAFE}")
+    return None
+
+
+def _is_data(sharing: _Sharing) -> bool:
+    """Whether the other lab has data there."""
+    writer = sharing.writer
+    if Path(writer.path).is_relative_to(sharing.path):
+        return writer.is_at_volume or holds_data(Path(writer.path), writer.target)
+    return holds_data(sharing.path, "")
+
+
+def _labs(shared: Sequence[_Sharing]) -> str:
+    names = {one.writer.lab.environment for one in shared if one.writer.lab}
+    return f"the running lab {', '.join(sorted(names))}"
+
+
+def _refusal(who: str, shared: Sequence[_Sharing], advice: str) -> UsageError:
+    by_source = {one.source: str(one) for one in shared}
+    what = f"{who} is using {', '.join(by_source)}"
+    why = "\n".join(by_source.values())
+    return UsageError(FOLDER_IN_USE, what, why=why, hint=f"{advice}; {_IF_SAFE}", changed=False)
 
 
 def _mounts_to_start(prepared: PreparedPlan, *, restarts_all: bool) -> Iterator[tuple[str, str, Path]]:
@@ -86,17 +126,37 @@ def _mounts_to_start(prepared: PreparedPlan, *, restarts_all: bool) -> Iterator[
                     yield service.name, source, path
 
 
-def _writers(prepared: PreparedPlan) -> list[FolderWriter]:
-    """Ask the lab's engine, and also Docker, where the project may run while the lab runs elsewhere."""
-    with IMPORT_LOCK:
-        from forge.host.engine import Engine
-        from forge.host.engine.compose_writers import folder_writers
+def _other_writers(prepared: PreparedPlan) -> list[FolderWriter]:
+    """Ask the lab's runtime, those of its other copies, and Docker if a Compose project may run there."""
+    owner = prepared.state.owner if prepared.state else None
+    projects = prepared.desired_state.loaded.compose_projects
+    writers = list(prepared.host.folder_writers(projects))
+    engines = {"docker"} if projects else set()
+    for entry in registry.entries():
+        if entry.state_dir == str(prepared.lab.state_dir):
+            continue
+        if entry.runtime == "embedded":
+            with suppress(ForgeError):  # its folder is gone, or its file does not load
+                writers += _embedded_writers(Lab(Path(entry.config), Path(entry.state_dir), LabOptions()))
+        elif overlap(str(Path(entry.config).parent), str(prepared.lab.root)):
+            engines.add(entry.runtime)
+    for runtime in engines - {prepared.plan.runtime}:
+        with IMPORT_LOCK:
+            from forge.host.engine import Engine
 
-    runtime = prepared.plan.runtime
-    engines = [Engine(runtime)] if traits_of(runtime).runs_images else []
-    if runtime != "docker" and Engine("docker").is_reachable():
-        engines.append(Engine("docker"))
-    writers: list[FolderWriter] = []
-    for engine in engines:
-        writers += folder_writers(engine, prepared.desired_state.loaded.compose_projects)
-    return writers
+        if Engine(runtime).is_reachable():
+            writers += prepared.factories.host(runtime).folder_writers(projects)
+    return [writer for writer in writers if writer.project or writer.lab != owner]
+
+
+def _embedded_writers(other: Lab) -> Iterator[FolderWriter]:
+    found = observe_services(other, is_quick=True)
+    running = {name for name, live in found.live.items() if live.is_active}
+    for service in other.load().environment.spec.services if running else ():
+        if service.name not in running:
+            continue
+        targets = {(other.root / one.source).resolve(): one.target for one in service.volumes if one.source}
+        for path in user_folders(service, other.root).values():
+            yield FolderWriter(
+                f"service {service.name}", str(path), targets.get(path, ""), lab=found.state.owner
+            )

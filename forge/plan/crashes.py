@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from forge.plan.lifetimes import EXITED
+from forge.plan.lifetimes import EXITED, REPEAT_FAILED
 from forge.plan.readiness import Program, judge, service_state
 from forge.plan.values import Observed, Phase
 
@@ -27,6 +27,8 @@ class ServiceRun:
     def is_dead(self) -> bool:
         """Whether it is down although nobody asked for that."""
         if self.is_held or self.has_full_disk or self.live.phase is Phase.STOPPED:
+            return False
+        if self.live.detail == REPEAT_FAILED:
             return False
         return judge(Program([service_state(self.live)])).is_down
 

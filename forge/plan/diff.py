@@ -13,7 +13,7 @@ from dataclasses import replace
 from forge.errors import NotOurs, UsageError
 from forge.plan.data import CACHE_VOLUMES, declared_size, is_named_volume, is_resized
 from forge.plan.kinds import TRAITS
-from forge.plan.lifetimes import EXITED
+from forge.plan.lifetimes import EXITED, REPEAT_FAILED
 from forge.plan.resources import ServiceResource
 from forge.plan.restarts import RestartTrigger, with_causes, with_restarts
 from forge.plan.values import (
@@ -238,6 +238,8 @@ def _running(desired: Desired, found: Observed, recorded: Recorded | None) -> Ch
             return Change(Verb.START, key, "the lab is being restarted")
         case Phase.COMPLETED:
             return Change(Verb.KEEP, key, EXITED if found.detail == EXITED else "completed")
+        case Phase.FAILED if found.detail == REPEAT_FAILED:
+            return Change(Verb.KEEP, key, REPEAT_FAILED)
         case Phase.STOPPED | Phase.FAILED if not desired.start:
             return Change(Verb.KEEP, key, "does not start by itself (autoStart: false)")
         case Phase.STOPPED if found.detail.startswith(UNREACHABLE):

@@ -6,6 +6,7 @@ import posixpath
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
+from forge.plan.values import Owner
 from forge.spec.services import Service
 
 LAB_FOLDER = "."
@@ -13,11 +14,20 @@ LAB_FOLDER = "."
 
 @dataclass(frozen=True, slots=True)
 class FolderWriter:
-    """A running container of the user's Compose project, and a path on this machine that it can write."""
+    """A running program, and a path on this machine that it can write.
 
-    container: str
-    project: str
+    Attributes:
+        target: Where it has that path mounted.
+        is_at_volume: Its image has a `VOLUME` there.
+        lab, project: The lab or the Compose project that it belongs to.
+    """
+
+    program: str
     path: str
+    target: str = ""
+    is_at_volume: bool = False
+    lab: Owner | None = None
+    project: str = ""
 
 
 def writable_sources(service: Service) -> list[str]:

@@ -4,7 +4,8 @@ The code alone says nothing: a migration ends with 0, and so does PostgreSQL aft
 is a job if forge.yaml says so (its `Lifetime`), or if it ended during the `up` that started it (`left_as` in
 its record). If that `up` left it running, Forge does not know, and says which line would settle it.
 
-Like `docker compose up -d`, `up` repeats a one-off that nothing waits for, and does not fail with the repeat.
+Like `docker compose up -d`, a plain `up` repeats a one-off that nothing waits for, and only warns if that
+fails. `status` and `up --wait` report the failure, unless `job: true` says that the first run was enough.
 """
 
 from __future__ import annotations
@@ -22,19 +23,17 @@ EXITED = (
 )
 """The `detail` of a COMPLETED service that may be a finished job, or a server that is down."""
 REPEAT_FAILED = "succeeded earlier, and failed when it ran again"
+"""The `detail` of a FAILED one-off. Only a whole `up`, or a command that names it, starts it again."""
+IF_ONCE = "if it must run only once, as `createdb` must, give it `job: true` in forge.yaml"
 _LONG_RUN_S = 300
 _KILLED_BY_SIGNAL = 128
 IF_A_JOB = "if it is meant to end, give it `job: true` in forge.yaml"
 
 
 def with_exit_judged(live: Observed, lifetime: Lifetime, record: Recorded | None) -> Observed:
-    """Mark a server that exited with 0 as failed, and a service that may be one with EXITED.
-
-    A failed repeat counts as the exit with 0 that came before it.
-    """
+    """Mark a server that exited with 0 as failed, and a service that may be one with EXITED."""
     if live.phase is Phase.FAILED and record is not None and record.is_repeat:
-        completed = replace(live, phase=Phase.COMPLETED, detail=REPEAT_FAILED)
-        return with_exit_judged(completed, lifetime, record)
+        return live if lifetime is Lifetime.SERVER else replace(live, detail=REPEAT_FAILED)
     if live.phase is not Phase.COMPLETED:
         return live
     left_as = record.left_as if record is not None else None
@@ -44,6 +43,11 @@ def with_exit_judged(live: Observed, lifetime: Lifetime, record: Recorded | None
     if lifetime is Lifetime.UNKNOWN and left_as is Phase.RUNNING:
         return replace(live, detail=EXITED)
     return live
+
+
+def has_succeeded(live: Observed) -> bool:
+    """Whether a service has exited, and its last run or the one that this repeated ended with 0."""
+    return live.phase is Phase.COMPLETED or live.detail == REPEAT_FAILED
 
 
 def starts_again(desired: Desired) -> bool:
@@ -71,11 +75,11 @@ def with_due_services(
     """
     marked = dict(observed)
     for key, live in observed.items():
-        if live.phase is not Phase.COMPLETED or key not in desired:
+        if not has_succeeded(live) or key not in desired:
             continue
         may_be_needed = live.detail == EXITED and (bool(named) or recorded[key].has_listened)
         if key in named or (starts_again(desired[key]) and (is_whole_up or may_be_needed)):
-            marked[key] = replace(live, phase=Phase.FAILED)
+            marked[key] = replace(live, phase=Phase.FAILED, detail="")
     return marked
 
 

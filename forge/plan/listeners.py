@@ -88,17 +88,17 @@ class OutsiderUse:
 
     Attributes:
         by_test: The process of the test or the sweep.
-        by_unknown_client: A connection has come and gone. It may be the test's `curl`, or a stranger's.
-        is_service_used: The service itself has clients.
+        by_unknown_client: Some process, which may be the test's `curl`, or a stranger.
+        are_parallel_copies: That program is another lab, and this lab's service has clients too.
     """
 
     by_test: bool = False
     by_unknown_client: bool = False
-    is_service_used: bool = False
+    are_parallel_copies: bool = False
 
 
 def is_test_misled(use: OutsiderUse) -> bool:
-    return use.by_test or (use.by_unknown_client and not use.is_service_used)
+    return use.by_test or (use.by_unknown_client and not use.are_parallel_copies)
 
 
 def mix_up(listeners: Collection[Listener]) -> str:
@@ -112,12 +112,10 @@ def mix_up(listeners: Collection[Listener]) -> str:
 
 def port_warnings(service: ServiceResource, listeners: Collection[Listener]) -> Iterator[str]:
     """Name the addresses at which this machine would expect the service, and does not reach it."""
-    published = {port.container for port in service.tcp_ports}
     by_port = {listener.port: listener for listener in listeners}
     for listener in by_port.values():
-        # Copies of a lab run side by side, and are reached at their published ports.
-        is_expected = listener.is_outsider_a_lab and (bool(service.image) or listener.port in published)
-        if listener.outsider and not listener.misled and not is_expected:
+        # Copies of a lab run side by side, each at the addresses that `up` prints.
+        if listener.outsider and not listener.misled and not listener.is_outsider_a_lab:
             yield f"{_holds(listener)}, so this machine's clients of that port do not reach the service"
     for port in unserved(service, listeners) if listeners else ():
         if port.container in by_port:

@@ -187,6 +187,7 @@ class Observed:
         size: A named volume's size in bytes; 0 if it has none, and None if this host could not give it one.
         ended_runs: The last runs of a service that its restart policy has started again, oldest first.
         tmpfs: The paths at which a container has one.
+        clock_lead_s: What was subtracted from the engine's times, to put them on this machine's clock.
     """
 
     key: Key
@@ -208,6 +209,7 @@ class Observed:
     size: int | None = None
     ended_runs: tuple[EndedRun, ...] = ()
     tmpfs: tuple[str, ...] = ()
+    clock_lead_s: float = 0.0
 
     @property
     def is_active(self) -> bool:
@@ -244,7 +246,7 @@ class Recorded:
         refused: What its last run did not delete, because the plan had not named it.
         depends_on: As in `Desired`; None from an earlier release.
         left_as: RUNNING if a run left the service so, and COMPLETED for a set-up container; see lifetimes.py.
-        has_listened: A run left the service listening on a port, so it is no one-off.
+        has_listened: A run left the service listening on a port, or could not tell, so it is no one-off.
         is_repeat: The service is a Compose one-off that had exited with 0 before its last run.
     """
 

@@ -142,6 +142,7 @@ def test_a_late_server_keeps_its_address_and_only_requests_to_that_count(forge):
 
         def dial_the_outsider():
             socket.create_connection(("127.0.0.1", port)).close()
+            outsider.accept()[0].close()
             with pytest.raises(AssertionError, match="outside the lab, and not to service web"):
                 lab.assert_no_crashes()
 

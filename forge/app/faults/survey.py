@@ -7,7 +7,6 @@ from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 
 from forge.app.lab import Lab
-from forge.app.listening import ports_of
 from forge.app.live_services import observe_services
 from forge.app.run_options import RunOptions
 from forge.app.up import plan
@@ -40,7 +39,7 @@ def find_facts(lab: Lab, request: RunOptions) -> LabFacts:
     """Look at a lab before the sweep changes it. Raises what would keep it from starting again."""
     prepared = plan(lab, lambda _: None, request)
     DeletionPolicy("fault sweep").admit(prepared.plan)
-    refusal = folder_in_use(prepared, restarts_all=True)
+    refusal = folder_in_use(prepared, lambda _: None, restarts_all=True)
     if refusal is not None:
         raise refusal
     services = prepared.desired_state.spec.spec.services
@@ -134,7 +133,7 @@ def listening(lab: Lab, services: Sequence[Service]) -> dict[str, set[int]]:
     for service in services:
         live = found.live.get(service.name)
         if live is not None and live.is_active:
-            ports[service.name] = ports_of(service, live, found.host)
+            ports[service.name] = found.host.listening_ports(live) or set()
     return ports
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 
 from forge.app.lab import Lab, now
@@ -14,7 +14,7 @@ from forge.app.reconcile.desired import (
     load_desired_state,
 )
 from forge.app.reconcile.recalled import state_without_refresh
-from forge.app.reconcile.resume import with_resumed, without_reruns
+from forge.app.reconcile.resume import with_left_alone, with_resumed, without_reruns
 from forge.app.restarts.live_updates import LiveUpdates, with_rebuilds
 from forge.app.restarts.tracker import RestartTracker
 from forge.errors import UsageError
@@ -63,6 +63,7 @@ class PreparedPlan:
     named: frozenset[Key] = frozenset()
     repeats: frozenset[Key] = frozenset()
     is_whole_up: bool = False
+    repeats_must_succeed: bool = False
 
     @property
     def leaves_faults(self) -> bool:
@@ -86,6 +87,8 @@ def prepare(  # noqa: PLR0913 - independent options
     trust_records: bool = False,
     reload: bool = False,
     repeats_one_offs: bool = True,
+    repeats_must_succeed: bool = False,
+    left_alone: Collection[Key] = (),
 ) -> PreparedPlan:
     """Plan the resources in *only*, or all. For *pull*, see `choose_runtime`."""
     early = None if only or trust_records else begin_observing(state, factories.host)
@@ -110,9 +113,10 @@ def prepare(  # noqa: PLR0913 - independent options
     observed = _selected_observations(found, desired_state, only)
     named = set(only) - {fault.key for fault in known.faults}
     is_whole_up = repeats_one_offs and not only
-    observed = with_due_services(observed, desired_state.resources, recorded, named, is_whole_up=is_whole_up)
+    wanted = with_left_alone(desired_state.resources, observed, left_alone)
+    observed = with_due_services(observed, wanted, recorded, named, is_whole_up=is_whole_up)
 
-    desired = without_reruns(known.owner, desired_state.resources, observed, recorded)
+    desired = without_reruns(known.owner, wanted, observed, recorded)
     desired_state = replace(desired_state, resources=desired)
     restarts = RestartTracker(lab.state_dir, live_state, desired, desired_state.clusters, observed)
     changes, forced = plan_changes(
@@ -141,6 +145,7 @@ def prepare(  # noqa: PLR0913 - independent options
         named=frozenset(named),
         repeats=_repeats(changes, desired, found, recorded),
         is_whole_up=is_whole_up,
+        repeats_must_succeed=repeats_must_succeed,
     )
 
 

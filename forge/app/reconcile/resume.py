@@ -1,13 +1,13 @@
-"""Adjust the desired state for what `stop` halted, so that the next run picks up where the lab left off."""
+"""Adjust the desired state for what is not running, so that the next run picks up where the lab left off."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
 from forge.plan.diff import diff
 from forge.plan.resources import StepResource
-from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded, Verb
+from forge.plan.values import Desired, Key, Need, Observed, Owner, Phase, Recorded, Verb
 
 
 def with_resumed(desired: Mapping[Key, Desired], recorded: Mapping[Key, Recorded]) -> dict[Key, Desired]:
@@ -16,6 +16,31 @@ def with_resumed(desired: Mapping[Key, Desired], recorded: Mapping[Key, Recorded
         key: replace(one, start=True) if key in recorded and recorded[key].resume else one
         for key, one in desired.items()
     }
+
+
+def with_left_alone(
+    desired: Mapping[Key, Desired], observed: Mapping[Key, Observed], exited: Collection[Key]
+) -> Mapping[Key, Desired]:
+    """Want the *exited* services as they are, even if edited. Their dependents inherit what they need."""
+    if not exited:
+        return desired
+
+    def needs_of(one: Desired) -> Iterator[Need]:
+        for need in one.needs:
+            if need.key in exited:
+                yield from (own for own in needs_of(desired[need.key]) if own.key.kind == "service")
+            else:
+                yield need
+
+    wanted = {}
+    for key, one in desired.items():
+        if key in exited:
+            found = observed[key].fingerprint if key in observed else None
+            as_it_is = replace(one, start=False, fingerprint=found or one.fingerprint)
+            wanted[key] = replace(as_it_is, needs=(), watched=(), replaces_with=())
+        else:
+            wanted[key] = replace(one, needs=tuple(dict.fromkeys(needs_of(one))))
+    return wanted
 
 
 def without_reruns(

@@ -7,7 +7,6 @@ from contextlib import suppress
 from dataclasses import replace
 
 from forge.app.journal import Journal
-from forge.app.listening import ports_of
 from forge.app.readiness.builds import build_ids
 from forge.app.readiness.ports import PortsTarget
 from forge.app.readiness.services import ServiceTarget
@@ -15,7 +14,7 @@ from forge.app.readiness.waits import Awaited
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.reconcile.repeats import RepeatTarget
 from forge.errors import ForgeError
-from forge.plan.lifetimes import EXITED, REPEAT_FAILED, left_out
+from forge.plan.lifetimes import EXITED, IF_ONCE, REPEAT_FAILED, left_out
 from forge.plan.listeners import port_warnings, working_ports
 from forge.plan.patience import PATIENCE_S, SHORT_PATIENCE_S, Expectation
 from forge.plan.reports.run import RunOutcome
@@ -58,6 +57,8 @@ class ServiceWaits:
     def _may_fail(self, key: Key) -> bool:
         """Whether it is a repeat that the command does not name, and whose health no service waits for."""
         if key not in self._prepared.repeats or key in self._prepared.named:
+            return False
+        if self._prepared.repeats_must_succeed and self._desired[key].lifetime is not Lifetime.JOB:
             return False
         return not any(Need(key, Condition.HEALTHY) in one.needs for one in self._desired.values())
 
@@ -124,6 +125,8 @@ class ServiceWaits:
             before = self._prepared.observed.get(key)
             if before is not None and before.detail == EXITED and not self._has_started(key):
                 not_ready[str(key)] = EXITED
+            if not self._prepared.partial:
+                self._host.offer_ports(key)
             listeners = self._host.listeners(key) if key not in self._faulted else None
             if listeners is not None:
                 ports[key] = working_ports(desired.resource, listeners)
@@ -178,16 +181,15 @@ class ServiceWaits:
         record = self._journal.state.resources[key]
         earlier = self._prepared.state.resources.get(key, record) if self._prepared.state else record
         service = next(one for one in self._prepared.desired_state.spec.spec.services if one.name == key.name)
-        is_listening = live.is_active and bool(ports_of(service, live, self._host))
         has_listened = earlier.has_listened and self._planned.get(key) not in _MAKES_ANEW
-        record = replace(record, has_listened=is_listening or has_listened)
+        if not has_listened and live.phase is Phase.RUNNING:
+            ports = self._host.listening_ports(live)
+            has_listened = ports is None or bool(ports)  # what may be a database must not fail unnoticed
+        record = replace(record, has_listened=has_listened)
 
         has_failed = live.phase is Phase.FAILED or (live.is_active and live.restarts > 0)
-        if key in self._prepared.repeats and has_failed and not is_listening:
-            note(
-                f"warning: {key} {REPEAT_FAILED}; see `praxis-forge service logs {key.name}`. "
-                "To run it only once, give it `job: true` in forge.yaml"
-            )
+        if key in self._prepared.repeats and has_failed and not has_listened:
+            note(f"warning: {key} {REPEAT_FAILED}; see `praxis-forge service logs {key.name}`; {IF_ONCE}")
             return replace(record, left_as=earlier.left_as, is_repeat=True)
         if live.is_active and service.auto_start:
             return replace(record, left_as=Phase.RUNNING, is_repeat=False)

@@ -111,10 +111,11 @@ class SupervisorClient:
         raw = self._request({"op": "links", "reload": reload})
         return None if raw is None else dict(raw["ok"])
 
-    def bindings(self, name: str) -> dict[str, Any] | None:
-        """Return `Network.bindings`, or None without a daemon that knows them."""
+    def bindings(self, name: str, *, offers_ports: bool = False) -> dict[str, Any] | None:
+        """Return `Network.bindings`, or None without a daemon that knows them. It may first `offer_ports`."""
+        request = {"op": "bindings", "name": name, "offers_ports": offers_ports}
         try:
-            raw = self._request({"op": "bindings", "name": name}) if self._knows_bindings else None
+            raw = self._request(request) if self._knows_bindings else None
         except OperationFailed as error:
             if error.code != "FG0506":
                 raise

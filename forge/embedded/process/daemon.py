@@ -138,6 +138,8 @@ class SupervisorDaemon:
                     self._switch.reload()
                 return self._switch.report() | {"resolves_names": True}
             case "bindings":
+                if request.get("offers_ports"):
+                    self._network.offer_ports(request["name"])
                 return self._network.bindings(request["name"])
             case "adopt":
                 return self._adopt(request["name"], request["pid"], request["fd"])

@@ -126,6 +126,9 @@ class Localhost:
 
     def on_exit(self, process: str) -> None:
         self._bound.pop(process, None)
+        self.offer_ports(process)
+
+    def offer_ports(self, process: str) -> None:
         for port in self._listeners.ports_of(process):
             self._offer_to_machine(port)
 
@@ -149,24 +152,24 @@ class Localhost:
         return None
 
     def _offer_to_machine(self, port: Port) -> None:
-        """Let the machine's own localhost reach the lab's only wildcard listener on a port, if it is free."""
-        endpoints = {}
+        """Let the machine's own localhost reach the lab's only wildcard listener on a port, if it is free.
+
+        While its process is down the port stays claimed, or its clients would reach another copy of the lab.
+        """
+        endpoints: dict[str, list[Address]] = {}
         hosts = self._listeners.hosts_on(port)
         if len(hosts) == 1 and self._publisher(port) is None:
             for loopback in (LOCALHOST, LOCALHOST_6):
                 listener = self._listeners.find(min(hosts), loopback, port)
-                if listener is not None and self._is_offered(listener):
-                    endpoints[loopback] = listener.address
+                if listener is not None and listener.is_wildcard:
+                    endpoints[loopback] = [listener.address] if listener.process in self._running else []
         if port in self._loans and not (endpoints and self._loans[port].is_open):
             self._loans.pop(port).close()
-        if endpoints:
+        if any(endpoints.values()) or port in self._loans:
             with contextlib.suppress(OSError):  # the port has another use
                 if port not in self._loans:
                     self._loans[port] = _BorrowedPort(port)
                 self._loans[port].relay(endpoints)
-
-    def _is_offered(self, listener: Listener) -> bool:
-        return listener.is_wildcard and listener.process in self._running
 
 
 class _BorrowedPort:
@@ -185,14 +188,14 @@ class _BorrowedPort:
             addresses += relay.listening
         return addresses
 
-    def relay(self, endpoints: Mapping[str, Address]) -> None:
+    def relay(self, endpoints: Mapping[str, list[Address]]) -> None:
         relay_type = TcpRelay if self._port.protocol == "tcp" else PublishedUdpPort
         try:
-            for loopback, endpoint in endpoints.items():
+            for loopback, addresses in endpoints.items():
                 if loopback not in self._relays:
                     listen = [(loopback, self._port.number)]
                     self._relays[loopback] = relay_type(asyncio.get_running_loop(), listen, [LOCALHOST_6])
-                self._relays[loopback].set_endpoints([endpoint])
+                self._relays[loopback].set_endpoints(addresses)
         except OSError:
             self.close()
             raise

@@ -81,6 +81,10 @@ class Network:
             reached += [(process, port) for port in ports]
         return self._localhost.report(name) | {"published": published, "reached": reached}
 
+    def offer_ports(self, name: str) -> None:
+        """Borrow the ports of the machine's localhost that have become free since the process bound them."""
+        self._localhost.offer_ports(name)
+
     def wants(self, spec: ProcessSpec) -> bool:
         """Whether a process should start with the filter."""
         return host_of(spec) is not None and not _why_unfiltered(spec)

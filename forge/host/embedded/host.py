@@ -279,6 +279,19 @@ class EmbeddedHost:
     def last_listeners(self, service: Key) -> Sequence[Listener] | None:
         return last_listeners(self._client, service.name)
 
+    def listening_ports(self, observed: Observed) -> set[int] | None:
+        listeners = self.listeners(observed.key)
+        if listeners is not None:
+            return {listener.port for listener in listeners}
+        current = self.inspect_service(observed.key, observed.key.name)
+        return None if current is not None and current.phase is Phase.RUNNING else set()
+
+    def offer_ports(self, service: Key) -> None:
+        self._client.bindings(service.name, offers_ports=True)
+
+    def folder_writers(self, projects: object) -> tuple[()]:  # noqa: ARG002 - it has no containers
+        return ()
+
     def cpu_wait_s(self, observed: Observed) -> float:
         return 0.0 if observed.pid is None else cpu_waits.cpu_wait_s(observed.pid)
 

@@ -27,7 +27,7 @@ from urllib.parse import urlsplit
 from forge.errors import ForgeError, Interrupted, OperationFailed, ToolMissing
 from forge.host import command
 from forge.host.command import CommandOutput
-from forge.host.engine import errors
+from forge.host.engine import clock, errors
 from forge.host.engine.errors import EngineError
 from forge.host.engine.models import ContainerExit, ContainerInfo, NetworkInfo, normalize_image_id
 from forge.plan.interfaces.progress import Cancel
@@ -56,6 +56,7 @@ class Engine:
         self.runtime: Literal["docker", "podman"] = "podman" if self.is_podman else "docker"
         self._host = f"unix://{socket}" if socket else None
         self._has_responded = False
+        self._clock_lead_s = 0.0
         self._inspect_together = BatchedCalls(self.inspect_containers)
         self._exit_events_together = BatchedCalls(self._exit_events)
 
@@ -230,6 +231,12 @@ class Engine:
         """Render a Go template over the engine's `info`."""
         return self.query("read the engine's settings", "info", "--format", template)
 
+    def measure_clock(self) -> float:
+        """Return how many seconds the engine's clock is ahead of this machine's. Podman does not tell."""
+        if not self.is_podman:
+            self._clock_lead_s = clock.lead_s(self.endpoint, partial(self.info, "{{.SystemTime}}"))
+        return self._clock_lead_s
+
     def containers(self, *filters: Any, names: Collection[str] = ()) -> list[ContainerInfo]:
         """Inspect the containers that match all (key, value) *filters*, plus those called *names*."""
         flags = [f"--filter={key}={value}" for key, value in filters]
@@ -341,7 +348,8 @@ class Engine:
         return exits
 
     def _exit_events(self, container_ids: Sequence[str]) -> list[dict[str, Any]]:
-        bounds = ["--stream=false"] if self.is_podman else ["--since=0", f"--until={time.time():.6f}"]
+        now = time.time() + self._clock_lead_s  # the engine would wait for a time in its future
+        bounds = ["--stream=false"] if self.is_podman else ["--since=0", f"--until={now:.6f}"]
         filters = [
             "--filter=event=die",
             "--filter=event=start",

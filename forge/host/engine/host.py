@@ -10,13 +10,15 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import cache, cached_property
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from forge.errors import ForgeError, OperationFailed
 from forge.host.copied_files import CopiedFiles
-from forge.host.engine import containers, health, kernel, labels, logs, networks, remote, volumes
+from forge.host.engine import clock, containers, health, kernel, labels, logs, networks, remote, volumes
 from forge.host.engine.client import Engine
 from forge.host.engine.create_args import HostUser
 from forge.host.engine.disks import EngineDisks
+from forge.host.engine.listening import listening_ports
 from forge.host.engine.models import ContainerInfo
 from forge.host.engine.observed import (
     ended_runs,
@@ -33,7 +35,11 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, ServiceResource
 from forge.plan.values import Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
-from forge.threads import in_background
+from forge.threads import IMPORT_LOCK, in_background
+
+if TYPE_CHECKING:
+    from forge.plan.folders import FolderWriter
+    from forge.spec.compose.project import ProjectIdentity
 
 _FRESH_S = 1.0
 """How long an inspection tells health checks where a container listens."""
@@ -195,10 +201,12 @@ class ContainerHost:
         if self._engine.is_podman:
             container = infer_podman_status(container, time.time())
         is_active = container.is_up or container.status == "restarting"
+        shares_our_clock = cpu_waits.is_in_container(container.state.pid or 0, container.id)
+        lead_s = self._engine.measure_clock() if is_active and not shares_our_clock else 0.0
         exits = self._engine.exits(container.id) if is_active and container.restarts else []
         last_code = exits[-1].code if exits and container.is_up else None
         observed = observe_service(key, container, network_ids, last_code)
-        return replace(observed, ended_runs=ended_runs(container, exits))
+        return clock.on_our_clock(replace(observed, ended_runs=ended_runs(container, exits)), lead_s)
 
     def listeners(self, service: Key) -> None:  # noqa: ARG002 - an engine does not know them
         return None
@@ -208,6 +216,21 @@ class ContainerHost:
 
     def last_listeners(self, service: Key) -> None:  # noqa: ARG002 - an engine does not know them
         return None
+
+    def listening_ports(self, observed: Observed) -> set[int] | None:
+        _, container = self._inspected.get(observed.id, (0.0, None))
+        if container is not None and container.network_mode == "host":  # it would show every program's
+            return set()
+        return listening_ports(self._engine, observed)
+
+    def offer_ports(self, service: Key) -> None:
+        """Do nothing: an engine serves only published ports."""
+
+    def folder_writers(self, projects: Collection[ProjectIdentity]) -> list[FolderWriter]:
+        with IMPORT_LOCK:
+            from forge.host.engine.folder_writers import folder_writers
+
+        return list(folder_writers(self._engine, projects))
 
     def cpu_wait_s(self, observed: Observed) -> float:
         if observed.pid is None or not cpu_waits.is_in_container(observed.pid, observed.id):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from forge.errors import ForgeError
 from forge.plan.interfaces.disks import Disks
@@ -18,6 +18,10 @@ from forge.plan.resources import (
 )
 from forge.plan.values import Key, Observed, Owner
 from forge.probes.result import ProbeResult
+
+if TYPE_CHECKING:
+    from forge.plan.folders import FolderWriter
+    from forge.spec.compose.project import ProjectIdentity
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,6 +213,18 @@ class Host(Protocol):
 
     def listeners(self, service: Key) -> Sequence[Listener] | None:
         """Return where a running service listens, by port. None if the runtime cannot tell."""
+        ...
+
+    def listening_ports(self, observed: Observed) -> set[int] | None:
+        """Return the TCP ports on which a running service listens, or None if that cannot be seen."""
+        ...
+
+    def offer_ports(self, service: Key) -> None:
+        """Let this machine's localhost lead to a service's unpublished ports that have become free."""
+        ...
+
+    def folder_writers(self, projects: Collection[ProjectIdentity]) -> Sequence[FolderWriter]:
+        """List what the running containers of any lab, and of these Compose projects, can write."""
         ...
 
     def cpu_wait_s(self, observed: Observed) -> float:

@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from forge.errors import ForgeError
 from forge.plan.faults import Fault
-from forge.plan.lifetimes import EXITED, IF_A_JOB, starts_again
+from forge.plan.lifetimes import EXITED, IF_A_JOB, IF_ONCE, REPEAT_FAILED, starts_again
 from forge.plan.readiness import Cause, Program, Verdict, are_judged, judge, service_state
 from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded
 from forge.probes.result import ProbeResult
@@ -157,6 +157,9 @@ def why_down(live: Observed, desired: Desired | None, recorded: Recorded | None)
     if live.phase not in (Phase.FAILED, Phase.BROKEN, Phase.STARTING):
         return ""
     reason = judge(Program([service_state(live)])).reason
+    if live.detail == REPEAT_FAILED:
+        is_declared_job = desired is not None and desired.lifetime is Lifetime.JOB
+        return "" if is_declared_job else f"{reason} when it ran again; {IF_ONCE}"
     if live.exit_code == 0 and desired is not None and desired.lifetime is Lifetime.SERVER_OR_SETUP:
         return f"{reason}; {IF_A_JOB}"
     return reason

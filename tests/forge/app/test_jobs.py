@@ -92,22 +92,23 @@ def fail_from_the_next_start(lab, monkeypatch):
 
 
 @pytest.mark.parametrize("ends_during_up", [True, False])
-def test_a_one_off_that_works_only_once_fails_no_later_up(lab, monkeypatch, ends_during_up):
+def test_a_one_off_that_works_only_once_fails_no_plain_up(lab, monkeypatch, ends_during_up):
     one_off = f"name: a, {COMPOSE}, {ENDS if ends_during_up else 'args: [serve]'}"
-    lab.write(file(one_off))
+    lab.write(file(one_off) + "  wait: true\n")
     lab.up()
     lab.machine.containers["lab-a"].has_exited = True
     fail_from_the_next_start(lab, monkeypatch)
     for _ in range(2):
         lab.notes.clear()
-        assert runs_again(lab, wait=True)
+        assert runs_again(lab)
         assert "failed when it ran again" in lab.notes[-1]
-        assert look(lab).ok == ends_during_up  # otherwise it may be a worker
+        assert look(lab).rows[-1].drift[0].startswith("exited with 1 when it ran again")
+        assert lab.up(replace(lab.request, wait=True))[1].failed
     assert not runs_again(lab, repeats_one_offs=False)
     assert services.start(lab.lab, ["a"], lab.listener, lab.cancel, lab.request)[1].failed
     lab.write(file(f"{one_off}, job: true"))
-    assert not runs_again(lab)
-    assert look(lab).ok
+    assert not runs_again(lab, wait=True)
+    assert (look(lab).ok, look(lab).rows[-1].live.phase) == (True, "failed")
 
 
 def test_an_edited_one_off_must_succeed(lab):
@@ -118,8 +119,9 @@ def test_an_edited_one_off_must_succeed(lab):
     assert lab.up()[1].failed
 
 
-def test_a_stopped_server_is_no_one_off(lab, monkeypatch):
-    monkeypatch.setattr("forge.app.reconcile.service_waits.ports_of", lambda *_: {5432})
+@pytest.mark.parametrize("ports", [{5432}, None], ids=["it listens", "nothing tells"])
+def test_a_stopped_server_is_no_one_off(lab, monkeypatch, ports):
+    lab.machine.listening["a"] = ports
     lab.write(file(f"name: a, {COMPOSE}"))
     lab.up()
     lab.machine.containers["lab-a"].has_exited = True

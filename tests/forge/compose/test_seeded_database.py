@@ -75,7 +75,7 @@ def test_a_second_up_succeeds_as_under_compose(shop):
     shop("up")
     for _ in range(2):
         shop.docker("stop", f"{shop.folder.name}-db")
-        said = shop("up", "--wait").stderr
+        said = shop("up").stderr
         assert "service/create succeeded earlier" in said
         assert "`praxis-forge --runtime docker service start seed`" in said
-        shop("status")
+        shop("status", check=6)

@@ -88,6 +88,8 @@ class Machine:
     image_ids: dict[str, str] = field(default_factory=dict)
     taken: dict[str, str] = field(default_factory=dict)
     ports: dict[int, str] = field(default_factory=dict)
+    listening: dict[str, set[int] | None] = field(default_factory=dict)
+    folder_writers: list = field(default_factory=list)
     slow: float = 0.0
     cpu_wait_s: float = 0.0
     now: Callable[[], float] = time.monotonic
@@ -248,6 +250,15 @@ class FakeHost:
 
     def expected_listeners(self, service, port):
         return ()
+
+    def listening_ports(self, observed):
+        return self.machine.listening.get(observed.key.name, set())
+
+    def offer_ports(self, service):
+        pass
+
+    def folder_writers(self, projects):
+        return self.machine.folder_writers
 
     def last_listeners(self, service):
         return self.listeners(service)

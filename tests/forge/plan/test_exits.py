@@ -6,6 +6,7 @@ import pytest
 
 from forge.plan.crash_loops import crash_period_s, survival_s
 from forge.plan.crashes import ServiceRun, crashes, unexplained_exits
+from forge.plan.diff import change_of
 from forge.plan.lifetimes import (
     EXITED,
     REPEAT_FAILED,
@@ -45,7 +46,9 @@ def record(**fields):
         ("completed", Lifetime.UNKNOWN, None, live("completed")),
         ("completed", Lifetime.UNKNOWN, record(is_repeat=True), live("completed")),
         ("completed", Lifetime.UNKNOWN, record(left_as=Phase.RUNNING), live("completed", detail=EXITED)),
-        ("failed", Lifetime.UNKNOWN, record(is_repeat=True), live("completed", detail=REPEAT_FAILED)),
+        ("failed", Lifetime.UNKNOWN, record(is_repeat=True), live("failed", detail=REPEAT_FAILED)),
+        ("failed", Lifetime.JOB, record(is_repeat=True), live("failed", detail=REPEAT_FAILED)),
+        ("failed", Lifetime.SERVER, record(is_repeat=True), live("failed")),
         ("failed", Lifetime.UNKNOWN, record(), live("failed")),
         ("failed", Lifetime.JOB, None, live("failed")),
         ("running", Lifetime.SERVER, record(is_repeat=True), live("running")),
@@ -59,7 +62,6 @@ def test_what_an_exit_means(phase, lifetime, recorded, expected):
 DUE = {
     "up repeats a one-off": (ONE_OFF, "", False, [], True, True),
     "a save does not": (ONE_OFF, "", False, [], False, False),
-    "nor does the start of another service": (ONE_OFF, REPEAT_FAILED, False, [DB], False, False),
     "up repeats no declared job": (JOB, "", False, [], True, False),
     "nor one of forge.yaml": (NATIVE, "", False, [], True, False),
     "nor one that starts by hand": (BY_HAND, "", False, [], True, False),
@@ -189,3 +191,19 @@ def test_an_exit_that_may_be_a_jobs_is_named_once():
     exited = changed(RUNNING, phase=Phase.COMPLETED, detail=EXITED)
     before = {"a": RUNNING, "b": exited, "c": RUNNING}
     assert unexplained_exits(before, {"a": exited, "b": exited, "c": RUNNING, "new": exited}) == ["a"]
+
+
+@pytest.mark.parametrize(
+    ("desired", "named", "is_up", "verb"),
+    [
+        (ONE_OFF, [], True, Verb.START),
+        (ONE_OFF, [DB], False, Verb.KEEP),
+        (JOB, [], True, Verb.KEEP),
+        (JOB, [KEY], False, Verb.START),
+    ],
+)
+def test_a_failed_repeat_runs_again_only_when_a_success_would(desired, named, is_up, verb):
+    failed = Observed(KEY, None, "f", Phase.FAILED, exit_code=1, detail=REPEAT_FAILED)
+    found = with_due_services({KEY: failed}, {KEY: desired}, {KEY: record()}, named, is_whole_up=is_up)
+    assert change_of(replace(desired, fingerprint="f"), found[KEY], record()).verb is verb
+    assert not ServiceRun(failed).is_dead

@@ -49,9 +49,13 @@ def test_an_image_has_only_its_published_ports_and_udp_needs_no_listener():
     ("use", "is_misled"),
     [
         pytest.param(OutsiderUse(), False, id="nobody talks to the machine's Redis"),
-        pytest.param(OutsiderUse(by_unknown_client=True, is_service_used=True), False, id="each has clients"),
+        pytest.param(
+            OutsiderUse(by_unknown_client=True, are_parallel_copies=True), False, id="each has clients"
+        ),
         pytest.param(OutsiderUse(by_unknown_client=True), True, id="curl reaches only the forgotten copy"),
-        pytest.param(OutsiderUse(by_test=True, is_service_used=True), True, id="the test itself dials it"),
+        pytest.param(
+            OutsiderUse(by_test=True, are_parallel_copies=True), True, id="the test itself dials it"
+        ),
     ],
 )
 def test_another_program_on_a_services_port(use, is_misled):
@@ -66,6 +70,7 @@ def test_another_program_on_a_services_port(use, is_misled):
         ([on(81)], "it listens on port 81, and not on 80"),
         ([on(80, "127.0.0.1")], "it listens only on localhost"),
         ([replace(on(80), outsider="nginx")], "do not reach the service"),
+        ([on(80), replace(on(81), outsider="a lab", is_outsider_a_lab=True)], ""),
         ([replace(on(80), outsider="a lab", is_outsider_a_lab=True)], ""),
         ([replace(on(80), outsider="nginx", misled=("app",))], "service/app has connected to that program"),
     ],

@@ -6,7 +6,6 @@ import httpx
 import pytest
 
 from forge.api import open_lab
-from forge.host.system.container_ports import listening_ports
 from tests.forge.kit.sweeps import embedded_lab, service, sweep_rows
 
 QUICK = ("--hold=500ms", "--rest=200ms", "--rate=10", "--request-timeout=20s", "--url=http://proxy/")
@@ -158,21 +157,6 @@ def test_no_round_follows_the_loss_of_what_a_job_has_set_up(tmp_path):
         rows, done = sweep_rows(forge, *QUICK[:-1], "--command=true", "kill:*")
     assert [row["outcome"] for row in rows.values()] == ["unaffected", "not-judged"]
     assert "`praxis-forge --runtime embedded service start seed`" in done.stdout
-
-
-@pytest.mark.parametrize(
-    ("table", "address", "state", "expected"),
-    [
-        ("tcp", "00000000:1538", "0A", True),
-        ("tcp6", f"{0:032}:1538", "0A", True),
-        ("tcp", "0B00007F:9C41", "0A", False),  # Docker's resolver
-        ("tcp", "020012AC:9C41", "01", False),  # a client's connection
-    ],
-)
-def test_only_a_containers_own_listener_shows_a_server(tmp_path, table, address, state, expected):
-    (tmp_path / "7/net").mkdir(parents=True)
-    (tmp_path / "7/net" / table).write_text(f"sl local remote st\n 0: {address} 00000000:0000 {state} 0:0\n")
-    assert listening_ports(7, tmp_path) == ({5432} if expected else set())
 
 
 @pytest.mark.slow

@@ -3,14 +3,13 @@
 import json
 import time
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
 from forge.app.faults import renewal, survey
 from forge.errors import Unhealthy, UsageError
 from forge.plan.faults import FaultTarget, TargetType
-from forge.plan.listeners import Listener
+from forge.plan.folders import FolderWriter
 from forge.plan.renewal import Renewal
 from forge.sweep.rounds import Rounds
 from tests.forge.kit.compose import write_files
@@ -26,15 +25,12 @@ EDITED = {"env": {"A": "1"}}
 
 
 class Host(FakeHost):
-    """Also tells a container's tmpfs, and that `web` listens."""
+    """Also tells a container's tmpfs."""
 
     def _observe(self, thing):
         return replace(
             super()._observe(thing), tmpfs=("/tmp", "/data") if thing.key.name == "cache" else ("/tmp",)
         )
-
-    def listeners(self, service):
-        return [Listener(80, ("", 80), ("", 80))] if service.name == "web" else []
 
 
 class SweptLab(FakeLab):
@@ -74,6 +70,7 @@ def lab(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     made = SweptLab(tmp_path / "lab")
     monkeypatch.setattr("forge.host.engine.host.ContainerHost", lambda *_: Host(made.machine))
+    made.machine.listening["web"] = {80}
     return made
 
 
@@ -92,14 +89,11 @@ def test_a_new_seed_does_not_start_on_a_mounted_folder_of_data(lab):
         assert survey.find_facts(lab.lab, lab.request).jobs == set()
 
 
-def test_a_running_lab_is_not_restarted_on_a_folder_that_compose_writes(lab, monkeypatch):
-    monkeypatch.setattr("forge.spec.load.Loaded.compose_projects", ["shop"])
+def test_a_running_lab_is_not_restarted_on_a_folder_that_compose_writes(lab):
     write_files(lab.folder, {"data/rows.db": "mine"})
     lab.declare(db=SERVER | {"volumes": ["./data:/data"]})
-    writers = []
-    monkeypatch.setattr("forge.app.user_folders._writers", lambda _: writers)
     lab.up()
-    writers.append(SimpleNamespace(path=str(lab.folder / "data"), container="shop-db-1", project="shop"))
+    lab.machine.folder_writers.append(FolderWriter("shop-db-1", str(lab.folder / "data"), project="shop"))
     assert lab.up()[1].is_complete
     with pytest.raises(UsageError, match="your Compose project is using"):
         lab.begin()

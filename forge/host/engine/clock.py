@@ -1,0 +1,47 @@
+"""Put an engine's times on this machine's clock.
+
+The clock of Docker Desktop's virtual machine may lag after a sleep. A container that has just started would
+then seem to have stayed up for long, and each of its mounted files to have been edited since.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import replace
+from datetime import datetime
+
+from forge.plan.values import Observed
+
+_VALID_S = 60.0
+_TOLERANCE_S = 0.5
+_lock = threading.Lock()
+_measured: dict[str, tuple[float, float]] = {}
+"""By endpoint, when the lead was measured, and the lead."""
+
+
+def lead_s(endpoint: str, ask_time: Callable[[], str]) -> float:
+    """Return how far an engine's clock is ahead. It changes only on evidence, so start times stay equal."""
+    with _lock:
+        measured_at, lead = _measured.get(endpoint, (-math.inf, 0.0))
+        asked_at = time.time()
+        if asked_at - measured_at < _VALID_S:
+            return lead
+        try:
+            its_time = datetime.fromisoformat(ask_time()).timestamp()
+        except ValueError:
+            return lead
+        answered_at = time.time()
+        if not asked_at - _TOLERANCE_S <= its_time - lead <= answered_at + _TOLERANCE_S:
+            lead = its_time - answered_at
+        _measured[endpoint] = (answered_at, lead)
+        return lead
+
+
+def on_our_clock(observed: Observed, lead: float) -> Observed:
+    if not lead or observed.started_at is None:
+        return observed
+    runs = tuple(replace(run, started_at=run.started_at - lead) for run in observed.ended_runs)
+    return replace(observed, started_at=observed.started_at - lead, ended_runs=runs, clock_lead_s=lead)
