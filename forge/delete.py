@@ -11,8 +11,9 @@ from contextlib import ExitStack, contextmanager
 
 from forge.errors import OperationFailed
 from forge.plan import losses
-from forge.plan.deletion_policy import Deletion
+from forge.plan.deletion_policy import Deletion, DeletionPolicy
 from forge.plan.interfaces.files import ANY_ROOT
+from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext
@@ -20,7 +21,7 @@ from forge.plan.live_update import STOP_GRACE_S
 from forge.plan.objects import FOUND_FILE, Object, ObjectRef, StepOutput
 from forge.plan.resources import AuthorityResource, SecretResource
 from forge.plan.shutdown import report_forced_end
-from forge.plan.values import Key, Observed
+from forge.plan.values import Key, Observed, Owner
 
 
 def service(live: Observed, context: ApplyContext) -> None:
@@ -41,6 +42,12 @@ def service_at_once(live: Observed, context: ApplyContext) -> None:
     """Remove a service with whatever it wrote, and give it no time to shut down."""
     context.deletions.check(Deletion(str(live.key), live.owner == context.owner, holds_data=True))
     context.host.remove_service(live, 0.0)
+
+
+def one_off(live: Observed, owner: Owner, host: Host, deletions: DeletionPolicy) -> None:
+    """Remove what `run` has left, with whatever it wrote."""
+    deletions.check(Deletion(str(live.key), live.owner == owner, holds_data=True))
+    host.remove_one_off(live)
 
 
 def volume(live: Observed, context: ApplyContext) -> None:

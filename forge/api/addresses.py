@@ -28,6 +28,10 @@ class Address(NamedTuple):
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
+def address_of(port: PortBinding) -> Address:
+    return Address(_LOOPBACK.get(port.bind, port.bind), port.host)
+
+
 class Addresses:
     """Finds addresses, and remembers where a bare name only meant the one port that was open so far."""
 
@@ -53,7 +57,7 @@ class Addresses:
         else:
             hint = f"for a Service in a cluster, call lab.forward(CLUSTER, {name!r})"
             found = published_ports(lab, name, None if port is None else str(port), if_unknown=hint)[0]
-        return Address(_LOOPBACK.get(found.bind, found.bind), found.host)
+        return address_of(found)
 
     def _of_bare_name(self, service: Service) -> PortBinding:
         name = service.name

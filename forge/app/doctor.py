@@ -57,6 +57,8 @@ def doctor(
     state = lab.store.read()
     owner = state.owner if state is not None else Owner("", "")
     factories = RunOptions(open_host=open_host).factories(lab, owner)
+    if lab.options.config is not None and not lab.config.exists():
+        lab.load()  # refuses the mistyped path, as for any other command
     if lab.config.exists():
         try:
             desired_state, _ = load_desired_state(lab, state, factories, note)

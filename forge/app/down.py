@@ -6,23 +6,31 @@ failure and reports what is left.
 
 from __future__ import annotations
 
-import re
 import time
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from forge import delete
 from forge.app import state_cleanup
 from forge.app.clusters import unmerge
 from forge.app.journal import Journal
 from forge.app.lab import DIRECTORY, NAMED_LABS, Lab, now
 from forge.app.observed import ObservedState, observe_lab
-from forge.app.reconcile.desired import RuntimeFactories
+from forge.app.reconcile.desired import RuntimeFactories, note_remembered_flags
 from forge.app.reconcile.executor import Executor, ExecutorContext
 from forge.app.reconcile.losses import LossFinder
 from forge.app.reconcile.suspension import thaw
+from forge.app.retention import (
+    AS_DECLARED,
+    Retention,
+    remember_kept,
+    spared_volumes,
+    state_of_kept,
+    with_earlier_data,
+)
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.app.secrets import captured_secrets
 from forge.app.shutdown import service_dependencies
@@ -57,26 +65,30 @@ def down(
     parallel: int = 8,
     dry_run: bool = False,
     request: RunOptions = DEFAULTS,
+    retention: Retention = AS_DECLARED,
 ) -> tuple[Plan, RunOutcome] | None:
     """Remove the lab's resources and then its state. Returns None if there is no state.
 
     Raises ForgeError before any change if the state is damaged or the engine is unreachable.
     """
     lab = replace(lab, is_going_down=True)
-    state = lab.store.read()
+    state = _state(lab, retention)
     if state is None:
         return None
     factories = request.factories(lab, state.owner)
     if dry_run:
-        plan, _ = _plan(lab, _with_moved_volumes(lab, state), factories)
-        _announce(lab, state, plan, listener)
+        plan, _ = _plan(lab, _with_all_volumes(lab, state), factories, retention=retention)
+        for one_off in _one_offs(state, factories):
+            listener.note(f"{one_off.key}, which `run` has left, is removed too")
+        _announce(lab, state, plan, listener, retention)
         return plan, RunOutcome((), {}, {}, {})
     with lab.locked(
         state.owner.environment, "praxis-forge down", listener.note, cancel.is_set, if_suspended=True
     ):
-        state = lab.store.read()
+        state = _state(lab, retention)
         if state is None:
             return None
+        factories = request.factories(lab, state.owner)
         home = location.former_home(state, lab.state_dir)
         if home is not None:
             undo.note_origin(LabFiles(lab.root, lab.state_dir), _former_root(lab, state, home), home)
@@ -87,11 +99,31 @@ def down(
             follow_move(lab.state_dir, Path(state.root), lab.root)
         journal = Journal(lab.store, state, now, required=False)
         thaw(journal, factories)  # undo commands need the lab, and a frozen process cannot shut down
-        state = _with_moved_volumes(lab, journal.state)
-        plan, observed = _plan(lab, state, factories)
-        _announce(lab, state, plan, listener)
+        state = _with_all_volumes(lab, journal.state)
+        plan, observed = _plan(lab, state, factories, retention=retention)
+        _announce(lab, state, plan, listener, retention)
         past_runs.remember(lab.root, ran_as_jobs(observed, state.resources))
-        return plan, _run(lab, state, plan, observed, listener, cancel, parallel, factories)
+        for one_off in _one_offs(state, factories):  # first, because they hold the network and the volumes
+            delete.one_off(one_off, state.owner, factories.host(state.runtime), DeletionPolicy(DOWN))
+        outcome = _run(lab, state, plan, observed, listener, cancel, parallel, factories)
+        if outcome.is_complete and state.runtime:
+            remember_kept(lab, state, plan, observed, retention)
+        return plan, outcome
+
+
+def _state(lab: Lab, retention: Retention) -> State | None:
+    state = lab.store.read()
+    if state is None and retention.deletes_declared:
+        return state_of_kept(lab)
+    return state
+
+
+def _one_offs(state: State, factories: RuntimeFactories) -> Sequence[Observed]:
+    return factories.host(state.runtime).one_offs(state.owner) if state.runtime else ()
+
+
+def _with_all_volumes(lab: Lab, state: State) -> State:
+    return with_earlier_data(lab, _with_moved_volumes(lab, state))
 
 
 def _former_root(lab: Lab, state: State, home: Path) -> Path:
@@ -148,7 +180,11 @@ def delete_cluster(
 
 
 def _plan(
-    lab: Lab, state: State, factories: RuntimeFactories, cluster: str | None = None
+    lab: Lab,
+    state: State,
+    factories: RuntimeFactories,
+    cluster: str | None = None,
+    retention: Retention = AS_DECLARED,
 ) -> tuple[Plan, dict[Key, Observed]]:
     """Plan the removal of the lab, or of one cluster, from what exists now. Also returns what it observed."""
     name = state.owner.environment
@@ -159,15 +195,14 @@ def _plan(
     if cluster is not None:
         observed = {k: o for k, o in observed.items() if k.cluster == cluster or k == Key("cluster", cluster)}
 
-    disposable = [key for key, found in observed.items() if is_named_volume(key) and not found.kept]
-    newly_kept, note = _newly_kept(lab, disposable)
-    for key in newly_kept:
-        observed[key] = replace(observed[key], kept=True)
+    spared = spared_volumes(lab, state, observed, retention)
+    for key in filter(is_named_volume, observed):
+        observed[key] = replace(observed[key], kept=key in spared)
 
     proposed = []
     for change in removal(state.owner, observed):
-        if change.key in newly_kept:
-            proposed.append(replace(change, cause=change.cause + note))
+        if spared.get(change.key):
+            proposed.append(replace(change, cause=f"{change.cause}, because {spared[change.key]}"))
         else:
             proposed.append(change)
     changes = LossFinder(live, {}, observed).mark(_with_keys_kept(proposed, observed))
@@ -189,39 +224,15 @@ def _with_keys_kept(changes: Sequence[Change], observed: Mapping[Key, Observed])
             yield change
 
 
-def _newly_kept(lab: Lab, volumes: Collection[Key]) -> tuple[set[Key], str]:
-    """Find the volumes that forge.yaml keeps now, although the last `up` recorded them as disposable.
-
-    If the file does not load, a mere mention of `keep` or `include` keeps them all. The note says so.
-    """
-    if not volumes:
-        return set(), ""
-    try:
-        declared = lab.load().environment.spec.volumes
-    except ForgeError:
-        word = _word_that_may_keep(lab.config)
-        if word is None:
-            return set(), ""
-        return set(volumes), f", because {lab.config.name} mentions `{word}` and does not load"
-    kept_in_file = {Key("volume", volume.name) for volume in declared if volume.keep}
-    return kept_in_file.intersection(volumes), ""
-
-
-def _word_that_may_keep(config: Path) -> str | None:
-    try:
-        text = config.read_bytes()
-    except OSError:
-        return None
-    found = re.search(rb"\bkeep\b|\binclude(?=\W*:)", text)
-    return None if found is None else found[0].decode()
-
-
-def _announce(lab: Lab, state: State, plan: Plan, listener: RunListener) -> None:
+def _announce(lab: Lab, state: State, plan: Plan, listener: RunListener, retention: Retention) -> None:
+    if retention.deletes_declared:
+        note_remembered_flags(lab, listener.note)
     listener.plan(plan)
     for change in plan.kept:
         listener.note(f"keeping {change.key}: {change.cause}")
     if plan.kept and traits_of(state.runtime).has_volumes:
-        listener.note(f"to delete kept data, run: {state.runtime} volume rm NAME")
+        ways = "" if retention.deletes_declared else "`praxis-forge down -v`, or "
+        listener.note(f"to delete kept data, run {ways}`{state.runtime} volume rm NAME`")
     owned = {change.key.name for change in (action.change for action in plan.actions)}
     for path in state_cleanup.runtime_entries(lab.store, state.kept):
         if not path.name.startswith(".") and path.name not in (*owned, "certs"):

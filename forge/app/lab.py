@@ -5,11 +5,12 @@ A valid forge.yaml is not required: `down`, `logs` and `stop` work from the stat
 
 from __future__ import annotations
 
+import json
 import os
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -19,6 +20,8 @@ from forge.host.files import LabFiles
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import Key
+from forge.spec.compose.choice import NO_FLAGS, ComposeChoice, as_arguments
+from forge.spec.compose.project import ComposeRequest, Project
 from forge.spec.files import FolderFiles
 from forge.spec.suggestions import did_you_mean
 from forge.state import location
@@ -30,13 +33,14 @@ from forge.state.store import StateStore
 from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
-    from forge.spec.compose.project import ComposeRequest, Project
     from forge.spec.load import Loaded
     from forge.spec.model import EnvironmentSpec
 
 FILE = "forge.yaml"
 DIRECTORY = ".forge"
 NAMED_LABS = "labs"
+TESTED_LAB = "FORGE_TESTED_LAB"
+"""The variable in which `test` hands its Compose flags to its command, since only `up` records them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +49,7 @@ class LabOptions:
 
     Attributes:
         inputs: From --set, where None unsets.
+        compose: From --compose-file, --profile and --env-file, with absolute paths.
     """
 
     config: Path | None = None
@@ -53,6 +58,7 @@ class LabOptions:
     lock_timeout_s: float = 300.0
     name: str | None = None
     inputs: tuple[tuple[str, str | None], ...] = field(default=(), repr=False)
+    compose: ComposeRequest = NO_FLAGS
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +68,7 @@ class Lab:
     Attributes:
         on_read: Called with each other file before `load` reads it.
         is_going_down: Lets the state be read after the lab's folder has moved.
+        named: The services that the command names. They count even if their profile is inactive.
     """
 
     config: Path
@@ -69,6 +76,7 @@ class Lab:
     options: LabOptions
     on_read: Callable[[Path], None] = field(default=lambda _: None, compare=False, repr=False)
     is_going_down: bool = False
+    named: tuple[str, ...] = ()
 
     @property
     def root(self) -> Path:
@@ -96,9 +104,19 @@ class Lab:
 
             return read_project(request, self.root, environ, self.on_read)
 
+        on_demand = () if self.is_going_down else (*overrides.on_demand, *self.named)
         loaded = load(
-            self.config, environ=environ, files=files, name=overrides.name, read_compose=read_compose
+            self.config,
+            environ=environ,
+            files=files,
+            name=overrides.name,
+            read_compose=read_compose,
+            choice=ComposeChoice(overrides.compose, on_demand),
         )
+        if self.options.compose != NO_FLAGS and not loaded.compose_projects:
+            what = f"{as_arguments(overrides.compose)[0]} needs a lab that includes a Compose file"
+            hint = f"add `include: [compose.yaml]` to {self.config.name}"
+            raise UsageError("FG0150", what, hint=hint, changed=False)
         declared = [entry.name for entry in loaded.environment.spec.inputs]
         declared += loaded.compose_variables
         for name, value in self.options.inputs:
@@ -108,16 +126,31 @@ class Lab:
         return loaded
 
     def overrides(self) -> Overrides:
-        """Merge this command's --name and --set over the remembered ones."""
+        """Merge this command's flags over the remembered ones."""
         saved = read_overrides(self.state_dir)
         merged = {**saved.inputs, **dict(self.options.inputs)}
         inputs = {name: value for name, value in merged.items() if value is not None}
-        return Overrides(name=self.options.name or saved.name, inputs=inputs)
+        compose = saved.compose
+        if self.options.compose != NO_FLAGS:  # as with Compose, the flags of one command say everything
+            given = self.options.compose
+            compose = replace(
+                given, files=self._relative(given.files), env_files=self._relative(given.env_files)
+            )
+        name = self.options.name or saved.name
+        return Overrides(name=name, inputs=inputs, compose=compose, on_demand=saved.on_demand)
 
-    def save_overrides(self) -> None:
-        """Remember the overrides. The caller holds the lock."""
-        if (overrides := self.overrides()) != read_overrides(self.state_dir):
-            data = overrides.model_dump_json().encode()
+    def _relative(self, paths: tuple[str, ...]) -> tuple[str, ...]:
+        return tuple(os.path.relpath(path, self.root) for path in paths)
+
+    def save_overrides(self, *, with_compose: bool = False, on_demand: Iterable[str] = ()) -> None:
+        """Remember the overrides, and further services of inactive profiles. The caller holds the lock."""
+        saved = read_overrides(self.state_dir)
+        overrides = self.overrides()
+        overrides.on_demand = tuple(sorted({*saved.on_demand, *on_demand}))
+        if not with_compose:
+            overrides.compose = saved.compose
+        if overrides != saved:
+            data = overrides.model_dump_json(exclude_defaults=True).encode()
             LabFiles(self.root, self.state_dir).write(f"{DIRECTORY}/{OVERRIDES_FILE}", data, 0o600)
 
     @property
@@ -222,7 +255,17 @@ def _find(options: LabOptions, cwd: Path | None) -> Lab:
         config /= FILE
     config = config.parent.resolve() / config.name
     state_dir = options.state_dir.resolve() if options.state_dir else _state_dir(config.parent, options.name)
+    if options.compose == NO_FLAGS:
+        options = replace(options, compose=_flags_of_test(state_dir))
     return Lab(config, state_dir, options)
+
+
+def _flags_of_test(state_dir: Path) -> ComposeRequest:
+    try:
+        files, profiles, env_files = json.loads(os.environ[TESTED_LAB])[str(state_dir)]
+        return ComposeRequest(tuple(files), tuple(profiles), tuple(env_files))
+    except (KeyError, TypeError, ValueError):
+        return NO_FLAGS
 
 
 def _state_dir(root: Path, name: str | None) -> Path:

@@ -11,6 +11,7 @@ from forge.app.lab import Lab
 from forge.errors import UsageError
 from forge.plan.interfaces.host import Host
 from forge.plan.values import Observed
+from forge.spec.compose.project import lab_name
 from forge.state.model import State
 
 
@@ -55,10 +56,14 @@ def select_services(found: LiveServices, names: Sequence[str]) -> tuple[Observed
 
 
 def replicas_of(name: str, services: Collection[str]) -> list[str]:
-    """Return `web-1` and `web-2` for `web`, unless a service has that very name."""
+    """Return `web-1` and `web-2` for `web`, or `my-db` for `my_db`, unless a service has that very name."""
     name = name.removeprefix("service/")
     if name in services:
         return []
+    if re.fullmatch(r"[\w.-]+", name):  # not a pattern
+        name = lab_name(name)
+    if name in services:
+        return [name]
     return [service for service in services if re.fullmatch(rf"{re.escape(name)}-\d+", service)]
 
 

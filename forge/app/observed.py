@@ -102,6 +102,9 @@ def observe_lab(
         image = desired[key].resource
         if isinstance(image, ImageResource) and image.build is not None and not trust_builds:
             found[key] = _with_build_checked(found[key], image, recorded[key], live_state.lab)
+            if recorded[key].fingerprint != desired[key].fingerprint:
+                changed = tuple(live_state.lab.images.changed_inputs(image))
+                found[key] = replace(found[key], changed_inputs=changed)
     found |= pushed_images(desired, recorded, found)
     for key in filter(is_named_volume, found):
         found[key] = with_retention(found[key], live_state.owner, desired.get(key), recorded.get(key))

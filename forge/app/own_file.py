@@ -30,11 +30,13 @@ def require_own_file(named: Path, state: State, state_dir: Path) -> None:
         why = f"{named} describes the lab {declared!r}"
     else:
         why = f"{named} names no lab" if named.exists() else f"{named} does not exist"
+    hint = f"for {name!r}, pass --config {shlex.quote(str(own))}; "
+    hint += "for a second lab, add --name NAME" if declared else "for a Compose file, use --compose-file"
     raise UsageError(
         "FG0405",
         f"the lab that is up here is {name!r}, from {own.name}",
         why=why,
-        hint=f"for {name!r}, pass --config {shlex.quote(str(own))}; for a second lab, add --name NAME",
+        hint=hint,
         changed=False,
     )
 

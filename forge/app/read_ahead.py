@@ -12,6 +12,7 @@ from contextlib import suppress
 
 from forge.app.lab import Lab
 from forge.errors import ForgeError
+from forge.spec.compose.choice import chosen_request
 from forge.spec.compose.project import ComposeFailed, ComposeRequest
 from forge.spec.compose.sources import outline
 from forge.spec.files import FolderFiles
@@ -31,7 +32,8 @@ def read_compose_ahead(lab: Lab) -> None:
         with IMPORT_LOCK:
             from forge.host.compose import read_ahead
 
-        read_ahead(request, lab.root, {**os.environ, **lab.overrides().inputs})
+        overrides = lab.overrides()
+        read_ahead(chosen_request(request, overrides.compose), lab.root, {**os.environ, **overrides.inputs})
 
 
 def _first_project(lab: Lab) -> ComposeRequest | None:

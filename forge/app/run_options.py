@@ -15,6 +15,7 @@ from forge.app.reconcile.desired import (
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.reports.run import ActionEvent
+from forge.plan.selection import WHOLE_REACH, Reach
 from forge.plan.values import Key, Owner, Plan
 from forge.state.model import State
 
@@ -64,6 +65,7 @@ class RunOptions:
     repeats_one_offs: bool = True
     left_alone: frozenset[Key] = frozenset()
     stay_up_s: float = math.inf
+    reach: Reach = WHOLE_REACH
 
     def factories(self, lab: Lab, owner: Owner) -> RuntimeFactories:
         """Return factories that open each runtime's host and adapters once."""

@@ -17,10 +17,11 @@ from forge.errors import ForgeError, LockHeld, UsageError
 from forge.plan.crashes import ServiceRun
 from forge.plan.deletion_policy import DeletionPolicy
 from forge.plan.faults import services_with_full_disks
-from forge.plan.interfaces.host import Host
+from forge.plan.interfaces.host import AS_SERVICE, CommandSettings, Host
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.lifetimes import with_exit_judged
 from forge.plan.reports.run import RunOutcome
+from forge.plan.runtimes import traits_of
 from forge.plan.shutdown import report_forced_end
 from forge.plan.values import Key, Observed, Phase, Plan, Recorded, RecordPhase
 from forge.spec.lifetime import Lifetime
@@ -72,17 +73,23 @@ def stop(
 
 
 def start(
-    lab: Lab, names: Sequence[str], listener: RunListener, cancel: Cancel, request: RunOptions
+    lab: Lab,
+    names: Sequence[str],
+    listener: RunListener,
+    cancel: Cancel,
+    request: RunOptions,
+    command: str = "service start",
 ) -> tuple[Plan, RunOutcome]:
     """Start services and their dependencies, and wait until they are ready."""
-    return up(lab, listener, cancel, _only(lab, request, names), "service start")
+    lab = replace(lab, named=tuple(names))
+    return up(lab, listener, cancel, only(lab, request, names), command)
 
 
 def restart(
     lab: Lab, names: Sequence[str], listener: RunListener, cancel: Cancel, request: RunOptions
 ) -> tuple[Plan, RunOutcome]:
     """Restart services but not their dependencies. Plans first, so that a refusal stops nothing."""
-    prepared = plan(lab, listener.note, _only(lab, request, names))
+    prepared = plan(lab, listener.note, only(lab, request, names))
     DeletionPolicy("service restart").admit(prepared.plan)
     stop(lab, names, listener, open_host=request.open_host, is_cancelled=cancel.is_set)
     try:
@@ -103,14 +110,49 @@ def execute(
     command: Sequence[str],
     *,
     tty: bool,
+    settings: CommandSettings = AS_SERVICE,
     open_host: labs.HostFactory = labs.open_host,
 ) -> int:
     """Run a command in a service and return its exit code. One without an image need not be running."""
     found = observe_services(lab, open_host)
-    (instance,) = select_services(found, [name])
+    (instance,) = select_services(found, sorted(with_replicas([name], found.live))[:1])
+    require_users(found.state.runtime, settings)
     if not _is_ended_process(lab, found, instance):
         _require_running(instance)
-    return found.host.exec(instance, command, tty=tty)
+    return found.host.exec(instance, command, tty=tty, settings=settings)
+
+
+def require_users(runtime: str, settings: CommandSettings) -> None:
+    """Raise UsageError FG0501 for --user where a command would run as the caller anyway."""
+    if settings.user and not traits_of(runtime).runs_images:
+        why = "the embedded runtime runs every process as you"
+        raise UsageError("FG0501", "--user needs a container", why=why, hint="leave it out", changed=False)
+
+
+def unfinished(lab: Lab) -> list[str]:
+    """Return the lab's services, apart from the completed ones, which a restart would run again."""
+    if lab.store.read() is None:
+        return []
+    spec = lab.load().environment.spec
+    found = observe_services(lab)
+    names = []
+    for name, live in found.live.items():
+        if name in spec.lifetimes:
+            judged = with_exit_judged(live, spec.lifetimes[name], found.state.resources.get(live.key))
+            if judged.phase is not Phase.COMPLETED:
+                names.append(name)
+    return names
+
+
+def existing(lab: Lab, names: Sequence[str]) -> list[str]:
+    """Leave out the services that forge.yaml has but nothing has started, as Compose's `stop` does."""
+    state = lab.store.read()
+    created = [key.name for key in state.resources if key.kind == "service"] if state else []
+    names = with_replicas(names, created)
+    if set(names) <= set(created):
+        return list(names)
+    declared = [one.name for one in replace(lab, named=tuple(names)).load().environment.spec.services]
+    return [name for name in with_replicas(names, declared) if name in created or name not in declared]
 
 
 def _is_ended_process(lab: Lab, found: LiveServices, instance: Observed) -> bool:
@@ -150,7 +192,8 @@ def _require_running(instance: Observed) -> None:
         )
 
 
-def _only(lab: Lab, request: RunOptions, names: Sequence[str]) -> RunOptions:
+def only(lab: Lab, request: RunOptions, names: Sequence[str]) -> RunOptions:
+    """Limit a run to the named services."""
     if not names:
         raise UsageError(
             "FG0408", "no service was specified", hint="name at least one, or use `up`", changed=False

@@ -11,7 +11,7 @@ from forge import atomic
 from forge.host.embedded.mounted_files import save_mounted_files
 from forge.stack import undo
 from forge.state import activity
-from forge.state.overrides import OVERRIDES_FILE
+from forge.state.overrides import OVERRIDES_FILE, forget_compose_flags
 from forge.state.store import CAPTURES, StateStore
 
 _GENERATED_FILES = (
@@ -21,6 +21,7 @@ _GENERATED_FILES = (
     "cache/node-images.*",
     "cache/file-digests.*",
     "cache/image-histories.*",
+    "cache/image-inputs.*",
     "cache/image-layers.*",
     "cache/image-parents.*",
     "cache/mount-listings.*",
@@ -56,7 +57,8 @@ def delete_state(store: StateStore, kept: Collection[str], *, has_kept_data: boo
         else:
             path.unlink(missing_ok=True)
     _remove_if_empty(store.directory / "runtime")
-    for pattern in _GENERATED_FILES if has_kept_data else (*_GENERATED_FILES, OVERRIDES_FILE):
+    keeps_overrides = has_kept_data and forget_compose_flags(store.directory)
+    for pattern in _GENERATED_FILES if keeps_overrides else (*_GENERATED_FILES, OVERRIDES_FILE):
         for file in store.directory.glob(pattern):
             atomic.remove(file)
         for parent in PurePath(pattern).parents[:-1]:

@@ -182,6 +182,7 @@ def _prepare(
         trust_builds=request.trust_builds,
         trust_records=state is not None and state == request.known_state,
         reload=request.reload,
+        reach=request.reach,
         repeats_one_offs=request.repeats_one_offs,
         repeats_must_succeed=request.wait,
         left_alone=request.left_alone,

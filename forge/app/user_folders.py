@@ -119,6 +119,7 @@ def _mounts_to_start(prepared: PreparedPlan, *, restarts_all: bool) -> Iterator[
     root = prepared.lab.root
     shared = {(root / source).resolve() for source in spec.shared_folders}
     starting = {a.change.key for a in prepared.plan.actions if a.change.verb in _STARTS_A_PROCESS}
+    starting |= prepared.named - prepared.plan.desired.keys()  # `run` starts it after the plan
     for service in spec.services:
         if (restarts_all and service.auto_start) or Key("service", service.name) in starting:
             for source, path in user_folders(service, root).items():

@@ -44,7 +44,8 @@ class LabWatcher:
 
     def __init__(self, lab: Lab, options: RunOptions) -> None:
         self._files = InputFiles(lab.config, lab.state_dir)
-        self._lab = replace(lab, on_read=self._files.track)
+        self._lab = replace(lab, on_read=self._track_included)
+        self._included: set[Path] = set()
         self._options = replace(options, open_adapters=self._open_adapters, reload=True)
         self._command = UP
         self._adapters: dict[tuple[str, Owner], Adapters] = {}
@@ -57,9 +58,9 @@ class LabWatcher:
         """Run once. If the outcome is cancelled although *cancel* is not set, a save has outdated the run."""
         changed = self._files.take_changes()
         for path in self._procfiles.intersection(changed):
-            listener.note(
-                f"warning: only `config init` reads {path.name}; repeat the edit in {self._lab.config.name}"
-            )
+            if path not in self._included:
+                config = self._lab.config.name
+                listener.note(f"warning: {config} does not include {path.name}; repeat the edit in {config}")
         known_state = self._recall(changed)
         run = _Run(listener)
         in_background(partial(run.cancel_with, cancel))
@@ -100,6 +101,10 @@ class LabWatcher:
     def wait(self, cancel: Cancel) -> list[Path]:
         """Return the changed files once they have stopped changing, or nothing if cancelled."""
         return self._files.wait(cancel)
+
+    def _track_included(self, path: Path) -> None:
+        self._included.add(path)
+        self._files.track(path)
 
     def _warn_once(self, service: Key, files: tuple[str, ...], listener: RunListener) -> None:
         """Name the files of a container's layer that no earlier save has named."""

@@ -32,6 +32,7 @@ class Console:
         self.out = Style(wants_colour(os.environ, is_terminal=sys.stdout.isatty()))
         self.err = Style(wants_colour(os.environ, is_terminal=sys.stderr.isatty()))
         self.is_live = sys.stderr.isatty() and os.environ.get("TERM") != "dumb" and not self.is_json
+        self.is_quiet = False
         self._lock = threading.Lock()
         self.lab: Lab | None = None
 
@@ -55,7 +56,9 @@ class Console:
                 streams.write_progress(sys.stdout, text)
 
     def note(self, text: str) -> None:
-        """Print an informational message on stderr."""
+        """Print an informational message on stderr. --quiet leaves only warnings."""
+        if self.is_quiet and not text.startswith("warning"):
+            return
         with self._lock:
             streams.write_progress(sys.stderr, self.err.paint(self.hint(text), "dim"))
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from typer.core import TyperGroup
@@ -9,14 +11,58 @@ from typer.core import TyperGroup
 from forge.cli.command_table import CommandTable
 
 SECTIONS = {
-    "Set up a lab": ("config", "doctor", "plan", "up", "apply", "down"),
-    "Look at it": ("status", "logs", "ui", "graph", "export"),
-    "Test it": ("fault", "evidence"),
-    "Halt it for a while": ("stop", "start", "suspend", "resume"),
+    "Set up a lab": ("config", "doctor", "plan", "build", "pull", "up", "apply", "down"),
+    "Look at it": ("status", "ps", "logs", "ui", "graph", "export"),
+    "Test it": ("test", "run", "exec", "fault", "evidence"),
+    "Halt it for a while": ("stop", "start", "restart", "suspend", "resume"),
     "Work on one part": ("service", "cluster", "stack"),
     "Manage this machine": ("ls", "gc", "cache"),
     "Get help": ("explain", "completion"),
 }
+_WITH_DOCKER = "Use `docker {verb}`; a service's container is called LAB-SERVICE."
+_FOR_COMPOSE = {
+    "create": "Use `praxis-forge build` and `praxis-forge pull` to prepare, or `praxis-forge up`.",
+    "events": "Use `praxis-forge status --watch`.",
+    "images": "Use `praxis-forge status --wide`.",
+    "volumes": "Use `praxis-forge status --wide`.",
+    "kill": "Use `praxis-forge service stop --grace 0 SERVICE`, or `praxis-forge fault kill SERVICE`.",
+    "pause": "Use `praxis-forge fault pause SERVICE`, or `praxis-forge suspend`.",
+    "unpause": "Use `praxis-forge fault restore SERVICE`, or `praxis-forge resume`.",
+    "port": "Use `praxis-forge service port SERVICE PORT`.",
+    "rm": "Use `praxis-forge down`, or `praxis-forge up --replace service/NAME` for a new container.",
+    "scale": "Write `scale: ${WEB:-1}` in the Compose file, and run `praxis-forge up --set WEB=3`.",
+    "version": "Use `praxis-forge --version`.",
+    "wait": "Use `praxis-forge test --service SERVICE`, which exits with that service's code.",
+    "watch": "Use `praxis-forge up --watch`.",
+    "convert": "Use `praxis-forge config show`.",
+    "push": "Use `docker push IMAGE`.",
+    **{verb: f"Use `docker compose {verb}`, which needs no lab." for verb in ("bridge", "publish")},
+    **{verb: _WITH_DOCKER.format(verb=verb) for verb in ("attach", "commit", "cp", "stats", "top")},
+}
+"""What to type in place of Compose's other commands."""
+_FOR_COMPOSE_FLAGS = {
+    "-f": "Use --compose-file FILE.",
+    "--file": "Use --compose-file FILE.",
+    "--project-name": "Use --name NAME.",
+    "--exit-code-from": "Use `praxis-forge test --service SERVICE`.",
+    "--abort-on-container-exit": "Use `praxis-forge test --service SERVICE`.",
+    "--force-recreate": "Use --replace service/NAME.",
+    "--build-arg": "Write ${NAME} under the build's `args`, and export NAME.",
+    "--scale": _FOR_COMPOSE["scale"],
+    "--rmi": "Use `docker image rm` after `down`.",
+}
+
+
+@contextmanager
+def _with_advice(ctx: Any) -> Iterator[None]:
+    """Say what to type in place of one of Compose's flags. typer does not export its NoSuchOption."""
+    try:
+        yield
+    except Exception as error:
+        flag = getattr(error, "option_name", "")
+        if flag in _FOR_COMPOSE_FLAGS:
+            ctx.fail(f"No such option: {flag}. {_FOR_COMPOSE_FLAGS[flag]}")
+        raise
 
 
 class CommandsByTask(TyperGroup):
@@ -26,11 +72,21 @@ class CommandsByTask(TyperGroup):
         super().__init__(**settings)
         self.commands = CommandTable()  # type: ignore[assignment]  # typer only reads it
 
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        with _with_advice(ctx):
+            return super().parse_args(ctx, args)
+
+    def invoke(self, ctx: Any) -> Any:
+        with _with_advice(ctx):
+            return super().invoke(ctx)
+
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        """Suggest `service restart` for `restart`, rather than a command that is only spelt alike."""
+        """Suggest `config init` for `init`, rather than a command that is only spelt alike."""
         name = args[0]
         if name in self.commands or ctx.resilient_parsing:
             return super().resolve_command(ctx, args)
+        if name in _FOR_COMPOSE:
+            ctx.fail(f"No such command {name!r}. {_FOR_COMPOSE[name]}")
         groups = [
             group for group, command in self.commands.items() if name in getattr(command, "commands", ())
         ]

@@ -92,6 +92,27 @@ class GlobalFlags:
             help="Set one of spec.inputs until `down`; INPUT- unsets it. Repeatable.",
         ),
     ] = None
+    compose_files: Annotated[
+        list[Path] | None,
+        Option(
+            "--compose-file",
+            exists=True,
+            dir_okay=False,
+            help="Compose's -f, in place of the included file. Repeatable.",
+        ),
+    ] = None
+    profiles: Annotated[
+        list[str] | None, Option("--profile", metavar="NAME", help="Compose's --profile. Repeatable.")
+    ] = None
+    env_files: Annotated[
+        list[Path] | None,
+        Option(
+            "--env-file",
+            exists=True,
+            dir_okay=False,
+            help="Compose's --env-file, in place of .env. Repeatable.",
+        ),
+    ] = None
     runtime: Annotated[
         Literal["auto", "docker", "podman", "embedded"] | None,
         Option(envvar="FORGE_RUNTIME", help="Override spec.runtime.provider."),
@@ -117,6 +138,8 @@ class GlobalFlags:
 GLOBAL_FLAGS = get_type_hints(GlobalFlags, include_extras=True)
 LAB = ("config", "state_dir", "lab_name", "inputs")
 """The flags that select a lab."""
+COMPOSE = ("compose_files", "profiles", "env_files")
+"""The flags that choose its Compose project. `up` remembers them until `down`."""
 
 Parallel = Annotated[
     int,
@@ -137,6 +160,14 @@ Timeout = Annotated[
     ),
 ]
 Force = Annotated[bool, Option("--force", help=_NEVER_PROMPTS)]
+NoDeps = Annotated[bool, Option("--no-deps", help="Do not start the services that it depends on.")]
+Quiet = Annotated[bool, Option("-q", "--quiet", help="Print only problems.")]
+
+
+def always_so(*flags: str) -> Any:
+    """Declare Compose's flags for what Forge does anyway."""
+    return Option(*flags, hidden=True, help="Accepted for Compose's sake; Forge always does this.")
+
 
 PARALLEL = 8
 TIMEOUT_S = 600.0
@@ -179,8 +210,8 @@ def read_flags(context: typer.Context) -> GlobalFlags:
         source = context.get_parameter_source(name)
         if source is not None and source.name == "COMMANDLINE":
             value = context.params[name]
-            if name == "inputs":
-                value = [*(flags.inputs or ()), *value]
+            if name in ("inputs", *COMPOSE):
+                value = [*(getattr(flags, name) or ()), *value]
             flags = replace(flags, **{name: value})
     # Older versions of typer leave paths as text in the context.
     config = None if flags.config is None else Path(flags.config)

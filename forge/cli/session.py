@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import typer
@@ -18,12 +19,23 @@ if TYPE_CHECKING:
 
 def find_lab(flags: GlobalFlags) -> Lab:
     from forge.app.lab import LabOptions, find
+    from forge.spec.compose.project import ComposeRequest
 
     settings = (setting.partition("=") for setting in flags.inputs or ())
     inputs = tuple((name, value) if sign else (name[:-1], None) for name, sign, value in settings)
-    return find(
-        LabOptions(flags.config, flags.state_dir, flags.runtime, flags.lock_timeout, flags.lab_name, inputs)
+    compose = ComposeRequest(
+        _absolute(flags.compose_files), tuple(flags.profiles or ()), _absolute(flags.env_files)
     )
+    return find(
+        LabOptions(
+            flags.config, flags.state_dir, flags.runtime, flags.lock_timeout, flags.lab_name, inputs, compose
+        )
+    )
+
+
+def _absolute(files: list[Path] | None) -> tuple[str, ...]:
+    """Resolve the folders as for forge.yaml. A linked file stays in the folder that has the link."""
+    return tuple(str(file.parent.resolve() / file.name) for file in map(Path, files or ()))
 
 
 @contextmanager

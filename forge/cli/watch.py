@@ -19,6 +19,7 @@ from forge.app.watch import LabWatcher
 from forge.cli import streams
 from forge.cli.console import Console
 from forge.cli.lab_output import LabOutput
+from forge.cli.progress import Detail
 from forge.cli.runner import run_plan
 from forge.cli.saves import WATCHING, SaveReport
 from forge.cli.signals import SignalCancel, cancel_on_signal
@@ -33,30 +34,34 @@ _STATUS_INTERVAL_S = 2.0
 
 def watch_up(lab: Lab, console: Console, options: RunOptions, *, logs: bool, verbose: bool) -> NoReturn:
     watcher = LabWatcher(lab, options)
+    detail = Detail.VERBOSE if verbose else Detail.NORMAL
     note_once = functools.cache(console.note)
     with cancel_on_signal(console.note_from_signal) as stop, LabOutput(lab, console) as output:
 
         def run(listener: RunListener) -> tuple[Plan, RunOutcome]:
             return watcher.up(output.listening(listener), stop)
 
-        _run_in_full(lambda listener: run(replace(listener, note=note_once)), console, stop)
+        _run_in_full(lambda listener: run(replace(listener, note=note_once)), console, stop, detail)
         output.follow(with_logs=logs and not console.is_json)
         while changed := watcher.wait(stop):
             paths = [os.path.relpath(path, lab.root) for path in changed]
             if verbose or console.is_json:
                 for path in paths:
                     console.note(f"changed: {path}")
-                _run_in_full(run, console, stop)
+                _run_in_full(run, console, stop, detail)
             else:
                 SaveReport(console, paths, note_once).run(run)
     raise Exit(128 + stop.signal_number)
 
 
 def _run_in_full(
-    run: Callable[[RunListener], tuple[Plan, RunOutcome]], console: Console, stop: SignalCancel
+    run: Callable[[RunListener], tuple[Plan, RunOutcome]],
+    console: Console,
+    stop: SignalCancel,
+    detail: Detail,
 ) -> None:
     try:
-        run_plan("up", console, lambda listener, _: run(listener), cancel=stop)
+        run_plan("up", console, lambda listener, _: run(listener), cancel=stop, detail=detail)
     except ForgeError as error:
         console.error(error)
     except Exit:

@@ -90,7 +90,9 @@ def _prepare(
         compose_profiles=list(request.profiles),
         compose_env_files=[*env_files],
     )
-    flags = tuple(map(str, client.docker_compose_cmd[2:]))
+    flags = (*map(str, client.docker_compose_cmd[2:]), "config", "--format", "json")
+    if request.service:
+        flags += ("--", request.service)
     extension = json.dumps({_VARIABLES: {name: f"${{{name}-}}" for name in sorted(inputs.variables)}})
     # $PWD must not depend on the directory from which Forge was started.
     variables = tuple({**environ, "PWD": str(files[0].parent)}.items())
@@ -167,7 +169,7 @@ def _config(
     for program in (("docker", "compose"), ("docker-compose",)):
         if shutil.which(program[0]) is None:
             continue
-        done = run([*program, *flags, "config", "--format", "json"])
+        done = run([*program, *flags])
         if done.returncode == 0:
             return done.stdout, done.stderr
         version = run([*program, "version", "--short"])

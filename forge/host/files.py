@@ -112,19 +112,23 @@ class LabFiles:
         self._digests.save()
 
     def tree(self, path: str, ignored: DockerIgnore) -> Iterator[tuple[str, str]]:
-        """Only directories are checked against the root: a file that is no link lies where they do."""
+        """Only directories are checked against the root: a file that is no link lies where they do.
+
+        Sockets, pipes and what this user may not read are left out. A build that needs one says so.
+        """
 
         def walk(inner: str) -> Iterator[tuple[str, str]]:
             folder = posixpath.join(path, inner)
             for entry in self._entries(folder):
                 name = posixpath.join(inner, entry.name)
                 if entry.is_dir(follow_symlinks=False):
-                    yield from () if ignored.excludes_tree(name) else walk(name)
+                    if not ignored.excludes_tree(name) and os.access(entry, os.R_OK | os.X_OK):
+                        yield from walk(name)
                 elif is_editor_file(entry.name) or ignored.excludes(name):
                     continue
                 elif entry.is_symlink():
                     yield name, f"link {Path(entry).readlink()}"
-                else:
+                elif entry.is_file() and os.access(entry, os.R_OK):
                     file = Path(entry)
                     self._on_read(file)
                     digest = self._digest(posixpath.join(path, name), file)

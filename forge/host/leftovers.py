@@ -13,7 +13,7 @@ from forge.host.engine import Engine, EngineError, volumes
 from forge.host.engine.containers import force_remove
 from forge.host.engine.disks import EngineDisks
 from forge.host.engine.errors import operation_failed
-from forge.host.engine.labels import MANAGED, key_of, owner_of
+from forge.host.engine.labels import MANAGED, ONE_OFF, key_of, owner_of
 from forge.host.engine.models import ContainerInfo, NetworkInfo
 from forge.plan.data import is_named_volume
 from forge.plan.values import Owner
@@ -44,7 +44,7 @@ def remove(engine: Engine, owner: Owner) -> tuple[str, ...]:
     try:
         for container in _containers(engine, owner):
             volumes.keep_data(engine, container)
-            force_remove(engine, container.id, with_volumes=False)
+            force_remove(engine, container.id, with_volumes=ONE_OFF in container.labels)
         EngineDisks(engine, is_rootless=lambda: False).detach_kept(owner)  # a rootless engine has no disks
         for name, volume_owner in _image_volumes(engine).items():
             if volume_owner == owner:

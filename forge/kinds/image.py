@@ -14,7 +14,7 @@ from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
 from typing import TYPE_CHECKING, Final
 
-from forge.errors import OperationFailed, UsageError
+from forge.errors import OperationFailed
 from forge.plan.fingerprint import LENGTH, fingerprint, keyed_hash
 from forge.plan.ignore import DockerIgnore
 from forge.plan.interfaces.files import Files
@@ -33,12 +33,10 @@ if TYPE_CHECKING:
 KIND: Final = "image"
 _DEFAULT_FILES = ("Containerfile", "Dockerfile")
 _BUILD_FILES = (*_DEFAULT_FILES, ".dockerignore")
-_MOST_FILES = 20_000
-"""Maximum files in a build context. More usually means dependencies missing from .dockerignore."""
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
-    """Return the required images. Raises UsageError FG0721 if a build context has too many files."""
+    """Return the required images. One for a service that starts on demand is pulled on demand."""
     if not context.traits.runs_images:
         return ()
     declared = {image.name: image for image in spec.spec.images}
@@ -46,9 +44,12 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
         declared_name(spec.spec.images, s.image) for s in spec.spec.services if s.auto_start
     )
     references |= dict.fromkeys(name for name, image in declared.items() if image.build or image.load)
+    on_demand = {declared_name(spec.spec.images, s.image) for s in spec.spec.services} - references.keys()
     keys = {qualify(reference): Key(KIND, reference) for reference in references}
     images = tuple(_desired(r, declared.get(r), keys, context) for r in references)
     _refuse_cycles(images)
+    for reference in sorted(on_demand):
+        images += (replace(_desired(reference, declared.get(reference), keys, context), start=False),)
     return images
 
 
@@ -98,10 +99,11 @@ def _recipe(reference: str, build: Build, context: PlanContext) -> BuildRecipe:
     if context.files is None:
         return recipe
     rules = tuple(map(_live_rule, build.live_update))
-    digest, mapped = _hash_files(reference, build, rules, context.files)
+    digest, mapped, others = _hash_files(build, rules, context.files)
     build_file = _build_file(build, context.files)
     parents = tuple(parent for parent in build_file.parents if qualify(parent) != qualify(reference))
-    recipe = replace(recipe, digest=digest, parents=parents)
+    inputs = {path: _short_hash(inner, context.key) for path, inner in (others | mapped).items()}
+    recipe = replace(recipe, digest=digest, parents=parents, inputs=inputs)
     if not rules:
         return recipe
     without_files = replace(recipe, live=LiveSources(rules, {}, ""))
@@ -140,24 +142,33 @@ def _path(path: str, context: PlanContext) -> str:
 
 
 def _hash_files(
-    reference: str, build: Build, rules: tuple[LiveRule, ...], files: Files
-) -> tuple[str, dict[str, str]]:
-    """Return one hash of the build's files that no rule maps, and the digest of each that is mapped."""
+    build: Build, rules: tuple[LiveRule, ...], files: Files
+) -> tuple[str, dict[str, str], dict[str, str]]:
+    """Return one hash of the files that no rule maps, the digests of those mapped, and of the others."""
     # The state changes with every run, so an image whose context holds it would never be up to date.
     state = DockerIgnore.parse("\n".join(_state_paths(build, files)))
     ignored = DockerIgnore(_ignored(build, files).rules + state.rules)
     found = hashlib.sha256()
     mapped = {}
-    for count, (path, inner) in enumerate(files.tree(build.context, ignored)):
-        if count >= _MOST_FILES:
-            raise _too_many(reference, build)
+    others = {}
+    for path, inner in files.tree(build.context, ignored):
         if path not in _BUILD_FILES and rules_for(path, rules):
             mapped[path] = inner
         else:
+            others[path] = inner
             found.update(f"{path}\0{inner}\n".encode())
     if build.file is not None:
-        found.update(files.digest(build.file).encode())
-    return found.hexdigest()[:LENGTH], mapped
+        digest = files.digest(build.file)
+        others[posixpath.relpath(files.path(build.file), files.path(build.context))] = digest
+        found.update(digest.encode())
+    return found.hexdigest()[:LENGTH], mapped, others
+
+
+def _short_hash(digest: str, key: bytes) -> str:
+    """It is keyed because it is stored, and a plain digest would confirm a guess at a short secret."""
+    return hashlib.blake2b(
+        digest.encode(), key=key[: hashlib.blake2b.MAX_KEY_SIZE], digest_size=4
+    ).hexdigest()
 
 
 def _state_paths(build: Build, files: Files) -> list[str]:
@@ -179,16 +190,6 @@ def _ignored(build: Build, files: Files) -> DockerIgnore:
         if files.exists(path):
             return DockerIgnore.parse(files.read(path).decode("utf-8", "replace"))
     return DockerIgnore.parse("")
-
-
-def _too_many(reference: str, build: Build) -> UsageError:
-    return UsageError(
-        "FG0721",
-        f"the build context of image {reference!r} is too large",
-        why=f"{build.context} holds more than {_MOST_FILES} files, all of which are sent to the engine",
-        hint="exclude unneeded files in its .dockerignore",
-        changed=False,
-    )
 
 
 def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> str:

@@ -20,7 +20,7 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
             Key(KIND, volume.name),
             volume_location(volume, spec.metadata.name, context),
             KEEP if volume.keep else DISPOSABLE,
-            DiskResource(volume.size) if volume.size else None,
+            DiskResource(volume.size or 0, volume.tmpfs) if volume.size or volume.tmpfs else None,
             in_place=True,
         )
         for volume in spec.spec.volumes
@@ -30,7 +30,8 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> str:
     size = declared_size(desired)
     if not size:
-        context.host.ensure_volume(desired.key, desired.name, context.owner)
+        tmpfs = desired.resource.tmpfs if isinstance(desired.resource, DiskResource) else None
+        context.host.ensure_volume(desired.key, desired.name, context.owner, tmpfs)
         return desired.name
     context.host.disks.ensure(desired.key, desired.name, context.owner, size)
     if observed is not None and observed.size and observed.fingerprint is None:

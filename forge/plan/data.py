@@ -6,7 +6,8 @@ volume without a record is kept, so a lost state deletes nothing.
 
 from __future__ import annotations
 
-from dataclasses import replace
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from forge.plan.resources import DiskResource
@@ -60,8 +61,44 @@ def with_retention(
     is_declared_kept = desired is not None and desired.fingerprint == KEEP
     is_claimed = record is not None or is_declared_kept
     has_our_name = live.owner is not None and live.owner.environment == owner.environment
+    if live.owner is not None:
+        live = replace(live, made_by=live.owner.environment_id)
     if is_claimed and has_our_name:
         live = replace(live, owner=owner)
     if desired is not None and is_resized(live, desired):
         live = replace(live, phase=Phase.BROKEN, detail="its size differs from forge.yaml")
     return replace(live, fingerprint=recorded_setting, kept=recorded_setting != DISPOSABLE)
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeClaims:
+    """What speaks against deleting a kept volume with `down -v`.
+
+    Attributes:
+        declared: The volumes that the lab's files use now. As with Compose, no others are deleted.
+        kept_by_file: Those with an explicit `keep: true`.
+        external: Those that a Compose file calls `external`.
+        own_ids: The ids of this folder's present and earlier labs.
+        other_users: Who else uses a volume, by its name on the engine.
+    """
+
+    declared: Collection[str]
+    kept_by_file: Collection[str]
+    external: Collection[str]
+    own_ids: Collection[str]
+    other_users: Mapping[str, str]
+
+    def why_spared(self, volume: Observed) -> str:
+        """Return why a volume stays, or "" if it may go."""
+        name = volume.key.name
+        if name in self.external:
+            return "it is `external`"
+        if name in self.kept_by_file:
+            return "it has `keep: true`"
+        if name not in self.declared:
+            return "the chosen files and profiles do not use it"
+        if volume.made_by not in self.own_ids:
+            return "nothing shows that a lab of this folder created it"
+        if volume.id in self.other_users:
+            return f"{self.other_users[volume.id]} uses it too"
+        return ""

@@ -14,6 +14,7 @@ from forge.errors import NotOurs, UsageError
 from forge.plan.values import Change, Key, Plan
 
 UP: Final = "up"
+UP_SERVICES: Final = "up SERVICE"
 SAVE: Final = "up --watch"
 DOWN: Final = "down"
 CLUSTER_DELETE: Final = "cluster delete"
@@ -68,8 +69,12 @@ class DeletionPolicy:
     announced: frozenset[tuple[str | None, str]] = frozenset()
 
     @property
+    def is_up(self) -> bool:
+        return self.command in (UP, UP_SERVICES)
+
+    @property
     def may_lose_data(self) -> bool:
-        return self.command == UP or self.command in _EXIST_TO_DELETE
+        return self.is_up or self.command in _EXIST_TO_DELETE
 
     @property
     def discards_layers(self) -> bool:

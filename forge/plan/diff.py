@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from forge.errors import NotOurs, UsageError
+from forge.plan.build_inputs import changed_inputs_text
 from forge.plan.data import CACHE_VOLUMES, declared_size, is_named_volume, is_resized
 from forge.plan.kinds import TRAITS
 from forge.plan.lifetimes import EXITED, REPEAT_FAILED
@@ -138,7 +139,7 @@ def _refuse_foreign(owner: Owner, wanted: Mapping[Key, Desired], observed: Mappi
 def _conflict_hint(wanted: Desired, live: Observed, owner: Owner) -> str:
     is_same_name = live.owner is not None and live.owner.environment == owner.environment
     if wanted.key.traits.is_storage and is_same_name:
-        return f"set `keep: true` on it to reuse its data; to start empty, delete {wanted.name} yourself"
+        return "set `keep: true` on it to reuse its data; to start empty, run `praxis-forge down -v`"
     setting = "spec.runtime.clusterPrefix" if wanted.key.traits.is_cluster else "metadata.name"
     hint = f"run this lab beside it with `--name NAME`, change {setting}, or remove the existing one yourself"
     if is_same_name or (live.owner is None and wanted.key.traits.is_cluster):
@@ -211,7 +212,7 @@ def _unowned(desired: Desired, found: Observed, recorded: Recorded | None) -> Ch
     if recorded.phase is not RecordPhase.CREATED:
         return Change(Verb.UPDATE, key, "its last build did not finish")
     if recorded.fingerprint != desired.fingerprint:
-        return Change(Verb.UPDATE, key, "its build inputs changed")
+        return Change(Verb.UPDATE, key, changed_inputs_text(found))
     if found.phase is Phase.BROKEN:
         return Change(Verb.UPDATE, key, found.detail)
     return Change(Verb.KEEP, key, "present")

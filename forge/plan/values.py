@@ -116,6 +116,7 @@ class Desired:
         is_server: It must keep running, so it has not completed if it exits with 0.
         depends_on: The services in a service's `dependsOn`. It ends before them.
         lifetime: Whether a service is meant to end. It says more than `is_server`, which is a released name.
+        summary: What a step applies, for a plan's reader. It has no secret.
     """
 
     key: Key
@@ -137,6 +138,7 @@ class Desired:
     is_server: bool = False
     lifetime: Lifetime = Lifetime.UNKNOWN
     depends_on: tuple[Key, ...] | None = None
+    summary: str = field(default="", compare=False)
 
 
 PENDING = "an earlier run left it unfinished"
@@ -188,6 +190,8 @@ class Observed:
         ended_runs: The last runs of a service that its restart policy has started again, oldest first.
         tmpfs: The paths at which a container has one.
         clock_lead_s: What was subtracted from the engine's times, to put them on this machine's clock.
+        changed_inputs: The files of an image's build that differ from those of its last one.
+        made_by: The id of the lab that created a named volume, which a later lab may have adopted.
     """
 
     key: Key
@@ -210,6 +214,8 @@ class Observed:
     ended_runs: tuple[EndedRun, ...] = ()
     tmpfs: tuple[str, ...] = ()
     clock_lead_s: float = 0.0
+    changed_inputs: tuple[str, ...] = ()
+    made_by: str = field(default="", compare=False)
 
     @property
     def is_active(self) -> bool:

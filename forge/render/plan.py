@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from forge.plan.lifetimes import EXITED
 from forge.plan.reports.text import need_text
-from forge.plan.values import Change, Plan, Verb
+from forge.plan.values import Change, Desired, Plan, Verb
 from forge.render.style import Style
 
 MARKS: Final = {
@@ -19,6 +20,8 @@ MARKS: Final = {
     Verb.KEEP: "=",
 }
 _MAX_KEPT: Final = 20
+_SELF_EVIDENT: Final = ("not found", "present", "running", "down")
+"""The causes that only repeat the verb."""
 _COLOURS: Final = {
     Verb.CREATE: "green",
     Verb.START: "yellow",
@@ -35,16 +38,20 @@ def plan_lines(plan: Plan, style: Style, *, with_kept: bool = True) -> tuple[str
     changes = [action.change for action in plan.actions]
     if with_kept and (not changes or len(plan.kept) <= _MAX_KEPT):
         changes += plan.kept
-    width = max((len(str(c.key)) for c in changes), default=0)
-    lines = [_line(change, width, style) for change in changes]
-    return (*lines, counts(plan))
+    return (*_lines(changes, plan, style), counts(plan))
+
+
+def changed_lines(plan: Plan, style: Style) -> tuple[str, ...]:
+    """Format the totals, after the changes that have a reason. A run's progress names the new resources."""
+    changes = [action.change for action in plan.actions]
+    explained = [change for change in changes if change.data_loss or change.cause not in _SELF_EVIDENT]
+    return (*_lines(explained, plan, style), counts(plan))
 
 
 def loss_lines(plan: Plan, style: Style) -> tuple[str, ...]:
     """Format only the changes that delete data."""
     changes = [action.change for action in plan.actions if action.change.data_loss]
-    width = max((len(str(change.key)) for change in changes), default=0)
-    return tuple(_line(change, width, style) for change in changes)
+    return tuple(_lines(changes, plan, style))
 
 
 def counts(plan: Plan) -> str:
@@ -96,11 +103,22 @@ def plan_json(plan: Plan) -> dict[str, Any]:
     }
 
 
-def _line(change: Change, width: int, style: Style) -> str:
-    colour = _COLOURS[change.verb]
-    mark = style.paint(f"{MARKS[change.verb]:>3}", colour)
-    line = f"{mark} {change.key!s:<{width}}  {style.paint(f'{change.verb:<8}', colour)} {change.cause}"
-    return f"{line}; {style.paint(change.data_loss, 'red')}" if change.data_loss else line
+def _lines(changes: Sequence[Change], plan: Plan, style: Style) -> Iterator[str]:
+    width = max((len(str(change.key)) for change in changes), default=0)
+    for change in changes:
+        colour = _COLOURS[change.verb]
+        mark = style.paint(f"{MARKS[change.verb]:>3}", colour)
+        cause = "" if change.cause in _SELF_EVIDENT else change.cause
+        text = "; ".join(filter(None, (cause, style.paint(change.data_loss, "red"))))
+        if subject := _subject(plan.desired.get(change.key)):
+            text = f"{text} ({subject})" if text else subject
+        verb = f"{change.verb:<8}" if text else str(change.verb)
+        yield f"{mark} {change.key!s:<{width}}  {style.paint(verb, colour)} {text}".rstrip()
+
+
+def _subject(desired: Desired | None) -> str:
+    """Say what a step applies, which its key does not."""
+    return "" if desired is None else desired.summary
 
 
 def _plural(count: int, noun: str) -> str:

@@ -8,7 +8,8 @@ from typing import Any, Final
 
 from forge.errors import ForgeError
 from forge.plan.reports.run import ActionEvent, ActionEventType, RunOutcome, critical_path
-from forge.plan.values import Key, Verb
+from forge.plan.resources import ForwardResource, ServiceResource
+from forge.plan.values import Key, Plan, Verb
 from forge.render.style import Style, seconds
 
 _IN_PROGRESS: Final = {
@@ -69,9 +70,11 @@ def event_line(event: ActionEvent, clock: str, style: Style) -> str:
     return f"{style.paint(clock, 'dim')} {event.key} {text}"
 
 
-def summary_lines(verb: str, outcome: RunOutcome, took: float, style: Style) -> tuple[str, ...]:
-    """Format the action timings (slowest first), the critical path and the result."""
-    lines = [*_timing_lines(outcome, style)] if len(outcome.timings) > 1 else []
+def summary_lines(
+    verb: str, outcome: RunOutcome, took: float, style: Style, *, verbose: bool = False
+) -> tuple[str, ...]:
+    """Format the result. *verbose* adds the timings, the critical path and what a failure has held up."""
+    lines = [*_timing_lines(outcome, style)] if verbose and len(outcome.timings) > 1 else []
     if outcome.is_complete:
         lines.append(
             style.paint(f"{verb} done in {seconds(took)}", "yellow" if outcome.not_ready else "green")
@@ -80,9 +83,23 @@ def summary_lines(verb: str, outcome: RunOutcome, took: float, style: Style) -> 
     counts = f"{len(outcome.done)} done, {len(outcome.failed)} failed, {len(outcome.skipped)} skipped"
     word = "stopped" if outcome.cancelled else "failed"
     lines.append(style.paint(f"{verb} {word} after {seconds(took)}: {counts}", "red"))
-    if outcome.skipped:
+    if verbose or not outcome.failed:
         lines += [f"  {key}: {why}" for key, why in outcome.skipped.items()]
     return tuple(lines)
+
+
+def address_lines(plan: Plan, outcome: RunOutcome) -> list[str]:
+    """List where this machine reaches the started services and the forwards."""
+    rows = []
+    for desired in plan.desired.values():
+        resource = desired.resource
+        if isinstance(resource, ForwardResource):
+            rows.append((resource.name, f"{resource.endpoint} -> {resource.target}"))
+        elif desired.start and isinstance(resource, ServiceResource):
+            ports = outcome.ports.get(desired.key, resource.ports)
+            rows += [(resource.name, f"{port.endpoint} -> {port.target}") for port in ports]
+    width = max((len(name) for name, _ in rows), default=0)
+    return [f"  {name:<{width}}  {address}" for name, address in rows]
 
 
 def not_ready_line(outcome: RunOutcome, style: Style) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import errno
 import posixpath
 from collections.abc import Callable
@@ -68,7 +69,9 @@ class FolderFiles:
         try:
             if not target.is_file() or target.stat().st_size > MAX_TEMPLATE_BYTES:
                 return None
-            return target.read_text("utf-8")
+            with target.open("rb") as file:
+                is_utf16 = file.read(2) in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)  # as PowerShell writes
+            return target.read_text("utf-16" if is_utf16 else "utf-8")
         except (OSError, UnicodeDecodeError):
             return None
 

@@ -1,13 +1,13 @@
-"""The forge.yaml that `config init` writes: a starter, a Compose file's include, or a Procfile's services."""
+"""The forge.yaml that `config init` writes: a starter, or the include of a Compose file or a Procfile."""
 
 from __future__ import annotations
 
 import json
 import re
-from typing import Any
 
 from forge.spec.model import API_VERSION
 from forge.spec.parser.scalars import resolve
+from forge.spec.procfile import is_procfile_name
 from forge.spec.show import yaml_text
 
 _STARTER = """\
@@ -83,7 +83,7 @@ _WITH_COMPOSE = """\
 #
 #   praxis-forge up         start them, with containers and volumes of their own
 #   praxis-forge status     show their state
-#   praxis-forge down       remove them; named volumes stay
+#   praxis-forge down       remove them; named volumes stay, unless you add -v
 apiVersion: forge.praxis.dev/v1alpha1
 kind: Environment
 
@@ -107,10 +107,11 @@ _FROM_PROCFILE = """\
 """
 
 
-def procfile_starter(name: str, services: list[dict[str, Any]]) -> str:
-    """Return a forge.yaml with the services of a Procfile."""
+def procfile_starter(name: str, file: str) -> str:
+    """Return a forge.yaml that includes the Procfile beside it."""
     header = {"apiVersion": API_VERSION, "kind": "Environment", "metadata": {"name": name}}
-    return _FROM_PROCFILE + yaml_text({**header, "spec": {"wait": True, "services": services}})
+    entry = file if is_procfile_name(file) else {"procfile": file}
+    return _FROM_PROCFILE + yaml_text({**header, "include": [entry], "spec": {"wait": True}})
 
 
 def compose_starter(name: str, file: str) -> str:

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from forge.errors import Place
 from forge.spec.checks import check
+from forge.spec.compose.choice import NO_CHOICE, ComposeChoice
 from forge.spec.compose.project import ComposeReader, ProjectIdentity
 from forge.spec.compose.sources import DEFAULT_FILES, is_compose_file
 from forge.spec.files import Files, FolderFiles, NoFiles
@@ -77,6 +78,7 @@ def load(
     files: Files | None = None,
     name: str | None = None,
     read_compose: ComposeReader | None = None,
+    choice: ComposeChoice = NO_CHOICE,
 ) -> Loaded:
     """Load and validate the file at *path*.
 
@@ -86,7 +88,7 @@ def load(
     """
     data = _read(path)
     files = files or FolderFiles(path.parent.resolve())
-    return load_bytes(data, str(path), environ, files, name=name, read_compose=read_compose)
+    return load_bytes(data, str(path), environ, files, name=name, read_compose=read_compose, choice=choice)
 
 
 def load_text(
@@ -107,9 +109,10 @@ def load_bytes(
     *,
     name: str | None = None,
     read_compose: ComposeReader | None = None,
+    choice: ComposeChoice = NO_CHOICE,
 ) -> Loaded:
     """Load a configuration, called `file` in messages. Without `files`, referenced files are not checked."""
-    root, documents, faults = read_tree(data, file, files or NoFiles(), read_compose)
+    root, documents, faults = read_tree(data, file, files or NoFiles(), read_compose, choice)
     inputs, unfilled = substitute_inputs(root, environ or {})
     quote_env_values(root)
     expand_port_ranges(root)
@@ -138,7 +141,11 @@ def load_bytes(
 
 
 def read_tree(
-    data: bytes, file: str, files: Files, read_compose: ComposeReader | None = None
+    data: bytes,
+    file: str,
+    files: Files,
+    read_compose: ComposeReader | None = None,
+    choice: ComposeChoice = NO_CHOICE,
 ) -> tuple[Node, dict[str, Document], list[YamlProblem]]:
     """Parse and expand a configuration. Returns its tree, its files and the YAML faults that were not fatal.
 
@@ -166,7 +173,9 @@ def read_tree(
     if not uses_reuse(main.root):
         return main.root, {"": main}, faults
     try:
-        reader = IncludeReader(main, file, files, lambda text, name: parse(text.encode(), name), read_compose)
+        reader = IncludeReader(
+            main, file, files, lambda text, name: parse(text.encode(), name), read_compose, choice
+        )
         documents = reader.documents()
         root = expand([document.root for document in documents.values()])
         return root, reader.inline_kind_configs(root) | documents, faults
@@ -204,12 +213,9 @@ def _how_to_find(path: Path) -> str:
     other = path.with_suffix(".yml")
     if other.exists():
         return f"found {other.name}: rename it, or pass it with --config"
-    for name in DEFAULT_FILES:
+    for name in (*DEFAULT_FILES, *PROCFILES):
         if path.with_name(name).exists():
             return f"found {name}: `praxis-forge config init` writes a forge.yaml that includes it"
-    for name in PROCFILES:
-        if path.with_name(name).exists():
-            return f"found {name}: `praxis-forge config init` writes a forge.yaml with its processes"
     return "pass the file with --config, or create one with `praxis-forge config init`"
 
 
@@ -218,6 +224,8 @@ def _not_a_lab(file: str) -> Problem:
     help_ = f"`praxis-forge config init` writes a forge.yaml with `include: [{name}]`; then omit --config"
     if name == "forge.yaml":
         help_ = "rename it to compose.yaml, and run `praxis-forge config init`"
+    elif Path(file).with_name("forge.yaml").exists():
+        help_ = f"to use it in place of the file that forge.yaml includes, pass --compose-file {name}"
     return Problem("FG0159", Severity.ERROR, "this is a Compose file, not a lab", Place(file), help=help_)
 
 

@@ -11,10 +11,11 @@ A Procfile states no order, so there are three kinds of lines:
 from __future__ import annotations
 
 import re
-from typing import Any
+from typing import Any, NamedTuple
 
-from forge.errors import UsageError
+from forge.spec.parser.nodes import Span
 from forge.spec.parser.text import lines_of
+from forge.spec.reuse.errors import ReuseError
 
 PROCFILE = "Procfile"
 PROCFILES = ("Procfile.dev", PROCFILE)
@@ -39,14 +40,20 @@ _ENTRY = re.compile(r"([A-Za-z0-9_-]+)\s*:\s*(.+)")
 _READS_PORT = re.compile(r"\$\{?PORT\b")
 
 
+class Line(NamedTuple):
+    number: int
+    command: str
+
+
 def is_procfile_name(name: str) -> bool:
     """Whether a file is called like `Procfile`, `Procfile.dev` or `dev.procfile`."""
     return PROCFILE.lower() in name.lower() and not name.endswith((".yaml", ".yml", ".json"))
 
 
-def procfile_services(text: str, file: str, first_port: int, *, has_env_file: bool) -> list[dict[str, Any]]:
-    """Return the entries for spec.services. *file* is for messages. Raises UsageError FG0104."""
-    commands = _commands(text, file)
+def procfile_services(
+    commands: dict[str, str], first_port: int, env_file: str | None
+) -> list[dict[str, Any]]:
+    """Return the entries for spec.services, given the shell line of each service."""
     others = [name for name in commands if name != _RELEASE and not _is_application(name)]
     servers = [name for name in others if _is_server(name, commands[name])]
     retried = set()
@@ -57,8 +64,8 @@ def procfile_services(text: str, file: str, first_port: int, *, has_env_file: bo
         port = first_port + index * _PORT_STEP
         service: dict[str, Any] = {"name": name, "command": ["sh", "-c", line.replace("{{", '{{ "{{" }}')]}
         service["job"] = name == _RELEASE
-        if has_env_file:
-            service["envFile"] = ENV_FILE
+        if env_file:
+            service["envFile"] = env_file
         service["env"] = {"PORT": port}
         if name != _RELEASE and _READS_PORT.search(line):
             service["ports"] = [f"127.0.0.1:{port}:{port}"]
@@ -105,23 +112,23 @@ def _last_word(name: str) -> str:
     return name.rstrip("0123456789-").rpartition("-")[2]
 
 
-def _commands(text: str, file: str) -> dict[str, str]:
-    """Map service names to shell lines. foreman skips a malformed line, which would lose a process."""
-    commands: dict[str, str] = {}
+def procfile_lines(text: str, file: str) -> dict[str, Line]:
+    """Return the lines by service. Raises ReuseError for a malformed one, which foreman would skip."""
+
+    def error(number: int, message: str, help_: str) -> ReuseError:
+        return ReuseError("FG0104", message, Span(number, 1, number, 1, file), help_)
+
+    lines: dict[str, Line] = {}
     for number, line in enumerate(map(str.strip, lines_of(text)), start=1):
         if not line or line.startswith("#"):
             continue
         entry = _ENTRY.fullmatch(line)
         name = entry[1].lower().replace("_", "-").strip("-") if entry else ""
         if entry is None or not name:
-            raise _error(f"{file}:{number}: expected NAME: COMMAND", "correct the line, or start it with #")
-        if name in commands:
-            raise _error(f'{file}:{number}: two services would be called "{name}"', "rename one of them")
-        commands[name] = entry[2]
-    if not commands:
-        raise _error(f"{file} has no processes", "add a line such as `web: python3 app.py`")
-    return commands
-
-
-def _error(what: str, hint: str) -> UsageError:
-    return UsageError("FG0104", what, hint=hint, changed=False)
+            raise error(number, "expected NAME: COMMAND", "correct the line, or start it with #")
+        if name in lines:
+            raise error(number, f'two services would be called "{name}"', "rename one of them")
+        lines[name] = Line(number, entry[2])
+    if not lines:
+        raise error(1, f"{file} has no processes", "add a line such as `web: python3 app.py`")
+    return lines

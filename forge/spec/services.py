@@ -131,6 +131,12 @@ class NamedVolume(SpecModel):
         description="Makes its name on the engine <environment>_<name>.<suffix>, apart from a Compose "
         "project's volume. Set it before the first `up`.",
     )
+    tmpfs: str | None = Field(
+        default=None,
+        exclude_if=not_,
+        description="Mount options, such as size=64m or rw, that make a new volume without `size` a tmpfs on "
+        "the engine. It is emptied whenever no service that mounts it runs.",
+    )
 
 
 class Volume(SpecModel):

@@ -1,4 +1,4 @@
-"""Remember `--name` and `--set` from `up` until `down`, so that later commands see the same lab.
+"""Remember `--name`, `--set` and Compose's flags until `down`, so that later commands see the same lab.
 
 Inputs may be confidential, so they are stored with the lab's secrets and not in state.json.
 """
@@ -9,17 +9,27 @@ from pathlib import Path
 
 from pydantic import BaseModel, Field, ValidationError
 
+from forge import atomic
 from forge.errors import OperationFailed
+from forge.spec.compose.choice import NO_FLAGS
+from forge.spec.compose.project import ComposeRequest
 
 OVERRIDES_FILE = "secrets/_overrides.json"
 """Relative to the state directory. A secret's name cannot start with an underscore."""
 
 
 class Overrides(BaseModel, defer_build=True):
-    """A lab's name and input values from the command line."""
+    """What the command line has said about a lab.
+
+    Attributes:
+        compose: `--compose-file`, `--profile` and `--env-file`.
+        on_demand: The services of inactive profiles that a command has started.
+    """
 
     name: str | None = None
     inputs: dict[str, str] = Field(default_factory=dict, repr=False)
+    compose: ComposeRequest = NO_FLAGS
+    on_demand: tuple[str, ...] = ()
 
 
 def read_overrides(state_dir: Path) -> Overrides:
@@ -32,3 +42,17 @@ def read_overrides(state_dir: Path) -> Overrides:
     except (OSError, ValidationError):
         hint = "delete it, then rerun `up` with your --name and --set flags"
         raise OperationFailed("FG0201", f"cannot read {path}", hint=hint, changed=False) from None
+
+
+def forget_compose_flags(state_dir: Path) -> bool:
+    """Keep only the name and the inputs. Returns whether the file is still needed."""
+    try:
+        saved = read_overrides(state_dir)
+        rest = Overrides(name=saved.name, inputs=saved.inputs)
+        if rest == Overrides():
+            return False
+        if rest != saved:
+            atomic.write(state_dir / OVERRIDES_FILE, rest.model_dump_json(exclude_defaults=True).encode())
+    except (OperationFailed, OSError):
+        pass  # `down` must work with a damaged file and on a full disk
+    return True

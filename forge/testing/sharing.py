@@ -3,7 +3,7 @@
 Each lab has a folder beside Forge's host-wide locks:
 
     users    every process holds a shared lock on it; the last to leave removes a lab that tests started
-    started  exists if tests started the lab
+    started  exists if tests started the lab; `praxis-forge test` lists in it the volumes from before
     turn     locked by the one test that runs
     before   the faults that were active when that test began; any other is the test's to restore
     log      the output of a cleanup after a kill
@@ -23,16 +23,25 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Self
+from typing import Protocol, Self
 
 from forge import atomic
 from forge.api import Lab
 from forge.api.faults import identities, restore_only
+from forge.api.runner import Runner
+from forge.app import down
+from forge.app import lab as labs
+from forge.app.retention import Retention, existing_volumes
+from forge.app.run_options import DEFAULTS
 from forge.errors import ForgeError, OperationFailed
 from forge.state.lock import host_directory
 
 Say = Callable[[str], None]
 _WATCHDOG = ("/bin/sh", "-c", 'read _ || exec "$@"', "sh", sys.executable, "-P", "-m", "forge.testing")
+
+
+class Up(Protocol):
+    def __call__(self, *, keep_data: bool = False) -> None: ...
 
 
 class SharedLab:
@@ -43,6 +52,7 @@ class SharedLab:
         self._watchdog: subprocess.Popen[bytes] | None = None
         self._has_turn = False
         self._is_ready = False
+        self._faults_before_command: set[str] | None = None
 
     @classmethod
     def join(cls, lab: Lab, say: Say) -> Self:
@@ -90,21 +100,33 @@ class SharedLab:
                 self._has_turn = False
                 self._end_last_turn()
 
-    def start(self, *, keep: bool) -> None:
-        """During a turn, start the lab or bring it up to date, once."""
+    def start(self, *, keep: bool, up: Up | None = None, with_volumes: bool = False) -> None:
+        """During a turn, start the lab or bring it up to date, once.
+
+        Args:
+            keep: Leave a lab that this call starts.
+            up: Takes the place of `Lab.up`.
+            with_volumes: A lab that this call starts takes all its new volumes with it, even those to keep.
+        """
         lab = self._lab
+        up = up or lab.up
         if not lab.is_up:
             self._say(f"starting {lab.config}")
             if not keep:
-                (self._folder / "started").touch()
-            lab.up()
+                older = json.dumps(sorted(existing_volumes(self._located))) if with_volumes else ""
+                atomic.write(self._folder / "started", older.encode())
+            up()
         elif self._is_ready:
             return
         elif faults := lab.fault.active():  # `up` would end them
             self._say(f"using {lab.config} as it is, with {', '.join(map(str, faults))}")
         else:
-            lab.up(keep_data=True)
+            up(keep_data=True)
         self._is_ready = True
+
+    def begin_command(self) -> None:
+        """Let `leave` restore the faults from now on. A turn would lock out the command's own pytest."""
+        self._faults_before_command = self._faults()
 
     def leave(self) -> None:
         """Restore what a test left, and remove the lab if tests started it and no other process uses it.
@@ -120,14 +142,35 @@ class SharedLab:
 
     def _clean_up(self) -> None:
         fcntl.flock(self._users, fcntl.LOCK_UN)
-        if _try_lock(self._users) and (self._folder / "started").exists():
-            self._lab.down()
+        is_last = _try_lock(self._users)
+        if is_last and (self._folder / "started").exists():
+            self._remove_lab()
             for name in ("before", "started"):
                 (self._folder / name).unlink(missing_ok=True)
             return
         with (self._folder / "turn").open("ab") as turn:
             if _try_lock(turn.fileno()):  # otherwise its holder has done this
                 self._end_last_turn()
+        if is_last and self._faults_before_command is not None:
+            self._restore(self._faults_before_command)
+
+    def _remove_lab(self) -> None:
+        older = (self._folder / "started").read_bytes()
+        if not older:
+            self._lab.down()
+            return
+        self._say(f"removing {self._lab.config}")
+        retention = Retention(older=frozenset(json.loads(older)))
+        Runner(self._located, DEFAULTS).apply(
+            lambda listener, cancel, options: down.down(
+                self._located, listener, cancel, request=options, retention=retention
+            )
+        )
+        down.sweep(self._located)
+
+    @property
+    def _located(self) -> labs.Lab:
+        return labs.find(labs.LabOptions(self._lab.config, self._lab.state_dir, name=self._lab.name))
 
     def _release(self) -> None:
         if self._watchdog is not None:

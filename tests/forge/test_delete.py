@@ -16,7 +16,7 @@ from forge.plan.objects import ObjectRef
 ROOT = Path(forge.__file__).parent
 ABOVE_THE_ADAPTERS = ("api", "app", "cli", "kinds", "plan", "render", "spec", "stack", "sweep", "ui")
 DELETING = {"remove", "delete", "rmtree", "unlink", "power_switch"} | {
-    f"remove_{x}" for x in ("service", "volume", "network")
+    f"remove_{x}" for x in ("service", "volume", "network", "one_off")
 }
 EXEMPT = {
     "app/clusters.py:unmerge": "Forge's own list of merged kubeconfigs",

@@ -12,6 +12,7 @@ from typing import Protocol
 from forge import catalog
 from forge.app.journal import Journal
 from forge.app.lab import Lab, now
+from forge.app.live_services import with_replicas
 from forge.app.readiness.waits import Waits
 from forge.app.reconcile.awaiting import RunWaits
 from forge.app.reconcile.desired import (
@@ -26,7 +27,7 @@ from forge.app.reconcile.masking import RunMasking
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.shutdown import service_dependencies
 from forge.errors import ForgeError
-from forge.plan.deletion_policy import DeletionPolicy
+from forge.plan.deletion_policy import SAVE, DeletionPolicy
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import KIND as FAULT
 from forge.plan.fingerprint import has_other_key
@@ -71,7 +72,9 @@ def apply_plan(  # noqa: PLR0913 - independent options
         journal.activity.begin(_title(prepared), len(plan.actions))
         on_event = journal.activity.recording(on_event, is_masked=True)
     _register(lab, journal.state.owner, desired_state.runtime)
-    lab.save_overrides()
+    lab.save_overrides(
+        with_compose=deletions.is_up or deletions.command == SAVE, on_demand=_started_on_demand(prepared)
+    )
     adapters = prepared.factories.adapters(desired_state.runtime)
     adapters.files.save_digests()
     masking = RunMasking(prepared, journal)
@@ -130,6 +133,15 @@ def apply_plan(  # noqa: PLR0913 - independent options
     if not no_op or outcome.failed:
         _record_outcome(journal, outcome)
     return replace(plan, desired=executor.desired), outcome
+
+
+def _started_on_demand(prepared: PreparedPlan) -> list[str]:
+    """Return the services of inactive profiles in this run. A later `up` leaves them, as Compose does."""
+    planned = [key.name for key in prepared.plan.desired if key.kind == "service"]
+    names = []
+    for project in prepared.desired_state.loaded.compose_projects:
+        names += [name for name in project.on_demand if with_replicas([name], planned)[0] in planned]
+    return names
 
 
 def open_journal(prepared: PreparedPlan) -> Journal:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -24,6 +25,7 @@ from forge.plan.registries import with_registry_services
 from forge.plan.resources import ClusterResource, Driver, PortBinding
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Allocation, Desired, Key
+from forge.spec.compose.choice import NO_FLAGS, as_arguments
 from forge.spec.flat_network import all_ranges
 from forge.spec.images import DEFAULT_PLATFORM_VARIABLE
 from forge.spec.load import Loaded
@@ -60,7 +62,13 @@ class DesiredState:
 
 
 def load_desired_state(
-    lab: Lab, state: State | None, factories: RuntimeFactories, note: Note, pull: Cancel | None = None
+    lab: Lab,
+    state: State | None,
+    factories: RuntimeFactories,
+    note: Note,
+    pull: Cancel | None = None,
+    *,
+    is_partial: bool = False,
 ) -> tuple[DesiredState, Host]:
     """Load forge.yaml and allocate addresses, surveying the host only if new ones are needed.
 
@@ -71,6 +79,7 @@ def load_desired_state(
         note(f"warning: {warning.place}: {warning.message}")
     if remembered := sorted(lab.overrides().inputs.keys() - dict(lab.options.inputs).keys()):
         note(f"inputs from an earlier --set: {', '.join(remembered)}")
+    note_remembered_flags(lab, note)
     spec = loaded.environment
     if state is not None and _may_have_resources(state) and state.owner.environment != spec.metadata.name:
         raise UsageError(
@@ -82,7 +91,7 @@ def load_desired_state(
     runtime = choose_runtime(lab, spec.spec, state, note, pull)
     spec = with_registry_services(spec, runtime)
     host = factories.host(runtime)
-    allocation = _allocation(spec, runtime, state, host)
+    allocation = _allocation(spec, runtime, state, host, is_partial=is_partial)
     adapters = factories.adapters(runtime)
     context = plan_context(lab, spec, runtime, allocation, state, adapters)
     desired = catalog.desire(spec, context)
@@ -95,6 +104,12 @@ def load_desired_state(
         spec,
         loaded,
     ), host
+
+
+def note_remembered_flags(lab: Lab, note: Note) -> None:
+    flags = lab.overrides().compose
+    if lab.options.compose == NO_FLAGS and flags != NO_FLAGS:
+        note(f"from an earlier `up`, until `down`: {shlex.join(as_arguments(flags))}")
 
 
 def _may_have_resources(state: State) -> bool:
@@ -144,9 +159,17 @@ def runtime_facts(state: State, adapters: resource_kind.LabAdapters) -> RuntimeF
     )
 
 
-def _allocation(spec: Environment, runtime: str, state: State | None, host: Host) -> Allocation:
+def _allocation(
+    spec: Environment, runtime: str, state: State | None, host: Host, *, is_partial: bool
+) -> Allocation:
     wanted = _allocation_request(spec, runtime)
     recorded = state.allocation if state is not None else Allocation()
+    if (
+        is_partial and state is not None
+    ):  # it removes no service, so one that the file lacks keeps its address
+        existing = [name for name in recorded.addresses if Key("service", name) in state.resources]
+        services = tuple(dict.fromkeys([*wanted.services, *existing]))
+        wanted = replace(wanted, services=services, network=wanted.network or bool(services))
     clusters = spec.spec.clusters
     is_complete = is_allocated(wanted, recorded) and not needs_ranges(clusters, recorded.ranges)
     subnets = {} if is_complete else host.survey(()).subnets
@@ -158,7 +181,8 @@ def _allocation(spec: Environment, runtime: str, state: State | None, host: Host
 
     allocation = allocate(wanted, recorded, {**subnets, **reserved_ranges(clusters)})
     ranges = allocate_ranges(clusters, allocation.subnet, recorded.ranges, subnets)
-    return replace(allocation, ports=allocate_ports(spec, recorded.ports, is_free), ranges=ranges)
+    ports = allocate_ports(spec, recorded.ports, is_free)
+    return replace(allocation, ports={**recorded.ports, **ports} if is_partial else ports, ranges=ranges)
 
 
 def _allocation_request(spec: Environment, runtime: str) -> AllocationRequest:

@@ -35,9 +35,12 @@ from forge.plan.links import with_link_causes
 from forge.plan.node_images import only_with_loads
 from forge.plan.order import order
 from forge.plan.schedule import schedule
+from forge.plan.selection import WHOLE_REACH, Reach, select
 from forge.plan.shutdown import with_images_first
 from forge.plan.teardown import with_teardown_order
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Plan, Recorded, Verb
+from forge.spec.problems import ConfigErrors
+from forge.spec.rules.ports import port_conflicts
 from forge.state.model import State
 
 
@@ -89,14 +92,17 @@ def prepare(  # noqa: PLR0913 - independent options
     repeats_one_offs: bool = True,
     repeats_must_succeed: bool = False,
     left_alone: Collection[Key] = (),
+    reach: Reach = WHOLE_REACH,
 ) -> PreparedPlan:
     """Plan the resources in *only*, or all. For *pull*, see `choose_runtime`."""
     early = None if only or trust_records else begin_observing(state, factories.host)
-    desired_state, host = load_desired_state(lab, state, factories, note, pull)
+    desired_state, host = load_desired_state(lab, state, factories, note, pull, is_partial=bool(only))
     known = state or State(Owner(desired_state.environment, ""))
     recorded = known.resources
     _warn_of_a_lost_key(lab, known, note)
-    desired_state = _requested_state(desired_state, known, only, rebuild=rebuild)
+    desired_state = _requested_state(desired_state, known, only, reach, rebuild=rebuild)
+
+    _refuse_port_conflicts(desired_state)
 
     adapters = factories.adapters(desired_state.runtime)
     held = faulted_uids(known.faults)
@@ -160,6 +166,17 @@ def _repeats(
     return frozenset(key for key in known if is_repeat(desired[key], found[key], recorded[key], verbs[key]))
 
 
+def _refuse_port_conflicts(desired_state: DesiredState) -> None:
+    """Raise ConfigErrors FG0120 if the run would start two services that are alternatives for one port."""
+    loaded = desired_state.loaded
+    starting = {
+        key.name for key, one in desired_state.resources.items() if key.kind == "service" and one.start
+    }
+    conflicts = [one for one in port_conflicts(loaded.environment, loaded.source, starting) if one.is_error]
+    if conflicts:
+        raise ConfigErrors(loaded.file, conflicts)
+
+
 def _warn_of_a_lost_key(lab: Lab, state: State, note: Callable[[str], None]) -> None:
     if any(has_other_key(record, state.key) for record in state.resources.values()):
         note(
@@ -207,7 +224,7 @@ def _plan(
 
 
 def _requested_state(
-    desired_state: DesiredState, state: State, only: tuple[Key, ...], *, rebuild: bool
+    desired_state: DesiredState, state: State, only: tuple[Key, ...], reach: Reach, *, rebuild: bool
 ) -> DesiredState:
     """Turn what forge.yaml describes into what this command must bring about."""
     faulted = {fault.key for fault in state.faults}
@@ -217,7 +234,7 @@ def _requested_state(
     resources = _with_faults_ended(resources, state.faults, only)
     running = state.resources.keys() - faulted
     resources, selected = with_routes(resources, only, running)
-    return _select(replace(desired_state, resources=resources), selected)
+    return _select(replace(desired_state, resources=resources), selected, reach)
 
 
 def _with_faults_ended(
@@ -234,17 +251,12 @@ def _with_faults_ended(
     return ended | restored
 
 
-def _select(desired_state: DesiredState, keys: tuple[Key, ...]) -> DesiredState:
+def _select(desired_state: DesiredState, keys: tuple[Key, ...], reach: Reach) -> DesiredState:
     """Narrow the desired state to *keys* and their dependencies, ignoring autoStart."""
     if not keys:
         return desired_state
     _refuse_unknown(desired_state, keys)
-    reach: set[Key] = set()
-    new = set(keys)
-    while new - reach:
-        reach |= new
-        new = {need.key for key in reach for need in desired_state.resources[key].needs}
-    part = {k: replace(d, start=True) for k, d in desired_state.resources.items() if k in reach}
+    part = select(desired_state.resources, keys, reach)
     return replace(desired_state, resources=only_with_loads(part))
 
 

@@ -10,14 +10,14 @@ from typing import Annotated
 import typer
 from typer import Option
 
-from forge.cli.options import LAB, GlobalFlags, global_flags
+from forge.cli.options import COMPOSE, LAB, GlobalFlags, global_flags
 from forge.cli.session import find_lab, session
 
 app = typer.Typer(help="Validate, show or create forge.yaml, or print its schema.")
 
 
 @app.command()
-@global_flags(*LAB, "output", read_only=True)
+@global_flags(*LAB, *COMPOSE, "output", read_only=True)
 def validate(flags: GlobalFlags) -> None:
     """Check forge.yaml and report every problem with its location."""
     from forge.host.files import LabFiles
@@ -36,7 +36,7 @@ def validate(flags: GlobalFlags) -> None:
 
 
 @app.command()
-@global_flags(*LAB, "output", read_only=True)
+@global_flags(*LAB, *COMPOSE, "output", read_only=True)
 def show(
     flags: GlobalFlags,
     *,
@@ -111,7 +111,7 @@ def init(
                 summary += f", with {', '.join(sorted(others))}"
         elif procfile is not None:
             files = {lab.config: lab_from_procfile(lab, name, procfile, console.note).encode()}
-            summary += f", with the processes of {procfile}"
+            summary += f", which includes {procfile}"
         elif compose_file is not None:
             name = name_that_fits(name, lab.root / compose_file)
             files = {lab.config: compose_starter(name, compose_file).encode()}

@@ -1,17 +1,35 @@
-"""Commands for a whole lab: plan, up, apply, stop, start, suspend, resume, down, status, doctor and graph."""
+"""Commands for a whole lab: plan, up, apply, down, status, ps, doctor and graph."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Annotated, Literal
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 from typer import Option
 
+from forge.cli.commands.service import Services
 from forge.cli.commands.stack import ClusterFilter, StackFilter, apply_stacks
-from forge.cli.options import LAB, PARALLEL, TIMEOUT_S, Force, GlobalFlags, Parallel, Timeout, global_flags
+from forge.cli.options import (
+    COMPOSE,
+    LAB,
+    PARALLEL,
+    TIMEOUT_S,
+    Force,
+    GlobalFlags,
+    NoDeps,
+    Parallel,
+    Quiet,
+    Timeout,
+    always_so,
+    global_flags,
+)
 from forge.cli.session import read_ahead, session
+
+if TYPE_CHECKING:
+    from forge.app.run_options import RunOptions
 
 app = typer.Typer()
 
@@ -25,7 +43,7 @@ Rebuild = Annotated[
 
 
 @app.command()
-@global_flags(*LAB, "runtime", "output", read_only=True)
+@global_flags(*LAB, *COMPOSE, "runtime", "output", read_only=True)
 def plan(
     flags: GlobalFlags,
     *,
@@ -40,31 +58,36 @@ def plan(
 ) -> None:
     """Show what `up` would change, and why."""
     read_ahead(flags)
-    if _show_plan(flags, replacements or (), diff=diff, rebuild=rebuild) and detailed_exitcode:
+    from forge.app.run_options import RunOptions
+
+    request = RunOptions(replace=tuple(replacements or ()), rebuild=rebuild)
+    if _show_plan(flags, request, diff=diff) and detailed_exitcode:
         raise typer.Exit(3)
 
 
 def _show_plan(
-    flags: GlobalFlags, replacements: Sequence[str], *, diff: bool = False, rebuild: bool = False
+    flags: GlobalFlags, request: RunOptions, names: Sequence[str] = (), *, diff: bool = False
 ) -> bool:
     """Print the plan and return whether it has changes."""
     from forge.app import up as use_case
     from forge.app.plan_diff import plan_diff
-    from forge.app.run_options import RunOptions
+    from forge.app.services import only
     from forge.cli.runner import show_plan
 
     with session(flags) as (lab, console):
-        request = RunOptions(replace=tuple(replacements), rebuild=rebuild)
-        prepared = use_case.plan(lab, console.note, request)
+        named = replace(lab, named=tuple(names))
+        prepared = use_case.plan(named, console.note, only(named, request, names) if names else request)
         show_plan(prepared.plan, console, plan_diff(prepared) if diff else None)
     return not prepared.plan.is_empty
 
 
 @app.command()
-@global_flags(*LAB, "runtime", "output", "lock_timeout", "dry_run")
+@global_flags(*LAB, *COMPOSE, "runtime", "output", "lock_timeout", "dry_run")
 def up(
     flags: GlobalFlags,
     *,
+    names: Services = None,
+    no_deps: NoDeps = False,
     parallel: Parallel = PARALLEL,
     timeout: Timeout = TIMEOUT_S,
     wait: Annotated[
@@ -77,28 +100,46 @@ def up(
         bool, Option("--no-logs", help="With --watch, show a log only after a crash.")
     ] = False,
     verbose: Annotated[
-        bool, Option("-v", "--verbose", help="With --watch, show each save's plan and progress.")
+        bool, Option("-v", "--verbose", help="Also show the plan, every step of progress and the timings.")
     ] = False,
+    quiet: Quiet = False,
     replacements: Replace = None,
     rebuild: Rebuild = False,
+    _always: Annotated[bool, always_so("-d", "--detach", "--build", "--remove-orphans")] = False,
 ) -> None:
     """Create or update the lab described in forge.yaml.
 
-    Safe to interrupt and to repeat.
+    Safe to interrupt and to repeat. With services, it brings up those and what they need, and removes
+    nothing. It always runs in the background and builds what has changed, so -d and --build change nothing.
     """
+    if names and watch:
+        raise typer.BadParameter("--watch follows the whole lab; leave out the services")
+    if quiet and (verbose or watch):
+        raise typer.BadParameter("--quiet cannot be combined with --verbose or --watch")
     if watch and (flags.dry_run or replacements):
         raise typer.BadParameter("--watch cannot be combined with --dry-run or --replace")
     if watch and rebuild:
         raise typer.BadParameter("--watch cannot be combined with --rebuild; run `up --rebuild` first")
+    read_ahead(flags)
+    from forge.app.run_options import RunOptions
+    from forge.plan.selection import Reach
+
     if watch:
-        from forge.app.run_options import RunOptions
         from forge.cli.watch import watch_up
 
         with session(flags) as (lab, console):
             watch_up(
                 lab, console, RunOptions(parallel, timeout, wait=wait), logs=not no_logs, verbose=verbose
             )
-    _up(flags, replacements or (), rebuild=rebuild, parallel=parallel, timeout=timeout, wait=wait)
+    request = RunOptions(
+        parallel,
+        timeout,
+        replace=tuple(replacements or ()),
+        rebuild=rebuild,
+        wait=wait,
+        reach=Reach(with_dependencies=not no_deps),
+    )
+    _up(flags, request, names or (), verbose=verbose, quiet=quiet)
 
 
 @app.command()
@@ -113,145 +154,86 @@ def apply(
 ) -> None:
     """Same as `up`, or as `stack apply` when given a cluster."""
     if cluster is None:
-        _up(flags, parallel=parallel, timeout=timeout)
+        from forge.app.run_options import RunOptions
+
+        _up(flags, RunOptions(parallel, timeout))
     else:
         apply_stacks(flags, cluster, stack, parallel, timeout)
 
 
 def _up(
     flags: GlobalFlags,
-    replacements: Sequence[str] = (),
+    request: RunOptions,
+    names: Sequence[str] = (),
     *,
-    parallel: int,
-    timeout: float,
-    rebuild: bool = False,
-    wait: bool = False,
+    verbose: bool = False,
+    quiet: bool = False,
 ) -> None:
-    read_ahead(flags)
+    from forge.app import services
     from forge.app import up as use_case
-    from forge.app.run_options import RunOptions
     from forge.cli.lab_output import LabOutput
+    from forge.cli.progress import Detail
     from forge.cli.runner import run_plan
+    from forge.plan.deletion_policy import UP_SERVICES
 
     if flags.dry_run:
-        _show_plan(flags, replacements, rebuild=rebuild)
+        _show_plan(flags, request, names)
         return
-    with session(flags) as (lab, console):
-        request = RunOptions(
-            parallel=parallel, timeout_s=timeout, replace=tuple(replacements), rebuild=rebuild, wait=wait
+    with session(flags) as (lab, console), LabOutput(lab, console) as output:
+        console.is_quiet = quiet
+        bring_up = partial(use_case.up, lab)
+        if names:
+            bring_up = partial(services.start, lab, names, command=UP_SERVICES)
+        run_plan(
+            "up",
+            console,
+            lambda listener, cancel: bring_up(output.listening(listener), cancel, request),
+            detail=Detail.VERBOSE if verbose else Detail.NORMAL,
         )
-        with LabOutput(lab, console) as output:
-            run_plan(
-                "up",
-                console,
-                lambda listener, cancel: use_case.up(lab, output.listening(listener), cancel, request),
-            )
 
 
 @app.command()
-@global_flags(*LAB, "output", "lock_timeout")
-def stop(flags: GlobalFlags) -> None:
-    """Stop the whole lab and keep its data.
-
-    Existing clusters keep running. Works without a valid forge.yaml.
-    """
-    from forge.app import stop as stopping
-    from forge.cli.signals import cancel_on_signal
-
-    with session(flags) as (lab, console), cancel_on_signal(console.note_from_signal) as cancel:
-        stopped = list(map(str, stopping.stop(lab, console.note, cancel)))
-        hint = console.hint("The lab is stopped; `praxis-forge start` resumes it.")
-        console.result([*(f"stopped {key}" for key in stopped), hint], {"stopped": stopped})
-
-
-@app.command()
-@global_flags(*LAB, "output", "lock_timeout")
-def start(flags: GlobalFlags, *, parallel: Parallel = PARALLEL, timeout: Timeout = TIMEOUT_S) -> None:
-    """Start a stopped lab and wait until it serves.
-
-    Like `up`, it applies edits to forge.yaml, but refuses those that may delete data.
-    """
-    from forge.app import stop as stopping
-    from forge.app.run_options import RunOptions
-    from forge.cli.runner import run_plan
-
-    with session(flags) as (lab, console):
-        request = RunOptions(parallel=parallel, timeout_s=timeout)
-        run_plan("start", console, lambda listener, cancel: stopping.start(lab, listener, cancel, request))
-
-
-@app.command()
-@global_flags(*LAB, "output", "lock_timeout")
-def suspend(flags: GlobalFlags) -> None:
-    """Freeze the whole lab in memory, so that it uses no CPU.
-
-    Existing clusters keep running. Works without a valid forge.yaml.
-    """
-    from forge.app import suspend as use_case
-    from forge.cli.signals import cancel_on_signal
-
-    with session(flags) as (lab, console), cancel_on_signal(console.note_from_signal) as cancel:
-        frozen = list(map(str, use_case.suspend(lab, console.note, cancel)))
-        hint = console.hint("The lab is suspended; `praxis-forge resume` lets it run again.")
-        console.result([*(f"suspended {key}" for key in frozen), hint], {"suspended": frozen})
-
-
-@app.command()
-@global_flags(*LAB, "output", "lock_timeout")
-def resume(flags: GlobalFlags, *, timeout: Timeout = TIMEOUT_S) -> None:
-    """Let a suspended lab run again, and wait until it serves.
-
-    If its processes have ended meanwhile, as after a reboot, this runs `start`.
-    """
-    from forge.app import stop as stopping
-    from forge.app import suspend as use_case
-    from forge.app.run_options import RunOptions
-    from forge.cli.runner import run_plan
-    from forge.cli.signals import cancel_on_signal
-
-    with session(flags) as (lab, console):
-        request = RunOptions(timeout_s=timeout)
-        with cancel_on_signal(console.note_from_signal) as cancel:
-            resumed = use_case.resume(lab, console.note, cancel, request)
-        if resumed.ended:
-            console.note(f"{', '.join(map(str, resumed.ended))} ended during the break; starting the lab")
-            run_plan(
-                "resume", console, lambda listener, cancel: stopping.start(lab, listener, cancel, request)
-            )
-            return
-        running = list(map(str, resumed.running))
-        lines = [f"resumed {key}" for key in running] or ["The lab is not suspended."]
-        console.result(lines, {"resumed": running})
-
-
-@app.command()
-@global_flags(*LAB, "output", "lock_timeout", "dry_run")
+@global_flags(*LAB, *COMPOSE, "output", "lock_timeout", "dry_run")
 def down(
     flags: GlobalFlags,
     *,
     parallel: Parallel = PARALLEL,
     _force: Force = False,
-    verbose: Annotated[  # not -v, with which `docker compose down` deletes volumes
-        bool, Option("--verbose", help="Also show the plan, progress and timings.")
+    volumes: Annotated[
+        bool,
+        Option(
+            "-v",
+            "--volumes",
+            help="Also delete a Compose file's named volumes, even after a plain `down`. "
+            "Spares mounted folders, `external` volumes and those with `keep: true`.",
+        ),
     ] = False,
+    _always: Annotated[bool, always_so("--remove-orphans")] = False,
+    verbose: Annotated[bool, Option("--verbose", help="Also show the plan, progress and timings.")] = False,
 ) -> None:
-    """Remove every resource that `up` created.
+    """Remove the lab, with the volumes that it does not keep.
 
-    Works without a valid forge.yaml.
+    It keeps volumes with `keep: true`, and a Compose file's named ones. Works without a valid forge.yaml.
     """
     from forge.app import down as use_case
+    from forge.app.retention import Retention
+    from forge.cli.progress import Detail
     from forge.cli.runner import run_plan
 
+    retention = Retention(deletes_declared=volumes)
     with session(flags) as (lab, console):
+        nothing = f"The lab is not up: there is no state in {lab.state_dir}. See `praxis-forge ls`."
+        if volumes:
+            nothing = "The lab is not up, and no `down` has recorded a kept volume here. Nothing was deleted."
         run_plan(
             "down",
             console,
             lambda listener, cancel: use_case.down(
-                lab, listener, cancel, parallel=parallel, dry_run=flags.dry_run
+                lab, listener, cancel, parallel=parallel, dry_run=flags.dry_run, retention=retention
             ),
-            if_nothing=f"The lab is not up: there is no state in {lab.state_dir}. See `praxis-forge ls`.",
+            if_nothing=nothing,
             dry_run=flags.dry_run,
-            brief=not verbose and not flags.dry_run,
+            detail=Detail.VERBOSE if verbose or flags.dry_run else Detail.BRIEF,
         )
         if not flags.dry_run:
             use_case.sweep(lab)
@@ -285,6 +267,18 @@ def status(
         raise typer.Exit(found.config_error.exit_code)
     if found.is_up and not found.ok:
         raise typer.Exit(6)
+
+
+@app.command()
+@global_flags(*LAB, "runtime", "output", read_only=True)
+def ps(flags: GlobalFlags, *, _always: Annotated[bool, always_so("-a", "--all")] = False) -> None:
+    """Same as `status`, but an unhealthy lab does not fail it."""
+    read_ahead(flags)
+    from forge.app.status import status as use_case
+    from forge.cli.status import print_status
+
+    with session(flags, search=()) as (lab, console):
+        print_status(use_case(lab, console.note), console)
 
 
 @app.command()

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import sys
 import time
+from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Annotated
 
@@ -11,6 +11,7 @@ import typer
 from typer import Argument, Option
 
 from forge.cli.commands.logs import print_logs
+from forge.cli.commands.running import exec_
 from forge.cli.completion import names_of
 from forge.cli.options import (
     LAB,
@@ -28,6 +29,10 @@ from forge.cli.session import session
 app = typer.Typer(help="List, start and stop services, read logs and run commands.")
 ServiceNames = Annotated[
     list[str], Argument(metavar="NAME", help="Service names.", autocompletion=names_of("service"))
+]
+Services = Annotated[
+    list[str] | None,
+    Argument(metavar="SERVICE", help="Only these services.", autocompletion=names_of("service")),
 ]
 
 
@@ -49,6 +54,10 @@ def start(
     flags: GlobalFlags, *, names: ServiceNames, parallel: Parallel = PARALLEL, timeout: Timeout = TIMEOUT_S
 ) -> None:
     """Start services and their dependencies, and wait until ready."""
+    start_services(flags, names, parallel, timeout)
+
+
+def start_services(flags: GlobalFlags, names: Sequence[str], parallel: int, timeout: float) -> None:
     from forge.app import services
     from forge.app.run_options import RunOptions
     from forge.cli.runner import run_plan
@@ -156,22 +165,4 @@ def port(
         console.result([p.endpoint for p in ports], {"ports": [asdict(p) for p in ports]})
 
 
-@app.command("exec", context_settings=PASS_THROUGH)
-@global_flags(*LAB)
-def exec_(
-    flags: GlobalFlags,
-    *,
-    name: Annotated[str, Argument(metavar="NAME", help="Service name.", autocompletion=names_of("service"))],
-    argv: Annotated[list[str], Argument(metavar="COMMAND", help="The command and its arguments.")],
-) -> None:
-    """Run a command in a service.
-
-    The command sees the service's files and environment. Forge exits with its exit code.
-    A service with an image must be running.
-    """
-    from forge.app import services
-
-    with session(flags) as (lab, _):
-        tty = sys.stdin.isatty() and sys.stdout.isatty()
-        code = services.execute(lab, name, argv[argv[0] == "--" :], tty=tty)
-    raise typer.Exit(code)
+app.command("exec", context_settings=PASS_THROUGH)(exec_)

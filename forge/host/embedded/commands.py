@@ -1,18 +1,26 @@
-"""Run `service exec` commands and exec health checks for embedded services."""
+"""Run the commands of `exec` and `run`, and exec health checks for embedded services."""
 
 from __future__ import annotations
 
 import os
+import secrets
 import signal
 import subprocess
 import sys
+from collections.abc import Collection
 from dataclasses import replace
+from ipaddress import ip_network
 from pathlib import Path
 
 from forge.embedded.process import spawn, wire
 from forge.errors import OperationFailed
+from forge.host import foreground
 from forge.plan.interfaces.host import ServiceCommand
+from forge.plan.resources import ServiceResource
 from forge.probes.result import ProbeResult
+
+_ONE_OFF_OFFSETS = range(8 * 256, 16 * 256)
+"""The upper half of the services' block of addresses. Runs take no lock, so each picks one at random."""
 
 
 def joining(
@@ -27,16 +35,23 @@ def joining(
     return replace(command, argv=(*prefix, *command.argv))
 
 
+def placeholder(one_off: ServiceResource, subnet: str, taken: Collection[str | None]) -> ServiceResource:
+    """Return an idle service with a one-off's mounts, variables and ports, in which its command can run."""
+    base = ip_network(subnet).network_address
+    free = [str(base + offset) for offset in _ONE_OFF_OFFSETS if str(base + offset) not in taken]
+    idle = (sys.executable, "-ISc", "import signal; signal.pause()")
+    return replace(one_off, entrypoint=idle, args=(), address=secrets.choice(free))
+
+
 def run_interactive(command: ServiceCommand) -> int:
     """Run on this terminal; return the exit code (128 + N for signal N). Raises OperationFailed FG0503."""
     try:
-        code = subprocess.run(command.argv, env=command.env, cwd=command.cwd, check=False).returncode
+        return foreground.run(command.argv, command.env, command.cwd)
     except OSError as error:
         what = f"cannot run {command.argv[0]!r}"
         raise OperationFailed(
             "FG0503", what, why=error.strerror or str(error), hint="check the command"
         ) from error
-    return code if code >= 0 else 128 - code
 
 
 def probe(command: ServiceCommand, timeout_s: float) -> ProbeResult:

@@ -20,6 +20,7 @@ import sys
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from threading import Event
 from typing import Any
 
 from forge import atomic
@@ -33,9 +34,10 @@ from forge.host.embedded import commands, conflicts, processes, subnet_claims
 from forge.host.embedded.disks import EmbeddedDisks
 from forge.host.embedded.listeners import expected_listeners, find_listeners, last_listeners
 from forge.host.system import cpu_waits, host_network, probe
-from forge.plan.interfaces.host import LogLine, NetworkUsage, ServiceCommand
+from forge.plan.interfaces.host import AS_SERVICE, CommandSettings, LogLine, NetworkUsage, ServiceCommand
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.listeners import Listener
+from forge.plan.one_offs import KIND as ONE_OFF
 from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, ProbeType, ServiceResource
 from forge.plan.values import PAUSED, Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
@@ -172,7 +174,7 @@ class EmbeddedHost:
         atomic.write(self._supervisor_dir / "images", json.dumps(sorted(known)).encode())
         return wanted.reference
 
-    def ensure_volume(self, key: Key, name: str, owner: Owner) -> None:  # noqa: ARG002 - part of the interface
+    def ensure_volume(self, key: Key, name: str, owner: Owner, tmpfs: str | None = None) -> None:  # noqa: ARG002 - part of the interface
         try:
             Path(name).mkdir(mode=0o700, parents=True, exist_ok=True)
         except OSError as error:
@@ -350,9 +352,37 @@ class EmbeddedHost:
         for line in lines:
             yield LogLine(observed.key.name, line.at, line.stream, line.text, f"{observed.id}/{line.run}")
 
-    def exec(self, observed: Observed, command: Collection[str], *, tty: bool) -> int:  # noqa: ARG002 - the terminal is inherited
+    def exec(
+        self,
+        observed: Observed,
+        command: Collection[str],
+        *,
+        tty: bool,  # noqa: ARG002 - the terminal is inherited
+        settings: CommandSettings = AS_SERVICE,
+    ) -> int:
         """Run a command on this terminal with the service's environment and mounts."""
-        return commands.run_interactive(self.service_command(observed, command))
+        return commands.run_interactive(self.service_command(observed, command, settings))
+
+    def run_once(self, wanted: ServiceResource, owner: Owner, *, tty: bool, keep: bool) -> int:  # noqa: ARG002 - a process leaves no container
+        key = Key(ONE_OFF, wanted.name)
+        argv = processes.process_spec(key, wanted, owner, "", self._settings).argv
+        claims = subnet_claims.list_claims(self._registry)
+        subnet = next(claim.subnet for claim in claims if claim.environment_id == owner.environment_id)
+        idle = commands.placeholder(wanted, subnet, {status.address for status in self._client.statuses()})
+        instance = self.create_service(key, idle, owner, "", Event())
+        observed = Observed(key, owner, None, Phase.RUNNING, id=instance)
+        try:
+            return self.exec(observed, argv, tty=tty)
+        finally:
+            self.remove_one_off(observed)
+
+    def one_offs(self, owner: Owner) -> Sequence[Observed]:
+        found = map(processes.observe_service, self._client.statuses())
+        return [one for one in found if one.key.kind == ONE_OFF and _is_owner(one, owner)]
+
+    def remove_one_off(self, observed: Observed) -> None:
+        if self._client.status(observed.key.name) is not None:  # else `down` has ended the supervisor too
+            self.remove_service(observed)
 
     def release(self) -> None:
         self._client.halt()
@@ -388,10 +418,16 @@ class EmbeddedHost:
         except (OSError, ValueError):
             return set()
 
-    def service_command(self, observed: Observed, command: Collection[str]) -> ServiceCommand:
+    def service_command(
+        self, observed: Observed, command: Collection[str], settings: CommandSettings = AS_SERVICE
+    ) -> ServiceCommand:
         """Give a command the service's environment, mounts and network. Raises OperationFailed FG0510."""
         raw = self._resolve(observed, command)
-        resolved = ServiceCommand(tuple(raw["argv"]), dict(raw["env"]), str(raw["cwd"]))
+        env = dict(raw["env"]) | {name: value.reveal() for name, value in settings.env.items()}
+        cwd = str(raw["cwd"])
+        if settings.working_dir:  # like an argument, it may lie in a mount
+            cwd = str(Path(cwd, *self._resolve(observed, [settings.working_dir])["argv"]))
+        resolved = ServiceCommand(tuple(raw["argv"]), env, cwd)
         if not raw.get("filtered"):
             return resolved
         name = observed.key.name

@@ -17,7 +17,7 @@ from forge.host.engine.client import Engine
 from forge.host.engine.create_args import HostUser, container_args, restart_policy, split_env
 from forge.host.engine.errors import EngineError
 from forge.host.engine.inline_files import copy_files
-from forge.host.engine.labels import FILES, RESTART_POLICY, belongs_to, resource_labels
+from forge.host.engine.labels import FILES, RESTART_POLICY, Labels, belongs_to, resource_labels
 from forge.host.engine.models import ContainerInfo
 from forge.host.engine.observed import is_marked_stopped
 from forge.host.engine.proxies import with_exemptions
@@ -47,7 +47,7 @@ def create(
 ) -> str:
     """Create and start a container, replacing a leftover of this environment; return its id."""
     service = with_exemptions(engine, service)
-    env_file, inherited = split_env(service)
+    split_env(service)  # refuses a bad value before a leftover is removed
     if leftover := engine.container(service.container):
         if not belongs_to(leftover.labels, key, owner):
             raise errors.name_conflict(engine.runtime, "container", leftover.name, leftover.labels)
@@ -71,12 +71,7 @@ def create(
         podman=engine.is_podman,
         health_port=health.port_to_publish(engine, service),
     )
-    try:
-        container_id = engine.run("container", "create", *args, stdin=env_file, env=inherited)
-    except EngineError as error:
-        raise _cannot_create(engine, service, error) from None
-    except OSError as error:  # the arguments or the environment exceed the kernel's limit
-        raise _cannot_start(engine, service, EngineError(str(error))) from None
+    container_id = _create(engine, service, args)
     try:
         if cancel.is_set():
             raise Interrupted("FG0308", f"starting {key} was interrupted", signal_number=2)
@@ -87,6 +82,28 @@ def create(
             force_remove(engine, container_id, with_volumes=False)
         raise
     return container_id
+
+
+def create_one_off(engine: Engine, service: ServiceResource, labels: Labels, host_user: HostUser) -> str:
+    """Create a container with new anonymous volumes, without starting it; return its id."""
+    service = with_exemptions(engine, service)
+    for mount in service.mounts:
+        _prepare_mount(mount, service, host_user)
+    if service.user is None and not needs_host_user(service):
+        host_user = HostUser(None, host_user.group)
+    anonymous = [f"--volume={target}" for target in service.anonymous_volumes]
+    args = container_args(service, labels, host_user, podman=engine.is_podman)
+    return _create(engine, service, [*anonymous, *args])
+
+
+def _create(engine: Engine, service: ServiceResource, args: Sequence[str]) -> str:
+    env_file, inherited = split_env(service)
+    try:
+        return engine.run("container", "create", *args, stdin=env_file, env=inherited)
+    except EngineError as error:
+        raise _cannot_create(engine, service, error) from None
+    except OSError as error:  # the arguments or the environment exceed the kernel's limit
+        raise _cannot_start(engine, service, EngineError(str(error))) from None
 
 
 def start(engine: Engine, observed: Observed, service: ServiceResource) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import subprocess
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -14,7 +13,18 @@ from typing import TYPE_CHECKING
 
 from forge.errors import ForgeError, OperationFailed
 from forge.host.copied_files import CopiedFiles
-from forge.host.engine import clock, containers, health, kernel, labels, logs, networks, remote, volumes
+from forge.host.engine import (
+    clock,
+    commands,
+    containers,
+    health,
+    kernel,
+    labels,
+    logs,
+    networks,
+    remote,
+    volumes,
+)
 from forge.host.engine.client import Engine
 from forge.host.engine.create_args import HostUser
 from forge.host.engine.disks import EngineDisks
@@ -30,7 +40,14 @@ from forge.host.engine.observed import (
 from forge.host.engine.ports import find_holders
 from forge.host.images import pull
 from forge.host.system import cpu_waits
-from forge.plan.interfaces.host import EngineMachine, LogLine, NetworkUsage, ServiceCommand
+from forge.plan.interfaces.host import (
+    AS_SERVICE,
+    CommandSettings,
+    EngineMachine,
+    LogLine,
+    NetworkUsage,
+    ServiceCommand,
+)
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, ServiceResource
 from forge.plan.values import Key, Observed, Owner, Phase
@@ -144,8 +161,8 @@ class ContainerHost:
     def ensure_image(self, key: Key, wanted: ImageResource, progress: Progress, cancel: Cancel) -> str:  # noqa: ARG002 - part of the interface
         return pull.ensure_image(self._engine, wanted, progress, cancel)
 
-    def ensure_volume(self, key: Key, name: str, owner: Owner) -> None:
-        volumes.ensure(self._engine, key, name, owner)
+    def ensure_volume(self, key: Key, name: str, owner: Owner, tmpfs: str | None = None) -> None:
+        volumes.ensure(self._engine, key, name, owner, tmpfs=tmpfs)
 
     def remove_volume(self, observed: Observed) -> None:
         if observed.size:
@@ -155,12 +172,19 @@ class ContainerHost:
     def create_service(
         self, key: Key, wanted: ServiceResource, owner: Owner, fingerprint: str, cancel: Cancel
     ) -> str:
+        host_user = self._host_user()
+        return containers.create(
+            self._engine, key, self._with_disks(wanted), owner, fingerprint, host_user, cancel
+        )
+
+    def _host_user(self) -> HostUser:
         self._state_dir.mkdir(parents=True, exist_ok=True)
         rootless = self.runtime if os.geteuid() and self._is_rootless else None
-        host_user = HostUser.of(os.geteuid(), os.getegid(), self._state_dir.stat().st_gid, rootless)
+        return HostUser.of(os.geteuid(), os.getegid(), self._state_dir.stat().st_gid, rootless)
+
+    def _with_disks(self, wanted: ServiceResource) -> ServiceResource:
         images = self.disks.attach([mount.source for mount in wanted.mounts if mount.volume])
-        wanted = replace(wanted, mounts=(*wanted.mounts, *images))
-        return containers.create(self._engine, key, wanted, owner, fingerprint, host_user, cancel)
+        return replace(wanted, mounts=(*wanted.mounts, *images))
 
     @cached_property
     def _is_rootless(self) -> bool:
@@ -256,7 +280,14 @@ class ContainerHost:
     ) -> Iterator[LogLine]:
         return logs.read(self._engine, observed, tail=tail, since=since, follow=follow, cancel=cancel)
 
-    def exec(self, observed: Observed, command: Collection[str], *, tty: bool) -> int:
+    def exec(
+        self,
+        observed: Observed,
+        command: Collection[str],
+        *,
+        tty: bool,
+        settings: CommandSettings = AS_SERVICE,
+    ) -> int:
         container = self._engine.container(observed.id)
         if container is None or container.status != "running":
             raise OperationFailed(
@@ -266,9 +297,17 @@ class ContainerHost:
                 hint=f"start it first: praxis-forge service start {observed.key.name}",
                 changed=False,
             )
-        # python-on-whales passes output through only together with a terminal.
-        argv = self._engine.argv("exec", "--interactive", *(["--tty"] if tty else []), observed.id, *command)
-        return subprocess.run(argv, check=False).returncode
+        return commands.execute(self._engine, observed, command, settings, tty=tty)
+
+    def run_once(self, wanted: ServiceResource, owner: Owner, *, tty: bool, keep: bool) -> int:
+        host_user = self._host_user()
+        return commands.run_once(self._engine, self._with_disks(wanted), owner, host_user, tty=tty, keep=keep)
+
+    def one_offs(self, owner: Owner) -> Sequence[Observed]:
+        return commands.one_offs(self._engine, owner)
+
+    def remove_one_off(self, observed: Observed) -> None:
+        commands.remove_one_off(self._engine, observed.id)
 
     def service_command(self, observed: Observed, command: Collection[str]) -> ServiceCommand:
         return ServiceCommand(tuple(self._engine.argv("exec", observed.id, *command)), dict(os.environ), ".")

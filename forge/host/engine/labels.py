@@ -17,6 +17,7 @@ PART_OF = PREFIX + "part-of"
 SIZE = PREFIX + "size"
 DEVICE = PREFIX + "device"
 RESTART_POLICY = PREFIX + "restart"
+ONE_OFF = PREFIX + "one-off"
 FILES = PREFIX + "files"
 CACHED_IMAGES = PREFIX + "cached-images"
 

@@ -73,18 +73,21 @@ def inside_named(found: Mapping[str, Labels], containers: Iterable[ContainerInfo
     return names | {name for name, labels in found.items() if labels.get(DATA_IN) in names}
 
 
-def ensure(engine: Engine, key: Key, name: str, owner: Owner, data_in: str | None = None) -> str:
+def ensure(
+    engine: Engine, key: Key, name: str, owner: Owner, data_in: str | None = None, tmpfs: str | None = None
+) -> str:
     """Create the volume unless it exists. Returns the name of the volume that has the data."""
-    return _ensure(engine, name, resource_labels(key, owner, ""), data_in, str(key))
+    flags = ("--opt=type=tmpfs", "--opt=device=tmpfs", f"--opt=o={tmpfs}") if tmpfs else ()
+    return _ensure(engine, name, resource_labels(key, owner, ""), data_in, str(key), *flags)
 
 
-def _ensure(engine: Engine, name: str, labels: Labels, data_in: str | None, what: str) -> str:
+def _ensure(engine: Engine, name: str, labels: Labels, data_in: str | None, what: str, *flags: str) -> str:
     existing = engine.volume(name)
     if existing is not None:
         return existing.get(DATA_IN, name)
     labels = {**labels, DATA_IN: data_in} if data_in else labels
     try:
-        engine.run("volume", "create", *(f"--label={k}={v}" for k, v in labels.items()), name)
+        engine.run("volume", "create", *flags, *(f"--label={k}={v}" for k, v in labels.items()), name)
     except EngineError as error:
         raise errors.operation_failed(f"cannot create {what}", error) from None
     return data_in or name

@@ -47,6 +47,7 @@ def build_image(engine: Engine, image: ImageResource, progress: Progress, cancel
     argv += [word for name in recipe.args for word in ("--build-arg", name)]
     argv += ["--target", recipe.target] if recipe.target else []
     argv += ["--platform", image.platform] if image.platform else []
+    argv += ["--no-cache"] if recipe.no_cache else []
     report = step_reporter(progress)
     result = command.run(
         [*argv, recipe.context], env, None, lambda line: report(redact(line, recipe.args.values())), cancel

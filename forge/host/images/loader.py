@@ -63,6 +63,9 @@ class EmbeddedImages:
     def next_layer(self, wanted: ImageResource, owner: Owner) -> Sequence[LayerEntry]:  # noqa: ARG002
         raise NeedsBuild("the embedded runtime has no images")
 
+    def changed_inputs(self, wanted: ImageResource) -> Sequence[str]:  # noqa: ARG002
+        return ()
+
     def has_new_parent(self, wanted: ImageResource) -> bool:  # noqa: ARG002
         return False
 
@@ -115,7 +118,13 @@ class EngineImages:
         self._all_nodes = SharedCalls(partial(nodes.find, engine))
 
     def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:
-        return self._builder.build(wanted, owner, progress, cancel)
+        image_id = self._builder.build(wanted, owner, progress, cancel)
+        if wanted.build is not None:
+            self._records.set_inputs(wanted.reference, wanted.build.inputs)
+        return image_id
+
+    def changed_inputs(self, wanted: ImageResource) -> Sequence[str]:
+        return self._records.changed_inputs(wanted.reference, wanted.build.inputs) if wanted.build else ()
 
     def next_layer(self, wanted: ImageResource, owner: Owner) -> Sequence[LayerEntry]:
         return self._builder.next_layer(wanted, owner)

@@ -50,6 +50,17 @@ def ensure_image(engine: Engine, image: ImageResource, progress: Progress, cance
     raise image_missing(engine, reference, "the registry returned a different image")
 
 
+def refresh_image(engine: Engine, image: ImageResource, progress: Progress, cancel: Cancel) -> None:
+    """Pull the image even if it is present. Raises OperationFailed FG0307."""
+    failure = _pull(engine, image, progress, cancel)
+    if cancel.is_set():
+        raise Interrupted("FG0308", f"the pull of {image.reference!r} was interrupted", signal_number=2)
+    if failure:
+        error = image_missing(engine, image.reference, failure)
+        error.what = f"cannot pull image {image.reference!r}"
+        raise error
+
+
 def image_missing(engine: Engine, reference: str, why: str) -> OperationFailed:
     registry = qualify(reference).partition("/")[0]
     return OperationFailed(

@@ -18,6 +18,7 @@ from forge.plan.live_update import ImageHistory, ImageVersion
 _NODE_IDS = "node-images.json"
 _LAYERS = "image-layers.json"
 _HISTORIES = "image-histories.json"
+_INPUTS = "image-inputs.json"
 _PARENTS = "image-parents.json"
 
 
@@ -86,6 +87,16 @@ class ImageRecords:
 
     def set_parent_ids(self, reference: str, ids: list[str]) -> None:
         self._update(_PARENTS, {reference: ids})
+
+    def changed_inputs(self, reference: str, inputs: Mapping[str, str]) -> list[str]:
+        """Return the files that were added, edited or removed since the image's last build, if known."""
+        stored = self._read(_INPUTS).get(reference)
+        if not isinstance(stored, dict):
+            return []
+        return sorted(path for path in stored.keys() | inputs.keys() if stored.get(path) != inputs.get(path))
+
+    def set_inputs(self, reference: str, inputs: Mapping[str, str]) -> None:
+        self._update(_INPUTS, {reference: inputs})
 
     def _read(self, name: str) -> dict[str, Any]:
         return cache_files.read(self._cache / name)

@@ -178,6 +178,10 @@ class Images(Protocol):
         """Return the layer that `build` will add for a pending live update. Raises NeedsBuild."""
         ...
 
+    def changed_inputs(self, wanted: ImageResource) -> Sequence[str]:
+        """Return the files of its build that have changed since the last one, if that is known."""
+        ...
+
     def has_new_parent(self, wanted: ImageResource) -> bool:
         """Whether an image that this one is built from has changed since its last full build."""
         ...

@@ -14,6 +14,7 @@ from forge.plan.resources import (
     HealthCheck,
     ImageResource,
     NetworkResource,
+    Secret,
     ServiceResource,
 )
 from forge.plan.values import Key, Observed, Owner
@@ -70,6 +71,18 @@ class ServiceCommand:
     argv: tuple[str, ...]
     env: Mapping[str, str] = field(repr=False)
     cwd: str
+
+
+@dataclass(frozen=True, slots=True)
+class CommandSettings:
+    """What `exec` and `run` change of a service's settings for one command."""
+
+    env: Mapping[str, Secret] = field(default_factory=dict)
+    user: str | None = None
+    working_dir: str | None = None
+
+
+AS_SERVICE = CommandSettings()
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +166,7 @@ class Host(Protocol):
         """Return the image's id, pulling it if the policy allows. Raises OperationFailed if unavailable."""
         ...
 
-    def ensure_volume(self, key: Key, name: str, owner: Owner) -> None:
+    def ensure_volume(self, key: Key, name: str, owner: Owner, tmpfs: str | None = None) -> None:
         """Create a named volume unless it exists. Raises OperationFailed."""
         ...
 
@@ -254,8 +267,27 @@ class Host(Protocol):
         """
         ...
 
-    def exec(self, observed: Observed, command: Collection[str], *, tty: bool) -> int:
+    def exec(
+        self,
+        observed: Observed,
+        command: Collection[str],
+        *,
+        tty: bool,
+        settings: CommandSettings = AS_SERVICE,
+    ) -> int:
         """Run a command in the service's environment on this terminal and return its exit code."""
+        ...
+
+    def run_once(self, wanted: ServiceResource, owner: Owner, *, tty: bool, keep: bool) -> int:
+        """Run a one-off on this terminal and return its exit code. With *keep*, its container stays."""
+        ...
+
+    def one_offs(self, owner: Owner) -> Sequence[Observed]:
+        """Return the one-offs that still run, were kept, or were left by a killed `run`."""
+        ...
+
+    def remove_one_off(self, observed: Observed) -> None:
+        """End a one-off, and remove it with its anonymous volumes."""
         ...
 
     def service_command(self, observed: Observed, command: Collection[str]) -> ServiceCommand:

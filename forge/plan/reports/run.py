@@ -12,6 +12,8 @@ from forge.plan.values import Key, Verb
 
 UNCHANGED = "unchanged"
 """The progress of an update that found nothing to do, and then the text of its DONE event."""
+VERBOSE_ONLY = "| "
+"""Begins a line of progress that is a tool's routine output, such as a chart's NOTES."""
 
 
 class ActionEventType(StrEnum):

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from forge.errors import ForgeError
+from forge.plan.build_inputs import changed_inputs_text
 from forge.plan.faults import Fault
 from forge.plan.lifetimes import EXITED, IF_A_JOB, IF_ONCE, REPEAT_FAILED, starts_again
 from forge.plan.readiness import Cause, Program, Verdict, are_judged, judge, service_state
@@ -141,8 +142,8 @@ def _drift(
         if (recorded.fingerprint if is_modified and recorded else live.fingerprint) != desired.fingerprint:
             found.append("configuration differs from forge.yaml")
     is_built = desired is not None and not desired.owned and desired.in_place and live is not None
-    if is_built and desired and recorded and recorded.fingerprint != desired.fingerprint:
-        found.append("its build inputs changed")
+    if is_built and live and desired and recorded and recorded.fingerprint != desired.fingerprint:
+        found.append(changed_inputs_text(live))
     if live is not None and (why := why_down(live, desired, recorded)):
         found.append(why)
     return tuple(found)

@@ -69,6 +69,8 @@ class BuildRecipe:
         digest: Hash of the build's files, apart from those in `live`.
         target: The stage to build; None for the last.
         parents: The images that it is built from.
+        inputs: A short hash of each file, by its path from the context, to name those that have changed.
+        no_cache: This build runs every instruction again.
     """
 
     context: str
@@ -78,6 +80,8 @@ class BuildRecipe:
     target: str | None = field(default=None, metadata=HASHED_IF_SET)
     live: LiveSources | None = field(default=None, metadata=HASHED_IF_SET)
     parents: tuple[str, ...] = field(default=(), repr=False, metadata=NOT_HASHED)
+    inputs: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False, metadata=NOT_HASHED)
+    no_cache: bool = field(default=False, metadata=NOT_HASHED)
 
 
 @dataclass(frozen=True, slots=True)

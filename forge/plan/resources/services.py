@@ -176,6 +176,7 @@ class ServiceResource:
 
 @dataclass(frozen=True, slots=True)
 class DiskResource:
-    """A named volume with a size, in bytes."""
+    """A named volume with a size in bytes, or else with the mount options of a tmpfs."""
 
     size: int
+    tmpfs: str | None = None

@@ -11,7 +11,7 @@ from typing import Any
 from forge.errors import Place
 from forge.spec.compose.images import images, root_of_builds
 from forge.spec.compose.keys import RENAMED, refuse_unknown_keys
-from forge.spec.compose.mounts import named_volume
+from forge.spec.compose.mounts import named_volume, volume_name
 from forge.spec.compose.networks import lab_subnet
 from forge.spec.compose.project import Fields, Project, ProjectIdentity
 from forge.spec.compose.services import service_entries
@@ -40,7 +40,7 @@ _SHORT = 6
 def compose_document(project: Project, texts: Mapping[str, str], main: str, files: Files) -> Document:
     """Translate a project. texts: its files, by name. main: forge.yaml. Raises ConfigErrors."""
     variables = {name: value for name, value in project.variables.items() if name not in _PUBLIC_VARIABLES}
-    builder = _NodeBuilder(texts, variables)
+    builder = NodeBuilder(texts, variables)
     refuse_unknown_keys(project)
     if not project.section("services"):
         help_ = "if all have profiles, include it as {path: FILE, profiles: [NAME]}"
@@ -76,7 +76,13 @@ def compose_document(project: Project, texts: Mapping[str, str], main: str, file
     if any(problem.is_error for problem in problems):
         raise ConfigErrors(main, problems)
     root = MapNode(top, {"spec": spec}, {"spec": top})
-    identity = ProjectIdentity(project.model.get("name", ""), project.folder)
+    external = [name for name, volume in project.section("volumes").items() if volume.get("external")]
+    identity = ProjectIdentity(
+        project.model.get("name", ""),
+        project.folder,
+        external_volumes=tuple(volume_name(name, project) for name in external),
+        on_demand=tuple(project.on_demand),
+    )
     return Document("".join(texts.values()), root, tuple(problems), variables, identity)
 
 
@@ -85,7 +91,7 @@ def _is_hidden(name: str, value: str) -> bool:
     return len(value) >= (1 if is_secret_name(name) else _SHORT)
 
 
-class _NodeBuilder:
+class NodeBuilder:
     """Makes the nodes of translated values."""
 
     def __init__(self, texts: Mapping[str, str], variables: Mapping[str, str]) -> None:
@@ -113,15 +119,15 @@ class _NodeBuilder:
         for field, value in fields.items():
             span = self.span((*path, _COMPOSE_KEYS.get(field, field)))
             node.keys[field] = span
-            node.entries[field] = self._node(value, span, is_name=field == "name")
+            node.entries[field] = self.node(value, span, is_name=field == "name")
         return node
 
-    def _node(self, value: Any, span: Span, *, is_name: bool = False) -> Node:
+    def node(self, value: Any, span: Span, *, is_name: bool = False) -> Node:
         if isinstance(value, dict):
-            entries = {key: self._node(inner, span) for key, inner in value.items()}
+            entries = {key: self.node(inner, span) for key, inner in value.items()}
             return MapNode(span, entries, dict.fromkeys(value, span))
         if isinstance(value, list):
-            return ListNode(span, [self._node(item, span) for item in value])
+            return ListNode(span, [self.node(item, span) for item in value])
         if not isinstance(value, str):
             return ScalarNode(span, value, text=json.dumps(value))
         written = None

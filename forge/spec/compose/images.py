@@ -63,7 +63,7 @@ def _settings(name: str, project: Project) -> Fields:
         settings["pull"] = "never"
     elif policy not in _PULLS_IF_MISSING:
         message = f"pull_policy of {name} is {policy}, but Forge pulls only an image that is missing"
-        project.warn(("services", name, "pull_policy"), message, "update the image with `docker pull`")
+        project.warn(("services", name, "pull_policy"), message, "update the image with `praxis-forge pull`")
     return settings
 
 

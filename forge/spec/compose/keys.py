@@ -70,7 +70,7 @@ SUPPORTED = {
     "configs.*": "content environment file",
     "networks.*": "driver internal ipam.config.gateway ipam.config.subnet ipam.driver name",
     "secrets.*": "environment file",
-    "volumes.*": "driver",
+    "volumes.*": "driver driver_opts",
 }
 IGNORED = {
     "": "version",

@@ -15,7 +15,24 @@ def named_volume(name: str, project: Project) -> Fields:
     """Return an entry of spec.volumes. Without the suffix, it could have the name of Compose's own volume."""
     if project.section("volumes")[name].get("driver", "local") != "local":
         project.refuse(("volumes", name, "driver"), "a lab's volumes are local")
-    return {"name": lab_name(name), "keep": True, "suffix": "forge"}
+    declared = project.section("volumes")[name]
+    if _is_tmpfs(declared):
+        options = nested(declared, "driver_opts.o") or "rw"
+        return {"name": volume_name(name, project), "tmpfs": options, "suffix": "forge"}
+    if declared.get("driver_opts"):
+        project.refuse(("volumes", name, "driver_opts"), "their type is not tmpfs")
+    return {"name": volume_name(name, project), "keep": True, "suffix": "forge"}
+
+
+def volume_name(name: str, project: Project) -> str:
+    """Return the lab's name for a volume. A tmpfs never takes the place of a volume that has data."""
+    declared = project.section("volumes")[name]
+    own = lab_name(declared["name"] if name in project.separate_volumes else name)
+    return f"{own}-tmpfs" if _is_tmpfs(declared) else own
+
+
+def _is_tmpfs(volume: Fields) -> bool:
+    return bool(nested(volume, "driver_opts.type") == "tmpfs")
 
 
 def mount_fields(name: str, project: Project, files: Files) -> Fields:
@@ -52,7 +69,7 @@ def mount_fields(name: str, project: Project, files: Files) -> Fields:
 def _volume(mount: Fields, project: Project, files: Files) -> Fields:
     fields: Fields = {}
     if mount["type"] == "volume":
-        fields["name"] = lab_name(mount["source"])
+        fields["name"] = volume_name(mount["source"], project)
     else:
         fields["source"] = _source(mount["source"], project, files)
     fields["target"] = _target(mount)

@@ -17,19 +17,32 @@ Fields = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class ComposeRequest:
-    """The flags of `docker compose`. Paths are relative to forge.yaml."""
+    """The flags of `docker compose`. Paths are relative to forge.yaml.
+
+    Attributes:
+        service: Asks only for this service and what it needs, whatever its profile.
+    """
 
     files: tuple[str, ...]
     profiles: tuple[str, ...] = ()
     env_files: tuple[str, ...] = ()
+    service: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class ProjectIdentity:
-    """What the labels of a project's own containers say: its name, and the directory of its first file."""
+    """What Forge knows of a project besides its translation.
+
+    Attributes:
+        name, folder: As the labels of its own containers say. The folder is that of its first file.
+        external_volumes: The lab's names of the volumes that are `external`.
+        on_demand: Compose's names of the services of inactive profiles that a command has asked for.
+    """
 
     name: str
     folder: str
+    external_volumes: tuple[str, ...] = ()
+    on_demand: tuple[str, ...] = ()
 
 
 class ComposeFailed(Exception):
@@ -57,7 +70,8 @@ class Project:
     """Compose's canonical model, and what its translation has found so far.
 
     folder: the directory of its first file. lab_folder: the directory of forge.yaml.
-    variables: those that the files name; empty if unset.
+    variables: those that the files name; empty if unset. on_demand: as in `ProjectIdentity`.
+    separate_volumes: those that Compose keeps apart from the usual project's volumes of the same key.
     """
 
     model: Fields
@@ -65,6 +79,8 @@ class Project:
     lab_folder: str
     variables: Mapping[str, str] = field(default_factory=dict)
     findings: list[Finding] = field(default_factory=list)
+    on_demand: list[str] = field(default_factory=list)
+    separate_volumes: set[str] = field(default_factory=set)
 
     def section(self, name: str) -> dict[str, Fields]:
         """Return a top-level mapping, such as `services`."""

@@ -26,6 +26,8 @@ def service_entries(name: str, project: Project, files: Files) -> list[Fields]:
     if not names:
         names = [lab_name(name)]
         shared["autoStart"] = False
+    if name in project.on_demand:
+        shared["autoStart"] = False
     entries = []
     for replica, replica_name in enumerate(names):
         fields = {"name": replica_name, **shared, **network_fields(name, replica, project)}

@@ -17,7 +17,8 @@ Path = tuple[str | int, ...]
 class Span:
     """A node's source range. The end position is exclusive. file: the included file, if it is in one.
 
-    is_compose: the value comes from Compose. It is plain text, and a path in it starts at forge.yaml.
+    is_compose: the value comes from Compose or a Procfile. It is plain text, and a path in it starts at
+    forge.yaml.
     """
 
     line: int

@@ -11,11 +11,19 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
+from forge.spec.compose.choice import (
+    NO_CHOICE,
+    ComposeChoice,
+    add_on_demand,
+    chosen_request,
+    separate_volumes,
+)
 from forge.spec.compose.project import ComposeFailed, ComposeReader, ComposeRequest
 from forge.spec.compose.sources import DEFAULT_FILES, OVERRIDE_FILES, is_compose_file
 from forge.spec.files import MAX_TEMPLATE_BYTES, Files, Found, escapes_root
 from forge.spec.parser.nodes import ListNode, MapNode, Node, ScalarNode, Span, at, child, display_key
 from forge.spec.parser.pasted import paste_problem
+from forge.spec.procfile import ENV_FILE, is_procfile_name
 from forge.spec.reuse.errors import Budget, ReuseError
 from forge.spec.reuse.kind_files import kind_config_paths
 from forge.spec.reuse.merge import finish
@@ -42,6 +50,7 @@ class IncludeReader:
     files: Files
     parse: Parse
     read_compose: ComposeReader | None = None
+    choice: ComposeChoice = NO_CHOICE
     found: dict[str, Document] = field(default_factory=dict)
     budget: Budget = field(default_factory=Budget)
 
@@ -62,6 +71,8 @@ class IncludeReader:
         """Return the first Compose project that the main file itself includes, without running Compose."""
         entries = _entries(self.main.root.entries.get("include"))
         for entry in entries[:MAX_FILES]:
+            if _procfile(entry):
+                continue
             if isinstance(entry, MapNode):
                 return self._long_request(entry)
             name = self._name(entry)
@@ -93,6 +104,9 @@ class IncludeReader:
         for entry in entries:
             if len(self.found) + len(chain) > MAX_FILES:
                 raise ReuseError("FG0155", f"more than {MAX_FILES} files are included", entry.span)
+            if procfile := _procfile(entry):
+                self._add_procfile(procfile)
+                continue
             if isinstance(entry, MapNode):
                 self._add_project(self._long_request(entry), entry.span)
                 continue
@@ -157,15 +171,28 @@ class IncludeReader:
             self._read(names[-1], path)
         return tuple(names)
 
-    def _add_project(self, request: ComposeRequest, span: Span) -> None:
+    def _add_procfile(self, path: ScalarNode) -> None:
+        with IMPORT_LOCK:
+            from forge.spec.reuse.procfiles import procfile_document
+
+        name = self._name(path)
+        env_text = self.files.read(posixpath.join(posixpath.dirname(name), ENV_FILE), self.root)
+        self.found[name] = procfile_document(name, self._read(name, path), env_text)
+
+    def _add_project(self, usual: ComposeRequest, span: Span) -> None:
         with IMPORT_LOCK:
             from forge.spec.compose.document import compose_document
 
         if self.read_compose is None:
             raise ReuseError("FG0156", "a Compose file cannot be read here", span, "use forge.api.open_lab")
+        is_first = not any(document.project for document in self.found.values())
+        request = chosen_request(usual, self.choice.flags) if is_first else usual
         texts = {name: self.files.read(name, self.root) or "" for name in request.files}
         try:
             project = self.read_compose(request)
+            add_on_demand(project, request, self.choice.services, self.read_compose)
+            if (request.files, request.env_files) != (usual.files, usual.env_files):
+                project.separate_volumes = separate_volumes(project, usual, self.read_compose)
         except ComposeFailed as error:
             help_ = error.help
             for name, text in texts.items():
@@ -175,7 +202,7 @@ class IncludeReader:
         document = compose_document(project, texts, self.file, self.files)
         for name, earlier in self.found.items():
             shared = _entry_names(earlier) & _entry_names(document)
-            if shared and earlier.root.span.is_compose:
+            if shared and earlier.project:
                 message = f"the Compose projects {name} and {request.files[0]} both have {min(shared)}"
                 help_ = "rename one, or merge the files: include: [{path: [FIRST, SECOND]}]"
                 raise ReuseError("FG0115", message, span, help_)
@@ -216,6 +243,13 @@ def _entries(include: Node | None) -> list[ScalarNode | MapNode]:
     if not isinstance(include, ListNode):
         raise ReuseError("FG0150", "include must be a list", include.span, _HELP)
     return [entry if isinstance(entry, MapNode) else _path(entry) for entry in include.items]
+
+
+def _procfile(entry: ScalarNode | MapNode) -> ScalarNode | None:
+    """Return the path of an entry that is called like a Procfile, or is written `procfile: PATH`."""
+    if isinstance(entry, ScalarNode):
+        return entry if is_procfile_name(posixpath.basename(entry.text)) else None
+    return _path(entry.entries["procfile"]) if list(entry.entries) == ["procfile"] else None
 
 
 def _path(entry: Node) -> ScalarNode:

@@ -7,7 +7,7 @@ and an omitted address cover both families.
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
 from forge.spec.model import Environment
@@ -32,8 +32,18 @@ class _Listener:
 
 
 def ports_do_not_conflict(environment: Environment, source: Source) -> Iterator[Problem]:
+    """Check the services that always start. Those of a Compose file may be alternatives, started by name."""
+    always = set()
+    for service in environment.spec.services:
+        if service.auto_start and not service.compose_defaults:
+            always.add(service.name)
+    return port_conflicts(environment, source, always)
+
+
+def port_conflicts(environment: Environment, source: Source, starting: Collection[str]) -> Iterator[Problem]:
+    """Check the clusters, the forwards and the *starting* services."""
     taken: dict[tuple[int, str, str], _Listener] = {}
-    for listener in _listeners(environment):
+    for listener in _listeners(environment, starting):
         if not listener.port:
             if "clusters" in listener.path:
                 message = "a cluster's port needs a host port"
@@ -47,7 +57,7 @@ def ports_do_not_conflict(environment: Environment, source: Source) -> Iterator[
             taken.setdefault((listener.port, listener.protocol, group), listener)
 
 
-def _listeners(environment: Environment) -> Iterator[_Listener]:
+def _listeners(environment: Environment, starting: Collection[str]) -> Iterator[_Listener]:
     for index, cluster in enumerate(environment.spec.clusters):
         for entry, port in enumerate(cluster.ports):
             location = ("spec", "clusters", index, "ports", entry, "host")
@@ -55,6 +65,8 @@ def _listeners(environment: Environment) -> Iterator[_Listener]:
                 f"cluster/{cluster.name}", port.bind_address, port.host, location, protocol=port.protocol
             )
     for index, service in enumerate(environment.spec.services):
+        if service.name not in starting:
+            continue
         path: Path = ("spec", "services", index)
         if service.network != "host":
             for entry, port in enumerate(service.ports):

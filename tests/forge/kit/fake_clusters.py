@@ -273,6 +273,9 @@ class FakeImages:
     def __init__(self, fleet: Fleet) -> None:
         self.fleet = fleet
 
+    def changed_inputs(self, wanted):
+        return ()
+
     def has_new_parent(self, wanted: ImageResource) -> bool:
         return False
 

@@ -185,7 +185,7 @@ class FakeHost:
                 raise OperationFailed("FG0303", f"cannot pull {key}", why="no registry answers")
             return self._image_id(wanted.reference)
 
-    def ensure_volume(self, key: Key, name: str, owner: Owner) -> None:
+    def ensure_volume(self, key: Key, name: str, owner: Owner, tmpfs: str | None = None) -> None:
         with self._mutation(f"ensure_volume {key.name}"):
             self.machine.volumes.setdefault(name, Observed(key, owner, None, Phase.PRESENT, id=name))
 
@@ -308,8 +308,11 @@ class FakeHost:
             if not follow or thing is None or cancel is None or cancel.wait(0.02):
                 return
 
-    def exec(self, observed: Observed, command: Collection[str], *, tty: bool) -> int:
+    def exec(self, observed: Observed, command: Collection[str], *, tty: bool, settings=None) -> int:
         return int(next(iter(command))) if command else 0
+
+    def one_offs(self, owner):
+        return ()
 
     def release(self) -> None:
         return

@@ -1,0 +1,48 @@
+"""`run`: bring up what a service needs, and then run it once on this terminal, without the lab's lock."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import replace
+
+from forge.app import services
+from forge.app.lab import Lab
+from forge.app.reconcile.desired import plan_context
+from forge.app.run_options import RunListener, RunOptions
+from forge.app.up import up
+from forge.errors import UsageError
+from forge.kinds import service as service_kind
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.one_offs import OneOff, one_off_of
+from forge.plan.reports.run import RunOutcome
+from forge.plan.resources import ServiceResource
+from forge.plan.values import Desired, Plan
+
+
+def start_needs(
+    lab: Lab, name: str, listener: RunListener, cancel: Cancel, request: RunOptions, command: str = "run"
+) -> tuple[Plan, RunOutcome]:
+    """Provide the service's image, network, volumes and dependencies. It deletes no data."""
+    lab = replace(lab, named=(name,))
+    request = replace(request, reach=replace(request.reach, with_named=False))
+    return up(lab, listener, cancel, services.only(lab, request, [name]), command)
+
+
+def run(lab: Lab, one_off: OneOff, request: RunOptions) -> int:
+    """Run it after `start_needs`, and return its exit code."""
+    lab = replace(lab, named=(one_off.service,))
+    state = lab.state()
+    services.require_users(state.runtime, one_off.settings)
+    factories = request.factories(lab, state.owner)
+    spec = lab.load().environment
+    key = services.only(lab, request, [one_off.service]).only[0]
+    context = plan_context(
+        lab, spec, state.runtime, state.allocation, state, factories.adapters(state.runtime)
+    )
+    service = service_kind.resolve(spec, context, Desired(key, key.name, "", None)).resource
+    if not isinstance(service, ServiceResource):
+        raise TypeError(f"{key} is not a service")
+    wanted = one_off_of(service, one_off, os.urandom(4).hex())
+    if wanted.entrypoint == () and not wanted.args and one_off.entrypoint is not None:
+        raise UsageError("FG0313", "an empty --entrypoint needs a command", hint="add one after the service")
+    return factories.host(state.runtime).run_once(wanted, state.owner, tty=one_off.tty, keep=one_off.keep)

@@ -1,0 +1,126 @@
+"""`praxis-forge test`: run a command in a lab whose life cycle is that of the pytest plugin."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+from typer import Exit
+
+from forge import api
+from forge.app import one_offs
+from forge.app.lab import Lab
+from forge.app.logs.bundle import export_logs
+from forge.app.outsiders import refuse_held_ports
+from forge.app.run_options import RunListener, RunOptions
+from forge.app.up import up
+from forge.cli.console import Console
+from forge.cli.progress import Detail
+from forge.cli.runner import run_plan
+from forge.cli.session import exit_code
+from forge.cli.signals import SignalCancel, cancel_on_signal
+from forge.errors import ForgeError
+from forge.host import foreground
+from forge.plan.deletion_policy import UP
+from forge.plan.one_offs import OneOff
+from forge.plan.reports.run import RunOutcome
+from forge.plan.values import Plan
+from forge.testing.sharing import SharedLab
+from forge.testing.variables import command_environ
+
+_BUNDLE_TAIL = 10_000
+_CANNOT_RUN = 126
+_NOT_FOUND = 127
+
+
+@dataclass(frozen=True, slots=True)
+class LabTest:
+    """One `test` command.
+
+    Attributes:
+        command: A command of this machine, or a service to run once.
+        logs: The folder below which a failure's bundle is saved.
+    """
+
+    lab: Lab
+    console: Console
+    options: RunOptions
+    command: Sequence[str] | OneOff
+    logs: Path
+    keep: bool
+
+    def run(self) -> int:
+        """Return the command's exit code, or Forge's own if the lab did not come up or cannot be removed."""
+        with api.Lab(self.lab, self.options) as opened:
+            shared = SharedLab.join(opened, self.console.note)
+            with cancel_on_signal(self.console.note_from_signal) as cancel:
+                code = self._attempt(shared, cancel)
+                if code:
+                    self._save_logs()
+                try:
+                    shared.leave()
+                except ForgeError as error:
+                    self.console.text_error(error)
+                    return code or exit_code(error)
+        return code
+
+    def _attempt(self, shared: SharedLab, cancel: SignalCancel) -> int:
+        try:
+            with shared.turn():
+                shared.start(keep=self.keep, up=partial(self._up, cancel), with_volumes=True)
+            if isinstance(self.command, OneOff) and self.lab.state().faults:
+                self._up(cancel, keep_data=True)  # unlike a whole `up`, this ends no fault
+            shared.begin_command()
+            return self._run_command(cancel)
+        except Exit as failed:
+            return failed.exit_code
+        except ForgeError as error:
+            self.console.text_error(error)
+            return exit_code(error)
+
+    def _up(self, cancel: SignalCancel, *, keep_data: bool = False) -> None:
+        options = replace(self.options, wait=True, repeats_one_offs=not keep_data)
+
+        def bring_up(listener: RunListener, stop: SignalCancel) -> tuple[Plan, RunOutcome]:
+            if isinstance(self.command, OneOff):
+                return one_offs.start_needs(self.lab, self.command.service, listener, stop, options, "test")
+            return up(self.lab, listener, stop, options, "test" if keep_data else UP)
+
+        run_plan("up", self.console, bring_up, cancel=cancel, detail=Detail.BEFORE_COMMAND)
+
+    def _run_command(self, cancel: SignalCancel) -> int:
+        with tempfile.TemporaryDirectory(prefix="praxis-forge-test-") as private:
+            environ = command_environ(self.lab, Path(private))
+            if cancel.signal_number:
+                return 128 + cancel.signal_number
+            if isinstance(self.command, OneOff):
+                return one_offs.run(self.lab, self.command, self.options)
+            refuse_held_ports(self.lab)
+            try:
+                code = foreground.run(self.command, environ)
+            except OSError as error:
+                self.console.progress(f"error: cannot run {self.command[0]!r}: {error.strerror}")
+                return _NOT_FOUND if isinstance(error, FileNotFoundError) else _CANNOT_RUN
+        if code == 0:
+            refuse_held_ports(self.lab)  # a slow server may have asked for its port only meanwhile
+        return code
+
+    def _save_logs(self) -> None:
+        try:
+            if self.lab.store.read() is None:
+                return
+            self.logs.mkdir(parents=True, exist_ok=True)
+            folder = Path(tempfile.mkdtemp(prefix=time.strftime("%Y%m%d-%H%M%S-"), dir=self.logs))
+            folder.chmod(self.logs.stat().st_mode & 0o755)  # a CI job may upload it as another user
+            _, problems = export_logs(self.lab, folder, _BUNDLE_TAIL)
+        except (ForgeError, OSError) as error:
+            self.console.note(f"warning: cannot save the lab's logs: {error}")
+            return
+        for problem in problems:
+            self.console.note(f"warning: {problem}")
+        self.console.progress(f"the lab's logs are in {os.path.relpath(folder)}")

@@ -1,0 +1,49 @@
+"""Narrow a lab to the resources that a command names, and what those need. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
+
+from forge.plan.values import Condition, Desired, Key
+
+
+@dataclass(frozen=True, slots=True)
+class Reach:
+    """How far a partial run goes.
+
+    Attributes:
+        with_dependencies: Also start the services that the named ones depend on.
+        with_named: Start the named ones. `run` only prepares what they need.
+    """
+
+    with_dependencies: bool = True
+    with_named: bool = True
+
+
+WHOLE_REACH = Reach()
+
+
+def select(resources: Mapping[Key, Desired], named: Collection[Key], reach: Reach) -> dict[Key, Desired]:
+    """Return the resources of a partial run, which start whatever their `autoStart` says."""
+    available = dict(resources)
+    if not reach.with_dependencies:
+        for key in named:
+            needs = [need for need in resources[key].needs if need.key.kind != "service" or need.key in named]
+            available[key] = replace(resources[key], needs=tuple(needs))
+
+    reached: set[Key] = set()
+    unvisited = list(named)
+    while unvisited:
+        key = unvisited.pop()
+        if key not in reached:
+            reached.add(key)
+            unvisited += [need.key for need in available[key].needs]
+    selected = {key: replace(one, start=True) for key, one in available.items() if key in reached}
+
+    if not reach.with_named:
+        for key in named:
+            for need in selected.pop(key).needs:
+                if need.condition is Condition.HEALTHY:  # no action is left that would wait for it
+                    selected[need.key] = replace(selected[need.key], gated=True)
+    return selected

@@ -1,0 +1,72 @@
+"""Choose the events of a run that a CI log shows: each result once, and what a long wait is for."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from forge.plan.reports.run import UNCHANGED, VERBOSE_ONLY, ActionEvent, ActionEventType
+from forge.plan.values import Key, Verb
+
+_LONG_WAIT_S = 5.0
+_REPEAT_S = 30.0
+_ENDS = (ActionEventType.DONE, ActionEventType.FAILED, ActionEventType.STOPPED, ActionEventType.SKIPPED)
+
+
+def is_warning(event: ActionEvent) -> bool:
+    return event.text.startswith(("keeping", "warning"))
+
+
+@dataclass(slots=True)
+class _Action:
+    latest: ActionEvent
+    silent_since: float
+    shown: str | None = None
+
+
+class ProgressLog:
+    """The caller supplies the times, in seconds of a monotonic clock."""
+
+    def __init__(self) -> None:
+        self._active: dict[Key, _Action] = {}
+        self._ended: set[Key] = set()
+
+    def add(self, event: ActionEvent, now: float) -> bool:
+        """Take note of an event, and return whether to print it now."""
+        if event.type in _ENDS:
+            return self._end(event)
+        action = self._active.setdefault(event.key, _Action(event, now))
+        action.latest = event
+        if not is_warning(event) and not _is_news(event):
+            return False
+        action.silent_since = now
+        action.shown = event.text
+        return True
+
+    def _end(self, event: ActionEvent) -> bool:
+        action = self._active.pop(event.key, None)
+        was_shown = action is not None and action.shown is not None
+        is_repeated = event.key in self._ended and event.type is ActionEventType.DONE and not was_shown
+        self._ended.add(event.key)
+        return not is_repeated and event.type is not ActionEventType.SKIPPED
+
+    def long_waits(self, now: float) -> list[ActionEvent]:
+        """Return the latest event of each action that has printed nothing for long."""
+        due = []
+        for action in self._active.values():
+            patience_s = _REPEAT_S if action.latest.text == action.shown else _LONG_WAIT_S
+            if now - action.silent_since >= patience_s:
+                action.silent_since = now
+                action.shown = action.latest.text
+                due.append(action.latest)
+        return due
+
+
+def _is_news(event: ActionEvent) -> bool:
+    """Whether it is a script's output, or says how something that existed is changed."""
+    if event.type is not ActionEventType.PROGRESS or event.text == UNCHANGED:
+        return False
+    if event.text.startswith(VERBOSE_ONLY):
+        return False
+    if event.key.kind == "step" and event.key.name.endswith("-exec"):
+        return True
+    return event.verb is not Verb.CREATE and not event.text.startswith("waiting")

@@ -1,0 +1,87 @@
+"""Apply the command line to a lab's Compose projects: other files, and services of inactive profiles."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from forge.spec.compose.project import ComposeFailed, ComposeReader, ComposeRequest, Project
+
+_SECTIONS = ("services", "volumes", "networks", "secrets", "configs")
+NO_FLAGS = ComposeRequest(files=())
+
+
+@dataclass(frozen=True, slots=True)
+class ComposeChoice:
+    """What a command asks of Compose beyond forge.yaml.
+
+    Attributes:
+        flags: `--compose-file`, `--profile` and `--env-file`, for the lab's first project.
+        services: Names to look up in the inactive profiles too.
+    """
+
+    flags: ComposeRequest = NO_FLAGS
+    services: tuple[str, ...] = ()
+
+
+NO_CHOICE = ComposeChoice()
+
+
+def as_arguments(flags: ComposeRequest) -> list[str]:
+    arguments = [f"--compose-file={file}" for file in flags.files]
+    arguments += [f"--profile={profile}" for profile in flags.profiles]
+    arguments += [f"--env-file={file}" for file in flags.env_files]
+    return arguments
+
+
+def chosen_request(usual: ComposeRequest, choice: ComposeRequest) -> ComposeRequest:
+    """Each flag that is given replaces the setting of the same name in forge.yaml."""
+    return ComposeRequest(
+        files=choice.files or usual.files,
+        profiles=choice.profiles or usual.profiles,
+        env_files=choice.env_files or usual.env_files,
+    )
+
+
+def add_on_demand(
+    project: Project, request: ComposeRequest, names: Sequence[str], read: ComposeReader
+) -> None:
+    """Add the named services of inactive profiles, with what they need. Raises ComposeFailed."""
+    for name in names:
+        if name in project.section("services"):
+            continue
+        try:
+            part = read(replace(request, service=name))
+        except ComposeFailed as error:
+            if f"no such service: {name}" in error.message:
+                continue  # it may be a service of forge.yaml, a replica or an image
+            raise
+        project.on_demand += part.section("services").keys() - project.section("services").keys()
+        for section in _SECTIONS:
+            project.model[section] = part.section(section) | project.section(section)
+
+
+def separate_volumes(project: Project, usual: ComposeRequest, read: ComposeReader) -> set[str]:
+    """Return the volumes of a chosen project that Compose would not share with the usual one.
+
+    A file with a project name of its own has a database of its own, and its `down -v` must not reach ours.
+    """
+    if not project.section("volumes"):
+        return set()
+    try:
+        model = read(usual).model
+    except ComposeFailed:  # it may need a variable of the chosen env file
+        usual_file = posixpath.normpath(posixpath.join(project.lab_folder, usual.files[0]))
+        is_same_folder = posixpath.dirname(usual_file) == project.folder
+        return set() if is_same_folder else set(project.section("volumes"))
+    usual_names = {key: volume.get("name") for key, volume in model.get("volumes", {}).items()}
+    separate = set()
+    for key, volume in project.section("volumes").items():
+        if key in usual_names:
+            is_shared = volume.get("name") == usual_names[key]
+        else:
+            is_shared = project.model["name"] == model["name"]
+        if not is_shared:
+            separate.add(key)
+    return separate

@@ -1,0 +1,70 @@
+"""What `down` has kept of a lab, so that a later `down -v` knows which volumes are this folder's.
+
+A volume's name proves nothing, since two folders may hold labs of one name. Its label has the id of the lab
+that created it, and this record has the ids of a folder's earlier labs. The record lies outside the state
+directory: `git clean` must not lose it, and a copy of the folder must not inherit it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from contextlib import suppress
+from pathlib import Path
+
+from pydantic import BaseModel, ValidationError
+
+from forge import atomic
+from forge.state.lock import host_directory
+
+
+class KeptData(BaseModel, defer_build=True):
+    """The record of one state directory.
+
+    Attributes:
+        root: The folder of forge.yaml.
+        names: By key, the name of each kept volume, secret and authority.
+        made_by: By a volume's name, the id of the lab that created it.
+        own_ids: Those ids that were labs of this state directory.
+    """
+
+    root: str
+    environment: str
+    runtime: str
+    names: dict[str, str]
+    made_by: dict[str, str]
+    own_ids: set[str]
+
+
+def read(state_dir: Path) -> KeptData | None:
+    """A damaged record counts as none, which deletes nothing."""
+    return _read(_file(state_dir))
+
+
+def of_other_folders(state_dir: Path) -> list[KeptData]:
+    own = _file(state_dir)
+    records = [_read(file) for file in own.parent.glob("*.json") if file != own]
+    return [record for record in records if record is not None and Path(record.root).exists()]
+
+
+def write(state_dir: Path, kept: KeptData) -> None:
+    """A failure only makes a later `down -v` spare the volumes, and `down` must work on a full disk."""
+    file = _file(state_dir)
+    with suppress(OSError):
+        if kept.made_by:
+            file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            atomic.write(file, kept.model_dump_json().encode())
+        else:
+            file.unlink(missing_ok=True)
+
+
+def _file(state_dir: Path) -> Path:
+    digest = hashlib.sha256(os.fsencode(state_dir)).hexdigest()
+    return host_directory() / "kept-data" / f"{digest[:16]}.json"
+
+
+def _read(file: Path) -> KeptData | None:
+    try:
+        return KeptData.model_validate_json(file.read_bytes())
+    except (OSError, ValidationError):
+        return None

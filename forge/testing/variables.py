@@ -1,0 +1,82 @@
+"""The environment in which `praxis-forge test` runs its command."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+from forge import atomic
+from forge.api.addresses import Address, address_of
+from forge.app import clusters
+from forge.app.lab import TESTED_LAB, Lab
+from forge.plan.host_ports import host_ports
+from forge.plan.kubeconfigs import combine_kubeconfigs
+from forge.plan.values import Key
+from forge.spec.model import EnvironmentSpec
+
+
+def command_environ(lab: Lab, private: Path) -> dict[str, str]:
+    """Return this process's variables with those of the lab. It writes a kubeconfig into *private*."""
+    spec = lab.load().environment.spec
+    environ = {**os.environ, **_selection(lab), "KUBECONFIG": str(_kubeconfig(lab, spec, private))}
+    # With these, a client in a CI pod falls back on the cluster that runs the job.
+    for name in (
+        "KUBERNETES_SERVICE_HOST",
+        "KUBERNETES_SERVICE_PORT",
+        "KUBERNETES_MASTER",
+        "HELM_KUBEAPISERVER",
+    ):
+        environ.pop(name, None)
+    for name, address in _addresses(lab):
+        prefix = "FORGE_" + re.sub(r"\W", "_", name.upper())
+        environ[f"{prefix}_ADDRESS"] = str(address)
+        environ[f"{prefix}_HOST"] = address.host
+        environ[f"{prefix}_PORT"] = str(address.port)
+    installed = Path(sys.executable).with_name("praxis-forge")
+    if shutil.which("praxis-forge") is None and installed.exists():
+        (private / installed.name).symlink_to(installed)
+        environ["PATH"] = os.pathsep.join([*os.get_exec_path(), str(private)])
+    return environ
+
+
+def _selection(lab: Lab) -> dict[str, str]:
+    """Make `praxis-forge` and the pytest plugin select this lab from any folder."""
+    options = lab.options
+    flags = (options.compose.files, options.compose.profiles, options.compose.env_files)
+    variables = {"FORGE_CONFIG": str(lab.config), TESTED_LAB: json.dumps({str(lab.state_dir): flags})}
+    if options.state_dir:
+        variables["FORGE_STATE_DIR"] = str(lab.state_dir)
+    if options.name:
+        variables["FORGE_NAME"] = options.name
+    if options.runtime:
+        variables["FORGE_RUNTIME"] = options.runtime
+    return variables
+
+
+def _kubeconfig(lab: Lab, spec: EnvironmentSpec, folder: Path) -> Path:
+    """A lab without clusters gets an empty one, so that the user's own cluster is out of reach there too."""
+    recorded = lab.state().resources
+    names = [cluster.name for cluster in spec.clusters if Key("cluster", cluster.name) in recorded]
+    document = clusters.kubeconfig(lab, names) if names else combine_kubeconfigs([])
+    atomic.write(folder / "kubeconfig", json.dumps(document).encode(), 0o600)
+    return folder / "kubeconfig"
+
+
+def _addresses(lab: Lab) -> Iterator[tuple[str, Address]]:
+    """Yield each address under NAME-PORT, and the first of each resource also under NAME."""
+    allocated = lab.state().allocation.ports
+    named = set()
+    for key, binding in host_ports(lab.load().environment, allocated):
+        if not binding.host:
+            continue
+        address = address_of(binding)
+        if binding.container:
+            yield f"{key.name}-{binding.target}", address
+        if key.name not in named:  # as for `Lab.address`, a service wins over a forward
+            named.add(key.name)
+            yield key.name, address

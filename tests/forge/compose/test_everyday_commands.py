@@ -1,0 +1,193 @@
+"""Seeded sequences of everyday commands, under Forge and under Compose: the same codes, servers and data."""
+
+import random
+import shlex
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.forge.kit.compose import BOX, HEAD, DockerLab, write_files
+from tests.kit.repeats import some_of
+
+pytestmark = pytest.mark.docker
+
+FILES = {
+    "compose.yaml": f"""
+services:
+  db: {{image: "{BOX}", command: serve, volumes: ["data:/data", /scratch]}}
+  my_web: {{build: app, command: serve, depends_on: [db], volumes: ["data:/data"], environment: {{WHO: "${{WHO-me}}"}}}}
+  tests:
+    image: "{BOX}"
+    profiles: [test]
+    command: [sh, -c, "echo run >>/cache/runs; cat /cache/runs; exit 3"]
+    depends_on: [db]
+    volumes: ["cache:/cache"]
+volumes: {{data: {{}}, cache: {{}}}}
+""",
+    "ci.yaml": "services: {my_web: {environment: {WHO: ci}}}\n",
+    "ci.env": "WHO=file\n",
+    "app/Dockerfile": f"FROM {BOX}\nCOPY version /\n",
+    "app/version": "1\n",
+}
+READ = "run --rm --no-deps db cat /data/rows"
+WRITE = "run --rm my_web sh -c 'echo $WHO >>/data/rows; cat /data/rows'"
+COMMANDS = [
+    *("up -d", "up -d db", "up -d my_web", "up -d --no-deps my_web", "down", "down -v", "ps"),
+    *("stop db", "stop my_web", "restart db", "build", "build --no-cache my_web"),
+    *(READ, WRITE, f"-f compose.yaml -f ci.yaml {WRITE}", f"--env-file ci.env {WRITE}"),
+    "run --rm -T tests",
+    "run --rm --entrypoint 'echo a' db",
+    "run --rm -e DB_PASSWORD -e A=b -u 7:8 -w /bin db sh -c 'echo $DB_PASSWORD $A $PWD; id -u; ls /scratch'",
+    "exec -T -e DB_PASSWORD -u 7 -w /bin db sh -c 'echo $DB_PASSWORD $PWD; id -u'",
+    "exec -T db touch /scratch/mine",
+]
+
+
+def services(lab, label, name):
+    listed = lab.docker(
+        "ps", f"--filter=label={label}={lab.folder.name}", f'--format={{{{.Label "{name}"}}}}'
+    )
+    return sorted(one.removeprefix("service/").replace("-", "_") for one in listed.split())
+
+
+def under_forge(lab, line):
+    done = lab(*shlex.split(line.replace("-f ", "--compose-file ")), check=None)
+    return done, services(lab, "dev.praxis.forge/environment", "dev.praxis.forge/resource")
+
+
+def under_compose(lab, line):
+    argv = ["docker", "compose", *shlex.split(line)]
+    done = subprocess.run(
+        argv, cwd=lab.folder, env=lab.environ, input="", capture_output=True, text=True, check=False
+    )
+    return done, services(lab, "com.docker.compose.project", "com.docker.compose.service")
+
+
+def play(lab, lines):
+    write_files(lab.folder, FILES)
+    under_compose(lab, "build")  # or its first `run` would print the build on stdout
+    for count, line in enumerate(lines, 1):
+        with ThreadPoolExecutor() as pool:
+            compose = pool.submit(under_compose, lab, line)
+            ours, running = under_forge(lab, line)
+        theirs, expected = compose.result()
+        story = f"{lines[:count]}\nForge: {ours.stderr}\nCompose: {theirs.stderr}"
+        assert running == expected, story
+        if "is not running" in theirs.stderr:
+            assert ours.returncode == 2, story
+            continue
+        assert ours.returncode == theirs.returncode, story
+        if {"run", "exec"} & set(line.split()):
+            assert ours.stdout == theirs.stdout, story
+
+
+@pytest.mark.parametrize(
+    "seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in some_of(range(1, 31)))]
+)
+def test_a_sequence_of_commands_ends_as_under_compose(lab, seed):
+    lines = random.Random(seed).sample(COMMANDS, len(COMMANDS) if seed else 6)
+    play(lab, [WRITE, *lines, "down", READ, "down", "down -v", READ, "run --rm tests"])
+
+
+def volumes(lab):
+    return sorted(
+        name.partition("_")[2]
+        for name in lab.docker("volume", "ls", "-q", f"--filter=name={lab.folder.name}_").split()
+    )
+
+
+def test_down_v_spares_and_names_what_is_not_the_labs_to_delete(lab, tmp_path):
+    files = {
+        "compose.yaml": f"""
+services:
+  db: {{image: "{BOX}", command: serve, volumes: ["data:/a", "theirs:/b", "dear:/c", "./folder:/d", "fast:/e"]}}
+volumes:
+  data: {{}}
+  dear: {{}}
+  theirs: {{external: true}}
+  fast: {{driver_opts: {{type: tmpfs, device: tmpfs, o: size=1m}}}}
+""",
+        "forge.yaml": HEAD % lab.folder.name
+        + "include: [compose.yaml]\nspec: {volumes: [{name: dear, keep: true}]}",
+    }
+    namesake = DockerLab(tmp_path / "other" / lab.folder.name, lab.env, 240)
+    write_files(lab.folder, files)
+    write_files(namesake.folder, files)
+    assert "tmpfs" in lab("run", "db", "sh", "-c", "touch /d/mine; grep ' /e ' /proc/mounts").stdout
+    lab("down")
+    assert lab.docker("ps", "-aq", f"--filter=name={lab.folder.name}") == ""
+
+    namesake("down", "-v")
+    namesake("run", "--rm", "db", "true")
+    assert "nothing shows that a lab of this folder created it" in namesake("down", "-v").stderr
+    assert "volume/data" in lab("down", "-v", "--dry-run").stdout
+    assert volumes(lab) == ["data.forge", "dear.forge", "theirs.forge"]
+
+    said = lab("down", "-v").stderr
+    assert volumes(lab) == ["dear.forge", "theirs.forge"]
+    assert "it is `external`" in said
+    assert "it has `keep: true`" in said
+    assert (lab.folder / "folder/mine").exists()
+    assert not (lab.folder / ".forge").exists()
+
+
+@pytest.mark.long
+def test_only_up_records_the_files_and_another_project_has_its_own_volumes(lab):
+    write_files(lab.folder, FILES | {"other.yaml": "name: other\n" + FILES["compose.yaml"]})
+    lab(*shlex.split(WRITE))
+    lab("up", "--env-file=ci.env")
+    assert "--env-file=ci.env" in lab("status").stderr
+    assert lab("run", "--rm", "--compose-file=other.yaml", "--no-deps", "db", "ls", "/data").stdout == ""
+    assert lab.is_settled()
+    lab("--compose-file=other.yaml", "down", "-v")
+    assert lab(*shlex.split(WRITE)).stdout == "me\nme\n"
+    assert not any("other" in name for name in volumes(lab))
+
+
+@pytest.mark.long
+def test_a_service_of_an_inactive_profile_stays_and_alternatives_share_a_port(lab):
+    server = f'image: "{BOX}", command: serve'
+    write_files(
+        lab.folder,
+        {
+            "compose.yaml": f"""
+services:
+  a: {{{server}, ports: ["127.0.0.1:18099:80"]}}
+  b: {{{server}, ports: ["127.0.0.1:18099:80"], profiles: [b]}}
+  tool: {{{server}, profiles: [tools]}}
+"""
+        },
+    )
+    assert "FG0120" in lab("up", "--profile=b", check=2).stderr
+    lab("up", "tool")
+    lab("up")
+    lab("status")
+    lab("stop", "a")
+    assert under_forge(lab, "--profile b up b")[1] == ["b", "tool"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_up", [True, False])
+def test_the_next_up_uses_what_build_has_made(lab, is_up):
+    recipe = FILES["app/Dockerfile"] + "RUN cat /proc/sys/kernel/random/uuid >/id\n"
+    write_files(lab.folder, FILES | {"app/Dockerfile": recipe})
+    lab("up")
+    before = lab.shell("my-web", "cat /id")
+    if not is_up:
+        lab("down")
+    (image,) = lab.data("build", "--no-cache")["built"]
+    assert (lab.folder / ".forge").exists() == is_up
+    built = lab.docker("run", "--rm", image, "cat", "/id")
+    lab("up")
+    assert lab.shell("my-web", "cat /id") == built != before
+    write_files(lab.folder, {"app/version": "2\n"})
+    assert "its build inputs changed: version" in lab("plan").stdout
+
+
+def test_a_test_service_runs_once_and_takes_only_its_new_volumes_with_it(lab):
+    write_files(lab.folder, FILES)
+    lab("run", "--rm", "db", "true")
+    lab("down")
+    assert lab("test", "--service=tests", check=3).stdout == "run\n"
+    assert volumes(lab) == ["data.forge"]

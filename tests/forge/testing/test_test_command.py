@@ -1,0 +1,131 @@
+"""`praxis-forge test`, `run` and `exec` on the embedded runtime."""
+
+import json
+import os
+import pty
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from tests.forge.kit.compose import HEAD, write_files
+from tests.forge.kit.forked_forge import ForkedForge
+from tests.forge.kit.praxis_forge import processes_left, read_until
+from tests.kit.docker_engine import new_name
+
+pytestmark = pytest.mark.slow
+
+SPEC = """
+spec:
+  volumes: [{name: data, keep: true}]
+  services:
+    - {name: seed, job: true, command: [sh, -c, "echo ran >>seeds"]}
+    - name: web
+      command: python3 -m http.server 8000
+      ports: ["127.0.0.1::8000"]
+      volumes: ["data:/data"]
+      healthCheck: {type: tcp, port: 8000, retries: 60}
+    - {name: client, autoStart: false, command: "true", dependsOn: [web], env: {A: file}}
+"""
+FETCH = "import sys, urllib.request as r; print(r.build_opener(r.ProxyHandler({})).open(sys.argv[1]).status)"
+COUNT_SIGNALS = """
+import signal, sys
+numbers = {signal.SIGINT, signal.SIGTERM}
+signal.pthread_sigmask(signal.SIG_BLOCK, numbers)
+print("waiting", flush=True)
+signal.sigwait(numbers)
+sys.exit(42 if signal.sigtimedwait(numbers, 0.5) else 41)
+"""
+
+
+@pytest.fixture
+def lab(tmp_path):
+    lab = ForkedForge(
+        tmp_path / "lab", {"FORGE_RUNTIME": "embedded", "XDG_STATE_HOME": str(tmp_path / "xdg")}, 240
+    )
+    write_files(lab.folder, {"forge.yaml": HEAD % new_name() + SPEC, "fetch.py": FETCH})
+    yield lab
+    lab("down")
+
+
+def start(lab, *arguments, **streams):
+    argv = [sys.executable, "-m", "forge", *arguments]
+    return subprocess.Popen(argv, cwd=lab.folder, env=lab.environ, text=True, **streams)
+
+
+def test_the_command_has_stdout_the_addresses_and_no_other_cluster(lab):
+    script = "python3 fetch.py http://$FORGE_WEB_ADDRESS; cat $KUBECONFIG; exit 7"
+    status, kubeconfig = lab("test", "--", "sh", "-c", script, check=7).stdout.splitlines()
+    assert status == "200"
+    assert json.loads(kubeconfig)["clusters"] == []
+    (bundle,) = (lab.folder / "lab-logs").iterdir()
+    assert "GET /" in (bundle / "services/web.log").read_text()
+    assert not (lab.folder / ".forge").exists()
+
+
+def test_an_existing_lab_keeps_its_data_and_loses_the_commands_faults(lab):
+    lab("test", "--keep", "true")
+    (lab.folder / ".forge/volumes/data/row").touch()
+    lab("test", "sh", "-c", "cd / && praxis-forge fault kill web")
+    assert lab.data("status")["faults"] == []
+    assert (lab.folder / "seeds").read_text() == "ran\n"
+    assert not (lab.folder / "lab-logs").exists()
+    lab("down")
+    lab("test", "no-such-program", check=127)
+    assert (lab.folder / ".forge/volumes/data/row").exists()
+    assert not lab.data("status")["up"]
+
+
+def test_a_lab_that_does_not_come_up_runs_no_command(lab):
+    write_files(lab.folder, {"forge.yaml": HEAD % new_name() + SPEC.replace("echo ran >>seeds", "exit 1")})
+    assert lab("test", "--logs=out", "echo", "ran", check=6).stdout == ""
+    assert list(lab.folder.glob("out/*/status.json"))
+    assert not (lab.folder / ".forge").exists()
+
+
+@pytest.mark.long
+def test_pytest_shares_the_lab_and_leaves_its_removal_to_the_command(lab):
+    write_files(lab.folder, {"test_it.py": "def test_it(lab):\n    assert lab.address('web').port\n"})
+    lab("test", "sh", "-c", f"{sys.executable} -m pytest -q && praxis-forge exec web true")
+    assert (lab.folder / "seeds").read_text() == "ran\n"
+    assert not (lab.folder / ".forge").exists()
+
+
+@pytest.mark.parametrize("send", [os.killpg, pytest.param(os.kill, marks=pytest.mark.long)])
+def test_a_runners_sigterm_reaches_the_command_once_and_the_lab_goes(lab, send):
+    with start(
+        lab, "test", "python3", "-c", COUNT_SIGNALS, stdout=subprocess.PIPE, start_new_session=True
+    ) as test:
+        read_until(test.stdout, "waiting")
+        send(test.pid, signal.SIGTERM)
+        assert test.wait() == 41
+    assert not (lab.folder / ".forge").exists()
+
+
+def test_ctrl_c_on_a_terminal_reaches_the_command_once_and_the_lab_goes(lab):
+    ours, theirs = pty.openpty()
+    argv = ["setsid", "--ctty", sys.executable, "-m", "forge", "test", "python3", "-c", COUNT_SIGNALS]
+    with subprocess.Popen(
+        argv, cwd=lab.folder, env=lab.environ, text=True, stdin=theirs, stdout=subprocess.PIPE
+    ) as test:
+        read_until(test.stdout, "waiting")
+        os.write(ours, b"\x03")
+        assert test.wait() == 41
+    os.close(ours)
+    os.close(theirs)
+    assert not (lab.folder / ".forge").exists()
+
+
+def test_run_is_a_process_on_the_labs_network_that_holds_no_lock(lab):
+    assert lab("run", "client", "python3", "fetch.py", "http://web:8000").stdout == "200\n"
+    assert not (lab.folder / "seeds").exists()
+    report = ("sh", "-c", "echo $A $B $(pwd); exit 5")
+    assert lab("run", "-e", "B=flag", "-w", "/usr", "client", *report, check=5).stdout == "file flag /usr\n"
+    assert lab("exec", "-e", "B=flag", "-w", "/usr", "web", *report, check=5).stdout == "flag /usr\n"
+    assert "FG0501" in lab("exec", "-u", "nobody", "web", "true", check=2).stderr
+    with start(lab, "run", "client", "sh", "-c", "echo began; exec sleep 900", stdout=subprocess.PIPE) as run:
+        read_until(run.stdout, "began")
+        lab("down", "--lock-timeout=0")
+        assert run.wait() > 0
+    assert processes_left(lab.folder) == {}
