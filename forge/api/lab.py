@@ -321,7 +321,7 @@ class Lab:
     def follow_logs(self, *names: str, until: threading.Event, tail: int | None = None) -> Iterator[LogLine]:
         """Yield the lines of `logs` and then new ones, across restarts, until the event is set."""
         logs = LabLogs(self._lab, LogRequest(names, tail, follow=True, only_services=True))
-        yield from logs.stored()
+        yield from logs.stream()
         yield from logs.follow(until)
 
     def exec(

@@ -10,12 +10,14 @@ import os
 import select
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import TextIO
 
-from forge.errors import OperationFailed
+from forge.errors import ForgeError, OperationFailed
 from forge.render.problems import error_text
+
+_BLOCK = 16 * 1024
 
 
 def write_result(stream: TextIO, text: str) -> bool:
@@ -29,6 +31,24 @@ def write_result(stream: TextIO, text: str) -> bool:
         _silence(stream)
         raise _write_error(error) from error
     return True
+
+
+def in_blocks(lines: Iterable[str]) -> Iterator[str]:
+    """Join lines that are ready anyway, since a write for each would take most of the time."""
+    block: list[str] = []
+    room = 0  # the first line comes at once
+    try:
+        for line in lines:
+            block.append(line)
+            room -= len(line) + 1
+            if room < 0:
+                yield "\n".join(block)
+                block = []
+                room = _BLOCK
+    except ForgeError:
+        yield from block
+        raise
+    yield from block
 
 
 def write_progress(stream: TextIO, text: str) -> None:

@@ -7,6 +7,7 @@ That works after a SIGKILL of Forge too, and needs neither prctl nor pidfd.
 from __future__ import annotations
 
 import fcntl
+import io
 import math
 import os
 import selectors
@@ -85,16 +86,26 @@ class RunningCommand:
 
         A line of over 1 MiB comes in parts.
         """
-        rest = {"stdout": b"", "stderr": b""}
-        for stream, chunk in self._chunks(cancel, time.monotonic() + timeout_s):
-            *complete, rest[stream] = (rest[stream] + chunk).split(b"\n")
-            yield from ((stream, line + b"\n") for line in complete)
-            if len(rest[stream]) > _MAX_LINE:
-                yield stream, rest[stream]
-                rest[stream] = b""
-        yield from ((stream, line) for stream, line in rest.items() if line)
+        for batch in self.line_batches(cancel, timeout_s):
+            for stream, lines in batch:
+                yield from ((stream, line) for line in lines)
 
-    def _chunks(self, cancel: Cancel | None, deadline: float) -> Iterator[tuple[str, bytes]]:
+    def line_batches(
+        self, cancel: Cancel | None = None, timeout_s: float = math.inf
+    ) -> Iterator[list[tuple[str, list[bytes]]]]:
+        """As `lines`, but yield together all that one look at both pipes has found."""
+        rest = {"stdout": b"", "stderr": b""}
+        for chunks in self._chunks(cancel, time.monotonic() + timeout_s):
+            batch = []
+            for stream, chunk in chunks:
+                lines = io.BytesIO(rest[stream] + chunk).readlines()
+                is_unfinished = not lines[-1].endswith(b"\n") and len(lines[-1]) <= _MAX_LINE
+                rest[stream] = lines.pop() if is_unfinished else b""
+                batch.append((stream, lines))
+            yield batch
+        yield [(stream, [line]) for stream, line in rest.items() if line]
+
+    def _chunks(self, cancel: Cancel | None, deadline: float) -> Iterator[list[tuple[str, bytes]]]:
         with selectors.DefaultSelector() as selector:
             for stream, pipe in (("stdout", self._popen.stdout), ("stderr", self._popen.stderr)):
                 if pipe is not None:
@@ -103,22 +114,23 @@ class RunningCommand:
                 if time.monotonic() >= deadline or (cancel is not None and cancel.is_set()):
                     return
                 if selector.get_map():
-                    yield from _read_ready(selector, _POLL_S)
+                    yield _read_ready(selector, _POLL_S)
                 else:
                     with suppress(subprocess.TimeoutExpired):
                         self._popen.wait(_POLL_S)
             self.code = code if code >= 0 else 128 - code
             deadline = time.monotonic() + _DRAIN_S
             while chunks := _read_ready(selector, 0):
-                yield from chunks
+                yield chunks
                 if time.monotonic() >= deadline:
                     return
 
     def output(self, cancel: Cancel | None = None, timeout_s: float = math.inf) -> CommandOutput:
         """Collect both streams until exit, cancellation or timeout."""
         streams = {"stdout": bytearray(), "stderr": bytearray()}
-        for stream, chunk in self._chunks(cancel, time.monotonic() + timeout_s):
-            streams[stream] += chunk
+        for chunks in self._chunks(cancel, time.monotonic() + timeout_s):
+            for stream, chunk in chunks:
+                streams[stream] += chunk
         return CommandOutput(self.code, *(data.decode("utf-8", "replace") for data in streams.values()))
 
 

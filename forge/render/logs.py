@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
 from forge import durations
@@ -30,6 +30,26 @@ def log_line(line: LogLine, layout: LogStyle, style: Style) -> str:
     if layout.timestamps:
         parts.append(style.paint(timestamp(line.at), "dim"))
     return " ".join([*parts, line.text])
+
+
+class LogFormatter:
+    """Formats many lines as `log_line` does. A longer name widens the prefix from then on."""
+
+    def __init__(self, layout: LogStyle, style: Style) -> None:
+        self._layout = layout
+        self._style = style
+        self._prefixes: dict[str, str] = {}
+
+    def line(self, line: LogLine) -> str:
+        prefix = self._prefixes.get(line.service)
+        if prefix is not None:
+            return prefix + line.text
+        if len(line.service) > self._layout.width:
+            self._layout = replace(self._layout, width=len(line.service))
+            self._prefixes.clear()
+        if not self._layout.timestamps:
+            self._prefixes[line.service] = log_line(replace(line, text=""), self._layout, self._style)
+        return log_line(line, self._layout, self._style)
 
 
 def log_json(line: LogLine) -> str:

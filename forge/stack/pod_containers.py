@@ -112,13 +112,14 @@ def workload_of(pod: Object) -> tuple[str, str]:
     return owner["kind"], owner["name"]
 
 
-def is_selected(cluster: str, pod: Object, patterns: Collection[str]) -> bool:
+def is_selected(cluster: str, pod: Object, patterns: Collection[str], *, is_applied: bool = False) -> bool:
     """Whether a pattern names the pod, or its workload, namespace or cluster.
 
-    No patterns, or a cluster's name, select all but the pods of Kubernetes itself.
+    No patterns, or a cluster's name, select all but the pods of Kubernetes itself. A workload that a step
+    has applied is never one of those.
     """
     namespace = pod["metadata"]["namespace"]
-    is_system = namespace in SYSTEM_NAMESPACES
+    is_system = namespace in SYSTEM_NAMESPACES and not is_applied
     if not patterns:
         return not is_system
     kind, workload = workload_of(pod)

@@ -39,6 +39,16 @@ COMMANDS = {  # Forge's arguments, and Compose's
     "service logs": ("service logs", "logs"),
     "down": ("down", "down"),
 }
+RESOURCE_USE = """
+import resource, subprocess, sys
+with subprocess.Popen(sys.argv[1:], stdout=subprocess.PIPE) as child:
+    while child.stdout.read1():
+        pass
+used = resource.getrusage(resource.RUSAGE_CHILDREN)
+print(used.ru_utime + used.ru_stime, used.ru_maxrss)
+sys.exit(child.returncode)
+"""
+"""A small parent, because a child's peak memory begins at its parent's."""
 
 
 def main() -> None:
@@ -50,6 +60,9 @@ def main() -> None:
         box_image(home.engine, IMAGE)
         with tempfile.TemporaryDirectory() as folder:
             times = measure(Path(folder), home.engine.environ())
+        for megabytes in (20, 200):
+            with tempfile.TemporaryDirectory() as folder:
+                measure_logs(Path(folder), home.engine.environ(), megabytes)
     finally:
         docker_engine.end(home)
     print(f"{'command':14} {'time':>8} {'Compose':>8} {release.NEWEST:>8}")
@@ -84,6 +97,39 @@ def measure(folder: Path, engine_env: dict[str, str]) -> dict[tuple[str, str], l
             for command, (of_forge, of_compose) in COMMANDS.items():
                 times[command, program].append(timed(program, of_forge if program in trees else of_compose))
     return times
+
+
+def measure_logs(folder: Path, engine_env: dict[str, str], megabytes: int) -> None:
+    """Print the CPU with child processes, and the largest process, for ten services' lines of 100 bytes."""
+    project = folder / "logs"
+    project.mkdir()
+    script = f"busybox yes {'x' * 99} | busybox head -n {megabytes * 1000}"
+    writers = {f"s{number}": {"image": IMAGE, "command": ["sh", "-c", script]} for number in range(10)}
+    (project / "compose.yaml").write_text(json.dumps({"services": writers}))
+    env = os.environ | engine_env | compose_environ(folder)
+    env |= {"XDG_STATE_HOME": str(folder / "state"), "FORGE_RUNTIME": "docker"}
+    forge = [sys.executable, "-m", "forge"]
+    compose = ["docker", "compose"]
+
+    def run(*argv: str) -> str:
+        return subprocess.run(argv, cwd=project, env=env, check=True, capture_output=True, text=True).stdout
+
+    def cost(program: list[str]) -> tuple[float, float]:
+        seconds, kibibytes = run(sys.executable, "-IS", "-c", RESOURCE_USE, *program, "logs").split()
+        return float(seconds), int(kibibytes) / 1024
+
+    run(*forge, "config", "init")
+    run(*forge, "up")
+    run(*compose, "up", "-d")
+    run("docker", "wait", *run("docker", "ps", "--all", "--quiet").split())
+    rounds = [(*cost(forge), *cost(compose)) for _ in range(3)]
+    our_cpu, our_memory, their_cpu, their_memory = map(list, zip(*rounds, strict=True))
+    print(
+        f"logs of {megabytes} MB: {statistics.median(our_cpu):.1f} s of CPU, "
+        f"{median_ratio(our_cpu, their_cpu):.2f}x Compose; {max(our_memory):.0f} MiB against {max(their_memory):.0f}"
+    )
+    run(*forge, "down")
+    run(*compose, "down")
 
 
 def services() -> dict[str, object]:

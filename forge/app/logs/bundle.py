@@ -66,13 +66,25 @@ def export_logs(
             raise UsageError(
                 "FG0415", f"{directory} is not empty", hint="name a new directory", changed=False
             )
-        bundle = _collect(lab, tail)
+        bundle = _collect(lab, tail + 1)
+        _cut_logs(bundle, tail)
         bundle.files.update(earlier or {})
         return _write(bundle, directory)
     except OSError as error:
         raise OperationFailed(
             "FG0416", f"cannot write {directory}", why=str(error), hint="name a writable directory"
         ) from error
+
+
+def _cut_logs(bundle: LogBundle, tail: int) -> None:
+    """Each log was read with one line to spare, which shows whether it has more."""
+    for name, text in bundle.files.items():
+        if not isinstance(text, str) or not name.endswith(".log") or name.endswith(".failed.log"):
+            continue
+        lines = text.removesuffix("\n").split("\n")
+        if len(lines) > tail:
+            bundle.files[name] = "\n".join(lines[-tail:])
+            bundle.problems.append(f"cut {name} to its last {tail} lines; `export logs --tail N` keeps more")
 
 
 def workload_logs(lab: Lab, name: str) -> dict[str, object]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import heapq
 import queue
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -9,15 +10,17 @@ from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from itertools import chain
+from itertools import chain, islice
+from operator import attrgetter
 
 from forge.app import lab as labs
 from forge.app.adapters import Adapters, namespaces
 from forge.app.lab import Lab
 from forge.app.live_services import observe_services, replicas_of, select_services
-from forge.app.logs.pod_logs import ContainerFollower, stored_lines
+from forge.app.logs.pod_logs import MAX_FAILURES, ContainerFollower, stream_stored
 from forge.app.logs.pods import POLL_S, running_clusters, start_thread, states, watch_pods
 from forge.errors import ForgeError, UsageError
+from forge.host.system.descriptors import allow_descriptors
 from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
@@ -30,8 +33,7 @@ from forge.threads import CANCEL_POLL_S, in_background, parallel_map
 _WORKERS = 8
 _BUFFERED_LINES = 1000
 _SERVICE_POLL_S = 0.3
-_MAX_FAILURES = 5
-"""Consecutive errors after which a service's log counts as unreadable. A replacement causes a few."""
+_DESCRIPTORS_PER_LOG = 12
 
 Emit = Callable[[LogLine], None]
 
@@ -67,8 +69,9 @@ class LabLogs:
         self._request = request
         self._note = note
         self._open_host = open_host
-        self.services: list[str] = []
-        """The names of the services that `stored` has read."""
+        self.labels: list[str] = []
+        """The names of the services and containers that `stream` reads."""
+        self._applied: set[tuple[str, str, str, str]] = set()
         self._floor = time.time() if request.tail == 0 else request.since or 0.0
         self._read_until: dict[object, float] = {}
         """By a service's key or a container's id, the time of its last line so far."""
@@ -76,8 +79,13 @@ class LabLogs:
 
     def stored(self) -> list[LogLine]:
         """Return the lines so far in the order of time. Raises UsageError FG0401 or FG0408."""
+        return list(self.stream())
+
+    def stream(self) -> Iterator[LogLine]:
+        """As `stored`, but each log is read only as fast as the caller takes its lines."""
         request = self._request
         found = observe_services(self._lab, self._open_host, is_quick=True)
+        self._note_applied(found.state)
         adapters = Adapters(self._lab, found.state.runtime, found.state.owner)
         clusters = [key.name for key in found.state.resources if key.traits.is_cluster]
         if request.only_services:
@@ -90,17 +98,34 @@ class LabLogs:
         readers: dict[object, Callable[[], Iterable[LogLine]]] = {}
         for name, service in found.live.items():
             if _is_selected_service(name, request.names, found.live):
-                self.services.append(name)
+                self.labels.append(name)
                 readers[service.key] = partial(
                     found.host.logs, service, tail=request.tail, since=request.since
                 )
         for cluster, pod in pods:
-            if is_selected(cluster, pod, request.names):
+            if self._is_selected(cluster, pod):
                 kube = adapters.kube(cluster)
                 for container in containers_of(cluster, pod):
-                    readers[container.id] = partial(stored_lines, kube, container, request.tail, self._floor)
-        logs = parallel_map(lambda source: self._read(source, readers[source]), list(readers), _WORKERS)
-        return sorted(chain.from_iterable(logs), key=lambda line: line.at)
+                    self.labels.append(container.label)
+                    readers[container.id] = partial(stream_stored, kube, container, request.tail, self._floor)
+        allow_descriptors(_DESCRIPTORS_PER_LOG * len(readers))
+        logs = parallel_map(
+            lambda source: _opened(self._read(source, readers[source])), list(readers), _WORKERS
+        )
+        return iter(heapq.merge(*logs, key=attrgetter("at")))
+
+    def _note_applied(self, state: State) -> None:
+        for key, record in state.resources.items():
+            self._applied.update(
+                (str(key.cluster), ref.namespace, ref.kind, ref.name) for ref in record.objects
+            )
+
+    def _is_selected(self, cluster: str, pod: Object) -> bool:
+        is_applied = (cluster, pod["metadata"]["namespace"], *workload_of(pod)) in self._applied
+        return is_selected(cluster, pod, self._request.names, is_applied=is_applied)
+
+    def _warn(self, error: ForgeError) -> None:
+        self._note(f"warning: {error.what}: {error.why}")
 
     def follow(self, cancel: Cancel) -> Iterator[LogLine]:
         """Yield each new line until cancelled. With `only_services`, it ends once those are removed."""
@@ -123,8 +148,11 @@ class LabLogs:
             for key in [key for key, stream in streams.items() if stream.done()]:
                 error = streams.pop(key).exception()
                 failures[key] = failures.get(key, 0) + 1 if error else 0
-                if error and self._request.only_services and failures[key] >= _MAX_FAILURES:
-                    raise error
+                if error and failures[key] == MAX_FAILURES:
+                    if self._request.only_services:
+                        raise error
+                    self._note(f"warning: cannot follow the log of {key}, and will keep trying: {error}")
+            self._note_applied(state)
             selected = []
             services = [key.name for key in state.resources if key.kind == "service"]
             for key, record in state.resources.items():
@@ -132,20 +160,23 @@ class LabLogs:
                     selected.append(record)
             if self._request.only_services and not selected and not streams:
                 return
+            allow_descriptors(_DESCRIPTORS_PER_LOG * (len(selected) + len(self._followers)))
             for record in selected:
                 if record.phase is RecordPhase.CREATED and record.key not in streams:
                     streams[record.key] = in_background(partial(self._stream, state, record, emit, cancel))
 
-    def _read(self, source: object, reader: Callable[[], Iterable[LogLine]]) -> list[LogLine]:
+    def _read(self, source: object, reader: Callable[[], Iterable[LogLine]]) -> Iterator[LogLine]:
+        latest = self._floor
         try:
-            lines = list(reader())
+            for line in reader():
+                if line.at > latest:  # noqa: PLR1730 - `max` costs more, for each line
+                    latest = line.at
+                yield line
         except ForgeError as error:
             if self._request.only_services:
                 raise
-            self._note(f"warning: {error.what}: {error.why}")
-            return []
-        self._read_until[source] = max((line.at for line in lines), default=self._floor)
-        return lines
+            self._warn(error)
+        self._read_until[source] = latest
 
     def _pods(self, adapters: Adapters, state: State, cluster: str) -> list[tuple[str, Object]]:
         if cluster not in running_clusters(state):
@@ -156,7 +187,7 @@ class LabLogs:
             for namespace in namespaces(adapters, state, cluster):
                 pods += adapters.kube(cluster).select("pods", namespace)
         except ForgeError as error:
-            self._note(f"warning: {error.what}: {error.why}")
+            self._warn(error)
         return [(cluster, pod) for pod in pods]
 
     def _check_names(
@@ -181,14 +212,14 @@ class LabLogs:
     def _on_pod(
         self, emit: Emit, cancel: Cancel, kube: Kube, cluster: str, pod: Object, is_gone: bool
     ) -> None:
-        if not is_selected(cluster, pod, self._request.names):
+        if not self._is_selected(cluster, pod):
             return
         for container in containers_of(cluster, pod):
             if container.id in self._followers:
                 self._followers[container.id].update(container, is_gone=is_gone)
             elif not is_gone:
                 follower = ContainerFollower(
-                    kube, container, self._read_until.get(container.id, self._floor), emit
+                    kube, container, self._read_until.get(container.id, self._floor), emit, self._warn
                 )
                 self._followers[container.id] = follower
                 start_thread(partial(follower.run, cancel))
@@ -207,6 +238,11 @@ class LabLogs:
             if line.at > since:
                 self._read_until[record.key] = line.at
                 emit(line)
+
+
+def _opened(lines: Iterator[LogLine]) -> Iterator[LogLine]:
+    """Wait for the first line here, so that many logs can open at once."""
+    return chain(list(islice(lines, 1)), lines)
 
 
 def _is_selected_service(name: str, patterns: Collection[str], services: Collection[str]) -> bool:

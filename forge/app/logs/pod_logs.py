@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from dataclasses import replace
 from threading import Event
 
@@ -13,6 +12,9 @@ from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.kube import Kube, LogQuery
 from forge.plan.interfaces.progress import Cancel
 from forge.stack.pod_containers import PodContainer
+
+MAX_FAILURES = 5
+"""Consecutive errors after which a log counts as unreadable. A replacement causes a few."""
 
 
 def stored_lines(kube: Kube, container: PodContainer, tail: int | None, since: float) -> list[LogLine]:
@@ -26,16 +28,34 @@ def stored_lines(kube: Kube, container: PodContainer, tail: int | None, since: f
     return lines[-tail:] if tail else lines
 
 
+def stream_stored(kube: Kube, container: PodContainer, tail: int | None, since: float) -> Iterator[LogLine]:
+    """As `stored_lines`, without holding a whole log in memory."""
+    if tail is not None:
+        yield from stored_lines(kube, container, tail, since)
+        return
+    if container.restarts:
+        for line in _read(kube, container, replace(container.log, since=since, previous=True)):
+            since = max(since, line.at)
+            yield line
+    yield from _read(kube, container, replace(container.log, since=since))
+
+
 class ContainerFollower:
     """Streams the lines of one container that are newer than *since*."""
 
     def __init__(
-        self, kube: Kube, container: PodContainer, since: float, emit: Callable[[LogLine], None]
+        self,
+        kube: Kube,
+        container: PodContainer,
+        since: float,
+        emit: Callable[[LogLine], None],
+        on_error: Callable[[ForgeError], None] = lambda _: None,
     ) -> None:
         self._kube = kube
         self._container = container
         self._since = since
         self._emit = emit
+        self._on_error = on_error
         self._changed = Event()
         self._is_gone = False
 
@@ -46,16 +66,22 @@ class ContainerFollower:
 
     def run(self, cancel: Cancel) -> None:
         restarts = 0
+        failures = 0
         while not cancel.is_set() and not self._is_gone:
             self._changed.clear()
             container = self._container
             is_complete = False
-            with suppress(ForgeError):
+            try:
                 if container.restarts > restarts:  # a short run may have ended unseen
                     self._send(container, replace(container.log, previous=True))
                     restarts = container.restarts
                 self._send(container, replace(container.log, follow=True))
                 is_complete = not container.is_running
+                failures = 0
+            except ForgeError as error:
+                failures += 1
+                if failures == MAX_FAILURES:
+                    self._on_error(error)
             self._changed.wait(None if is_complete else POLL_S)
 
     def _send(self, container: PodContainer, query: LogQuery) -> None:

@@ -66,20 +66,20 @@ def print_logs(
     from forge.app.logs.follow import LabLogs, LogRequest
     from forge.cli import streams
     from forge.cli.signals import cancel_on_signal
-    from forge.render.logs import LogStyle, log_json, log_line, parse_since
+    from forge.render.logs import LogFormatter, LogStyle, log_json, parse_since
 
     search = names if only_services else ()
     with session(flags, search=search) as (lab, console), cancel_on_signal(lambda _: None) as stopped:
         instant = None if since is None else parse_since(since, time.time())
         lab_logs = LabLogs(lab, LogRequest(tuple(names), tail, instant, follow, only_services), console.note)
-        stored = lab_logs.stored()
-        width = max(map(len, {*lab_logs.services, *(line.service for line in stored)}), default=0)
+        stored = lab_logs.stream()
+        width = max(map(len, lab_logs.labels), default=0)
+        printer = LogFormatter(LogStyle(width, timestamps=timestamps, prefix=prefix), console.out)
+        as_text = log_json if console.is_json else printer.line
         if follow:
             streams.on_reader_closed(sys.stdout, stopped.set)
-        for line in chain(stored, lab_logs.follow(stopped) if follow else ()):
-            width = max(width, len(line.service))
-            layout = LogStyle(width, timestamps=timestamps, prefix=prefix)
-            text = log_json(line) if console.is_json else log_line(line, layout, console.out)
+        new = lab_logs.follow(stopped) if follow else ()
+        for text in chain(streams.in_blocks(map(as_text, stored)), map(as_text, new)):
             if stopped.is_set() or not streams.write_result(sys.stdout, text):
                 break
     if stopped.signal_number:

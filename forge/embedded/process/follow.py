@@ -1,7 +1,7 @@
 """Read and follow log files from any process while they are being written. Calls block.
 
 A reader returns only complete lines and finishes each file before the next, so rotation neither drops nor
-repeats lines. A reader more than two rotations behind misses the deleted files.
+repeats lines. A reader more than two rotations behind misses the deleted files, and marks the next line.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import math
 import time
 from collections import deque
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import BinaryIO, Protocol
 
@@ -37,6 +37,7 @@ class LogLine:
     run: int
     stream: str
     text: str
+    is_after_gap: bool = False
 
 
 def read(
@@ -108,6 +109,7 @@ class LogReader:
         self._file: BinaryIO | None = None
         self._number = 0
         self._rest = b""
+        self._has_skipped = False
         if tail is not None:
             self._seek_tail(tail)
 
@@ -129,7 +131,9 @@ class LogReader:
     def _lines(self) -> Iterator[LogLine]:
         while self._file is not None and (chunk := self._file.read(self._read_size())):
             *whole, self._rest = (self._rest + chunk).split(b"\n")
-            yield from (line for raw in whole if (line := parse(raw)) is not None)
+            for line in filter(None, map(parse, whole)):
+                yield replace(line, is_after_gap=True) if self._has_skipped else line
+                self._has_skipped = False
 
     def _read_size(self) -> int:
         if self._file is None or self._end is None or self._number < self._end[0]:
@@ -149,6 +153,7 @@ class LogReader:
                 continue
             if self._file is not None:
                 self._file.close()
+                self._has_skipped |= number > self._number + 1
             self._file, self._number, self._rest = opened, number, b""
             return True
         return False

@@ -34,7 +34,14 @@ from forge.host.embedded import commands, conflicts, processes, subnet_claims
 from forge.host.embedded.disks import EmbeddedDisks
 from forge.host.embedded.listeners import expected_listeners, find_listeners, last_listeners
 from forge.host.system import cpu_waits, host_network, probe
-from forge.plan.interfaces.host import AS_SERVICE, CommandSettings, LogLine, NetworkUsage, ServiceCommand
+from forge.plan.interfaces.host import (
+    AS_SERVICE,
+    LINES_LOST,
+    CommandSettings,
+    LogLine,
+    NetworkUsage,
+    ServiceCommand,
+)
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.listeners import Listener
 from forge.plan.one_offs import KIND as ONE_OFF
@@ -350,7 +357,10 @@ class EmbeddedHost:
             else log_files.read(folder, tail=tail, since=since)
         )
         for line in lines:
-            yield LogLine(observed.key.name, line.at, line.stream, line.text, f"{observed.id}/{line.run}")
+            run = f"{observed.id}/{line.run}"
+            if line.is_after_gap:
+                yield LogLine(observed.key.name, line.at, "stderr", LINES_LOST, run)
+            yield LogLine(observed.key.name, line.at, line.stream, line.text, run)
 
     def exec(
         self,

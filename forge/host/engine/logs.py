@@ -6,55 +6,51 @@ resumes shortly before the last line and drops the lines that it has already del
 
 from __future__ import annotations
 
-import re
 import threading
 import time
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
-from datetime import datetime
-from typing import NamedTuple
+from itertools import chain
 
 from forge.errors import OperationFailed
 from forge.host import command
 from forge.host.engine import errors
 from forge.host.engine.client import Engine
 from forge.host.engine.errors import EngineError
-from forge.plan.interfaces.host import LogLine
+from forge.host.engine.log_entries import SECOND, LogEntry, LogParser, in_time_order, time_of
+from forge.plan.interfaces.host import LINES_LOST, LogLine
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import Observed
 
-_TIMESTAMP = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?(Z|[+-]\d\d:\d\d) ")
-_DOCKER_CHUNK = 16 * 1024
-_SECOND = 10**9
-_OVERLAP_NS = _SECOND
+_OVERLAP_NS = SECOND
 """stdout and stderr may be written slightly out of time order."""
-
+_SHORTEST_FILE_NS = SECOND // 50
+"""No program fills one of the engine's log files sooner."""
 _POLL_S = 0.3
-
-
-class LogEntry(NamedTuple):
-    time_ns: int
-    stream: str
-    text: str
 
 
 class LogCursor:
     """The position reached in each stream. floor_ns: earlier entries are never delivered."""
 
     def __init__(self, floor_ns: int = 0) -> None:
-        self._floor_ns = floor_ns
+        self.floor_ns = floor_ns
         self._last: dict[str, int] = {}
 
     @property
+    def last_ns(self) -> int:
+        return max(self._last.values(), default=0)
+
+    @property
     def resume_ns(self) -> int:
-        return max(self._floor_ns, max(self._last.values(), default=0) - _OVERLAP_NS)
+        return max(self.floor_ns, self.last_ns - _OVERLAP_NS)
 
     def advance(self, entries: Iterable[LogEntry]) -> Iterator[LogEntry]:
         """Yield the entries that no earlier call has delivered."""
         delivered = dict(self._last)
         for entry in entries:
-            if entry.time_ns >= self._floor_ns and entry.time_ns > delivered.get(entry.stream, -1):
-                self._last[entry.stream] = entry.time_ns
+            time_ns, stream, _ = entry
+            if time_ns >= self.floor_ns and time_ns > delivered.get(stream, -1):
+                self._last[stream] = time_ns
                 yield entry
 
 
@@ -68,85 +64,101 @@ def read(
     cancel: Cancel | None = None,
 ) -> Iterator[LogLine]:
     """Yield existing lines in time order; with *follow*, continue until removal or cancellation."""
-    cancel = cancel or threading.Event()
-    floor_ns = time.time_ns() if tail == 0 else int((since or 0) * 1e9)
+    log = _ContainerLog(engine, observed, cancel or threading.Event())
+    cursor = LogCursor(time.time_ns() if tail == 0 else int((since or 0) * 1e9))
     flags = () if tail is None else (f"--tail={tail}",)
-    backlog = sorted(_fetch(engine, observed, floor_ns, cancel, *flags), key=lambda entry: entry.time_ns)
-    cursor = LogCursor(max(floor_ns, backlog[0].time_ns) if tail and backlog else floor_ns)
-    if backlog:
-        yield from _label_runs(engine, observed, cursor.advance(backlog))
+    backlog = chain.from_iterable(in_time_order(log.fetch(cursor.floor_ns, *flags)))
+    if first := next(backlog, None):
+        if tail:
+            cursor.floor_ns = max(cursor.floor_ns, time_of(first))
+        entries = chain([first], backlog)
+        yield from log.with_runs(cursor.advance(entries) if follow else entries)
     if follow:
-        yield from _follow(engine, observed, cursor, cancel)
+        yield from log.follow(cursor)
 
 
-def _follow(engine: Engine, observed: Observed, cursor: LogCursor, cancel: Cancel) -> Iterator[LogLine]:
-    previous = None
-    while not cancel.is_set():
-        try:
-            container = engine.container(observed.id)
-            if container is None:
-                return
-            current = (container.started_at, container.status)
-            if current != previous or container.status == "running":
-                entries = _fetch(engine, observed, cursor.resume_ns, cancel, "--follow")
-                yield from _label_runs(engine, observed, cursor.advance(entries))
-            previous = current
-        except OperationFailed as error:
-            if not error.may_pass:
-                raise
-            previous = None
-        cancel.wait(_POLL_S)
+class _ContainerLog:
+    def __init__(self, engine: Engine, observed: Observed, cancel: Cancel) -> None:
+        self._engine = engine
+        self._observed = observed
+        self._cancel = cancel
+        self._started_at = (observed.started_at or 0.0) + observed.clock_lead_s
+        self._is_behind = False
 
+    def follow(self, cursor: LogCursor) -> Iterator[LogLine]:
+        previous = None
+        while not self._cancel.is_set():
+            try:
+                container = self._engine.container(self._observed.id)
+                if container is None:
+                    return
+                self._started_at = container.started_at or 0.0
+                current = (container.started_at, container.status)
+                if current != previous or container.status == "running" or self._is_behind:
+                    yield from self.with_runs(self._new_entries(cursor))
+                previous = current
+            except OperationFailed as error:
+                if not error.may_pass:
+                    raise
+                previous = None
+            self._cancel.wait(0 if self._is_behind else _POLL_S)
 
-def _fetch(
-    engine: Engine, observed: Observed, since_ns: int, cancel: Cancel, *flags: str
-) -> Iterator[LogEntry]:
-    since = [f"--since={since_ns // _SECOND}.{since_ns % _SECOND:09}"] if since_ns else []
-    client_errors = b""
-    with command.start(engine.argv("logs", "--timestamps", *since, *flags, observed.id)) as running:
-        for stream, line in running.lines(cancel):
-            if entry := parse_entry(stream, line, podman=engine.is_podman):
+    def _new_entries(self, cursor: LogCursor) -> Iterator[LogEntry]:
+        self._is_behind = False
+        entries = self._until_gap(self.fetch(cursor.resume_ns, "--follow"))
+        first = next(entries, None)
+        if first is None:
+            return
+        if time_of(first) > cursor.last_ns > 0:  # the last line delivered is stored no more
+            yield time_of(first), "stderr", LINES_LOST
+        yield from cursor.advance(chain([first], entries))
+
+    def _until_gap(self, batches: Iterable[list[LogEntry]]) -> Iterator[LogEntry]:
+        """End at a leap in time that the reader was too slow to see happen.
+
+        The engine silently skips the files that it rotated while a follower lagged. A new command gets those
+        that still exist.
+        """
+        began_ns = self._engine_time_ns()
+        last_ns = 0
+        asked_ns = began_ns
+        for batch in batches:
+            for entry in sorted(batch, key=time_of):
+                time_ns = time_of(entry)
+                if began_ns < time_ns < asked_ns and time_ns - last_ns > _SHORTEST_FILE_NS and last_ns:
+                    self._is_behind = True
+                    return
+                last_ns = time_ns
                 yield entry
-            else:
-                client_errors += line
-    error = EngineError(client_errors.decode("utf-8", "replace"))
-    if not running.code or error.not_found or "marked for removal" in error.message:
-        return
-    if error.unreachable or error.connection_lost:
-        raise errors.connection_lost(engine.endpoint, error.reason)
-    if engine.container(observed.id) is not None:
-        raise errors.operation_failed(f"cannot read the log of {observed.key}", error)
+            asked_ns = self._engine_time_ns()
 
+    def _engine_time_ns(self) -> int:
+        return time.time_ns() + int(self._observed.clock_lead_s * SECOND)
 
-def parse_entry(stream: str, line: bytes, *, podman: bool = False) -> LogEntry | None:
-    """Parse one line of `logs --timestamps`. A line without a timestamp is the client's own: None."""
-    match = _TIMESTAMP.match(line)
-    if match is None:
-        return None
-    time_ns, start, chunks = _nanoseconds(match), match.end(), []
-    # A line that was stored in chunks has a timestamp before each. Docker cuts at a fixed size. Podman cuts
-    # anywhere, but its timestamps are later than the line's, and a program's own are normally earlier.
-    for inner in _TIMESTAMP.finditer(line, start):
-        if podman:
-            is_boundary = len(inner[0]) == len(match[0]) and inner[3] == match[3] and inner[0] >= match[0]
-        else:
-            is_boundary = inner.start() == start + _DOCKER_CHUNK
-        if is_boundary:
-            chunks.append(line[start : inner.start()])
-            start = inner.end()
-    text = b"".join((*chunks, line[start:])).removesuffix(b"\n")
-    return LogEntry(time_ns, stream, text.decode("utf-8", "replace"))
+    def fetch(self, since_ns: int, *flags: str) -> Iterator[list[LogEntry]]:
+        engine = self._engine
+        since = [f"--since={since_ns // SECOND}.{since_ns % SECOND:09}"] if since_ns else []
+        parser = LogParser(engine.is_podman, int(self._started_at * SECOND))
+        with command.start(engine.argv("logs", "--timestamps", *since, *flags, self._observed.id)) as running:
+            for batch in running.line_batches(self._cancel):
+                parser.now_ns = self._engine_time_ns()
+                entries = []
+                for stream, lines in batch:
+                    entries += parser.parse(stream, lines)
+                yield entries
+        error = EngineError(b"".join(parser.client_errors).decode("utf-8", "replace"))
+        if not running.code or error.not_found or "marked for removal" in error.message:
+            return
+        if error.unreachable or error.connection_lost:
+            raise errors.connection_lost(engine.endpoint, error.reason)
+        if engine.container(self._observed.id) is not None:
+            raise errors.operation_failed(f"cannot read the log of {self._observed.key}", error)
 
-
-def _nanoseconds(timestamp: re.Match[bytes]) -> int:
-    seconds = int(datetime.fromisoformat((timestamp[1] + timestamp[3]).decode()).timestamp())
-    return seconds * _SECOND + int((timestamp[2] or b"").ljust(9, b"0"))
-
-
-def _label_runs(engine: Engine, observed: Observed, entries: Iterable[LogEntry]) -> Iterator[LogLine]:
-    """Tag each line with its run, identified by the container and its last exit before the line."""
-    exits = [one.at_ns for one in engine.exits(observed.id)]
-    for entry in entries:
-        count = bisect_right(exits, entry.time_ns)
-        run = f"{observed.id[:12]}+{exits[count - 1]}" if count else observed.id[:12]
-        yield LogLine(observed.key.name, entry.time_ns / 1e9, entry.stream, entry.text, run)
+    def with_runs(self, entries: Iterable[LogEntry]) -> Iterator[LogLine]:
+        """Tag each line with its run, identified by the container and its last exit before the line."""
+        name = self._observed.key.name
+        container = self._observed.id[:12]
+        exits = [one.at_ns for one in self._engine.exits(self._observed.id)]
+        runs = [container, *(f"{container}+{at_ns}" for at_ns in exits)]
+        for time_ns, stream, text in entries:
+            yield LogLine(name, time_ns / 1e9, stream, text, runs[bisect_right(exits, time_ns)])

@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any
 
 from kubernetes.dynamic.client import DynamicClient
 from urllib3.exceptions import HTTPError
 
+from forge.errors import OperationFailed
 from forge.host.kube.api_client import CONNECT_TIMEOUT_S
 from forge.host.kube.session import ApiSession
 from forge.plan.interfaces.kube import LogQuery
@@ -97,6 +97,11 @@ def _lines(
     response = session.call(action, send, ignore=(400, 404))
     if response is None:
         return
-    with response, suppress(HTTPError, OSError):
-        for line in response:
-            yield line.decode("utf-8", "replace").removesuffix("\n")
+    try:
+        with response:
+            for line in response:
+                yield line.decode("utf-8", "replace").removesuffix("\n")
+    except (HTTPError, OSError) as error:
+        is_resumed = "follow" in query or "watch" in query  # the caller asks again for what it has missed
+        if not is_resumed:
+            raise OperationFailed("FG0309", f"cannot {action} to its end", why=str(error)) from None

@@ -24,6 +24,8 @@ if TYPE_CHECKING:
     from forge.plan.folders import FolderWriter
     from forge.spec.compose.project import ProjectIdentity
 
+LINES_LOST = "[lines lost: the log was rotated before they were read]"
+
 
 @dataclass(frozen=True, slots=True)
 class PortHolder:

@@ -2,7 +2,8 @@
 
 import pytest
 
-from forge.host.engine.logs import LogCursor, LogEntry, parse_entry
+from forge.host.engine.log_entries import LogParser, in_time_order
+from forge.host.engine.logs import LogCursor
 
 STAMP = b"2026-11-30T09:22:22.306082582Z "
 SECOND = 10**9
@@ -16,11 +17,16 @@ SECOND = 10**9
         pytest.param(b"half", "half", id="no newline"),
         pytest.param(b"\xff\n", "�", id="not UTF-8"),
         pytest.param((b"x" * 16384 + STAMP) * 2 + b"y\n", "x" * 32768 + "y", id="in chunks"),
+        pytest.param(
+            b"x" * 16383 + "\ufffd".encode() + STAMP + b"y\n",
+            "x" * 16383 + "\ufffdy",
+            id="cut in a character",
+        ),
         pytest.param(b"at " + STAMP + b"\n", "at " + STAMP.decode(), id="the program's own timestamp"),
     ],
 )
 def test_text(line, text):
-    assert parse_entry("stderr", STAMP + line) == (1796030542306082582, "stderr", text)
+    assert LogParser().parse("stderr", [STAMP + line] * 2) == [(1796030542306082582, "stderr", text)] * 2
 
 
 @pytest.mark.parametrize(
@@ -28,21 +34,21 @@ def test_text(line, text):
     [(b"2026-11-30T09:22:22Z ", 1796030542 * SECOND), (b"2026-11-30T10:22:22.5+01:00 ", 1796030542500000000)],
 )
 def test_timestamps(stamp, time_ns):
-    assert parse_entry("stdout", stamp).time_ns == time_ns
+    assert LogParser().parse("stdout", [stamp])[0][0] == time_ns
 
 
 def test_podman_chunks_are_joined_and_the_programs_timestamps_kept():
     own = b"2026-11-30T09:22:22.306000000Z expires 2027-01-01T00:00:00Z "
     line = STAMP + own + b"a" + b"2026-11-30T09:22:22.400000000Z b\n"
-    assert parse_entry("stdout", line, podman=True).text == f"{own.decode()}ab"
+    assert LogParser(podman=True).parse("stdout", [line])[0][2] == f"{own.decode()}ab"
 
 
 def test_a_client_message_is_not_a_log_entry():
-    assert parse_entry("stderr", b"Error response from daemon: No such container\n") is None
+    assert LogParser().parse("stderr", [b"Error response from daemon: No such container\n"]) == []
 
 
 def entry(second, text, stream="stdout"):
-    return LogEntry(int(second * SECOND), stream, text)
+    return (int(second * SECOND), stream, text)
 
 
 def test_resuming_delivers_only_new_entries():
@@ -58,3 +64,24 @@ def test_nothing_before_the_floor_is_delivered():
     cursor = LogCursor(2 * SECOND)
     assert list(cursor.advance([entry(1.9, "before"), entry(2, "from")])) == [entry(2, "from")]
     assert cursor.resume_ns == 2 * SECOND
+
+
+@pytest.mark.parametrize(
+    ("started_s", "now_s", "texts"),
+    [
+        pytest.param(1, 9, ["half", "next"], id="the first line after a restart"),
+        pytest.param(-1, 9, ["half2026-11-30T09:22:24.000000000Z next"], id="in the present run"),
+        pytest.param(1, 1, ["half2026-11-30T09:22:24.000000000Z next"], id="a time in the future"),
+    ],
+)
+def test_a_later_timestamp_inside_a_line(started_s, now_s, texts):
+    parser = LogParser(started_ns=(1796030542 + started_s) * SECOND, now_ns=(1796030542 + now_s) * SECOND)
+    entries = parser.parse("stdout", [STAMP + b"half2026-11-30T09:22:24.000000000Z next\n"])
+    assert [text for _, _, text in entries] == texts
+
+
+def test_the_two_streams_are_merged_without_reading_to_the_end():
+    batches = iter([[(time, "stdout", "") for time in times] for times in ([1, 4], [5, 2, 3], [6])])
+    first = next(filter(None, in_time_order(batches)))
+    assert [time for time, _, _ in first] == [1, 2, 3, 4]
+    assert list(batches) == [[(6, "stdout", "")]]

@@ -1,0 +1,19 @@
+"""Raise this process's limit of open files, which on macOS is only 256."""
+
+from __future__ import annotations
+
+import resource
+from contextlib import suppress
+
+_FOR_THE_REST = 128
+
+
+def allow_descriptors(count: int) -> None:
+    """Make room for *count* descriptors, as far as the hard limit allows."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = count + _FOR_THE_REST
+    if hard != resource.RLIM_INFINITY:
+        wanted = min(wanted, hard)
+    if soft != resource.RLIM_INFINITY and soft < wanted:
+        with suppress(ValueError, OSError):  # macOS has a further limit; what then fails says so
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
