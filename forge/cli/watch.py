@@ -70,7 +70,7 @@ def _run_in_full(
         console.note(f"{WATCHING}; Ctrl-C leaves the lab running")
 
 
-def watch_status(lab: Lab, console: Console) -> NoReturn:
+def watch_status(lab: Lab, console: Console, *, wide: bool = False) -> NoReturn:
     """Redraw a terminal at each interval. Elsewhere, print only when the status has changed."""
     redraw = console.is_live and sys.stdout.isatty()
     note_once = functools.cache(console.note)
@@ -88,7 +88,7 @@ def watch_status(lab: Lab, console: Console) -> NoReturn:
                 if redraw:
                     console.line(f"{Control.clear()}{Control.home()}")
                 if redraw or previous != status_json(found):
-                    print_status(found, console)
+                    print_status(found, console, wide=wide)
                 previous = status_json(found)
             stop.wait(_STATUS_INTERVAL_S)
     raise Exit(128 + stop.signal_number if stop.signal_number else 0)

@@ -1,4 +1,4 @@
-"""Format `status` and `service list` as tables and JSON."""
+"""Format `status --wide` and `service list` as tables and JSON."""
 
 from __future__ import annotations
 
@@ -68,7 +68,15 @@ def status_lines(status: LabStatus, now: float, style: Style, width: int) -> tup
         head += "  not up"
     if status.is_suspended:
         head += "  suspended"
-    drift = [f"{style.paint('!', 'red')} {row.key}: {text}" for row in status.rows for text in _problems(row)]
+    problems = []
+    for row in status.rows:
+        problems += [f"{row.key}: {text}" for text in problems_of(row)]
+    return (head, *_status_tables(status.rows, now, style, width), *note_lines(status, problems, now, style))
+
+
+def note_lines(status: LabStatus, problems: Sequence[str], now: float, style: Style) -> list[str]:
+    """Format what stands below the table: remarks, the *problems*, faults and the verdict."""
+    drift = [f"{style.paint('!', 'red')} {problem}" for problem in problems]
     drift += [
         f"{style.paint('~', 'yellow')} {row.key}: stopped on request; `up` starts it"
         for row in _manually_stopped(status)
@@ -98,13 +106,7 @@ def status_lines(status: LabStatus, now: float, style: Style, width: int) -> tup
     remarks = []
     for row in status.rows:
         remarks += [f"{style.paint('?', 'yellow')} {row.key}: {text}" for text in row.remarks]
-    return (
-        head,
-        *_status_tables(status.rows, now, style, width),
-        *remarks,
-        *drift,
-        *([verdict] if verdict else []),
-    )
+    return [*remarks, *drift, *([verdict] if verdict else [])]
 
 
 def _status_tables(rows: Sequence[ResourceStatus], now: float, style: Style, width: int) -> tuple[str, ...]:
@@ -159,7 +161,7 @@ def _cells(row: ResourceStatus, now: float) -> tuple[str, ...]:
     return (str(row.key), desired, recorded, live, health, uptime(row.live, now), restarts, address)
 
 
-def _problems(row: ResourceStatus) -> tuple[str, ...]:
+def problems_of(row: ResourceStatus) -> tuple[str, ...]:
     unhealthy = (f"unhealthy: {row.health_detail}",) if row.health is Health.UNHEALTHY else ()
     return (*row.drift, *unhealthy)
 

@@ -83,6 +83,8 @@ class StepType(BaseStep):
     templates.
     """
 
+    SHOWN: ClassVar[tuple[str, ...]] = ()
+    """The fields that a plan prints to say what it applies. None may hold a secret."""
     RERUNS: ClassVar[bool] = False
     """It depends on live state or remote files, so it runs whenever an earlier step of its stack does."""
     ONLY_WAITS: ClassVar[bool] = False

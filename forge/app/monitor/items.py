@@ -189,7 +189,11 @@ def _services(found: LabObservations) -> Iterator[Item]:
             s.name == name and s.network == "environment" for s in found.spec.services
         )
         attached = name in found.state.allocation.addresses or bool(is_declared)
-        yield replace(item, caption=next(host_addresses(found.spec, found.state, item))[1], attached=attached)
+        _, address = next(host_addresses(found.spec, found.state, item))
+        live = (found.services.value or {}).get(key)
+        if live is not None and live.endpoints:
+            address = live.endpoints[0]
+        yield replace(item, caption=address, attached=attached)
 
 
 def _service(found: LabObservations, key: Key) -> Verdict:

@@ -112,6 +112,8 @@ class Monitor:
         if item.kind in ("service", "link"):
             live = (session.services.result.value or {}).get(Key(item.kind, item.name))
             events = timeline.events(self._files.activity, self._changes.entries, item.id, self.mask)
+            if isinstance(live, LiveService) and live.endpoints:
+                known = Details(tuple(("Address", endpoint) for endpoint in live.endpoints))
             return replace(known, facts=live.facts if live else (), events=events)
         reader, ref = self._reader(session, item)
         if reader is None:

@@ -33,6 +33,7 @@ class LiveService:
         probe: Its health. None if it does not run, or is ready and has no health check.
         why_down: Why it does not run although it should.
         remark, is_judged: As in `Verdict`.
+        endpoints: As in `HealthReport`.
     """
 
     live: Observed
@@ -40,6 +41,7 @@ class LiveService:
     why_down: str = ""
     remark: str = ""
     is_judged: bool = True
+    endpoints: tuple[str, ...] = ()
 
     @property
     def facts(self) -> tuple[tuple[str, str], ...]:
@@ -77,7 +79,11 @@ class ServiceReader:
             if live.phase is Phase.RUNNING:
                 report = service_health(self._host, wanted, live, look)
                 return LiveService(
-                    live, report.probe, remark="; ".join(report.remarks), is_judged=report.is_judged
+                    live,
+                    report.probe,
+                    remark="; ".join(report.remarks),
+                    is_judged=report.is_judged,
+                    endpoints=report.endpoints,
                 )
             if wanted is not None:
                 live = with_exit_judged(live, wanted.lifetime, record)

@@ -22,7 +22,7 @@ from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import PlanContext
 from forge.plan.registries import with_registry_services
-from forge.plan.resources import ClusterResource, Driver, PortBinding
+from forge.plan.resources import ClusterResource, Driver, PortBinding, StepResource
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Allocation, Desired, Key
 from forge.spec.compose.choice import NO_FLAGS, as_arguments
@@ -30,6 +30,7 @@ from forge.spec.flat_network import all_ranges
 from forge.spec.images import DEFAULT_PLATFORM_VARIABLE
 from forge.spec.load import Loaded
 from forge.spec.model import Environment
+from forge.stack.summary import summary
 from forge.state.model import State
 
 Note = Callable[[str], None]
@@ -95,6 +96,10 @@ def load_desired_state(
     adapters = factories.adapters(runtime)
     context = plan_context(lab, spec, runtime, allocation, state, adapters)
     desired = catalog.desire(spec, context)
+    private = loaded.private_inputs.values()
+    for key, one in desired.items():
+        if isinstance(one.resource, StepResource):
+            desired[key] = replace(one, summary=summary(one.resource.step, private))
     return DesiredState(
         spec.metadata.name,
         runtime,

@@ -246,8 +246,11 @@ def status(
     *,
     as_json: Annotated[bool, Option("--json", help="Same as --output json.")] = False,
     watch: Annotated[bool, Option("-w", "--watch", help="Refresh until interrupted.")] = False,
+    wide: Annotated[
+        bool, Option("--wide", help="List every resource, with its desired, recorded and live state.")
+    ] = False,
 ) -> None:
-    """Show the desired and actual state of each resource.
+    """Show the clusters, workloads, services and forwards.
 
     Exits with 6 if a resource is unhealthy or has drifted or a fault is overdue or has lost its effect, and
     with 2 if forge.yaml is invalid.
@@ -260,9 +263,9 @@ def status(
         if watch:
             from forge.cli.watch import watch_status
 
-            watch_status(lab, console)
+            watch_status(lab, console, wide=wide)
         found = use_case(lab, console.note)
-        print_status(found, console)
+        print_status(found, console, wide=wide)
     if found.config_error is not None:
         raise typer.Exit(found.config_error.exit_code)
     if found.is_up and not found.ok:

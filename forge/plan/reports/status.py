@@ -10,6 +10,7 @@ from forge.errors import ForgeError
 from forge.plan.build_inputs import changed_inputs_text
 from forge.plan.faults import Fault
 from forge.plan.lifetimes import EXITED, IF_A_JOB, IF_ONCE, REPEAT_FAILED, starts_again
+from forge.plan.objects import ObjectRef
 from forge.plan.readiness import Cause, Program, Verdict, are_judged, judge, service_state
 from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded
 from forge.probes.result import ProbeResult
@@ -25,6 +26,24 @@ class Health(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class WorkloadStatus:
+    """A workload, Job or bare pod, with the numbers of `kubectl get`.
+
+    Attributes:
+        ready, wanted: Its pods. For a Job, those that have succeeded, and its completions.
+        created_at: Unix seconds.
+    """
+
+    cluster: str
+    ref: ObjectRef
+    verdict: Verdict
+    ready: int
+    wanted: int
+    restarts: int
+    created_at: float
+
+
+@dataclass(frozen=True, slots=True)
 class HealthReport:
     """What one look has shown of a resource.
 
@@ -33,12 +52,14 @@ class HealthReport:
         remarks: What the user should know, although it fails nothing.
         is_judged: As in `Verdict`.
         endpoints: Where this machine reaches a service without an image, as `up` prints it.
+        workloads: Those of a step.
     """
 
     probe: ProbeResult | None = None
     remarks: tuple[str, ...] = ()
     is_judged: bool = True
     endpoints: tuple[str, ...] = ()
+    workloads: tuple[WorkloadStatus, ...] = ()
 
     @classmethod
     def of_objects(cls, verdicts: Mapping[str, Verdict]) -> HealthReport:
@@ -63,6 +84,7 @@ class ResourceStatus:
     drift: tuple[str, ...]
     remarks: tuple[str, ...] = ()
     endpoints: tuple[str, ...] = ()
+    workloads: tuple[WorkloadStatus, ...] = ()
 
     @property
     def ok(self) -> bool:
@@ -120,7 +142,16 @@ def resource_status(
         health, detail = (Health.HEALTHY if probe.ok else Health.UNHEALTHY), probe.detail
     drift = _drift(desired, recorded, live, owner, judged=judged) if owner is not None else ()
     return ResourceStatus(
-        key, desired, recorded, live, health, detail, drift, report.remarks, report.endpoints
+        key,
+        desired,
+        recorded,
+        live,
+        health,
+        detail,
+        drift,
+        report.remarks,
+        report.endpoints,
+        report.workloads,
     )
 
 

@@ -1,0 +1,198 @@
+"""Format `status`: one table of the clusters, workloads, services and forwards, and of whatever is wrong."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from forge.plan.faults import Fault, FaultMode, FaultTarget, TargetType
+from forge.plan.readiness import Cause, State
+from forge.plan.reports.status import Health, LabStatus, ResourceStatus, WorkloadStatus
+from forge.plan.resources import ServiceResource
+from forge.plan.values import PAUSED, Phase
+from forge.render.status import note_lines, problems_of, table
+from forge.render.style import Style
+
+_ALWAYS_SHOWN = ("cluster", "service", "forward")
+_HEADING = ("NAME", "STATUS", "READY", "RESTARTS", "AGE", "ADDRESS")
+_UNITS = (("d", 86400), ("h", 3600), ("m", 60))
+
+
+@dataclass(frozen=True, slots=True)
+class _Row:
+    """A row of the table. Its *problems* fail `status`, and are spelt out below the table."""
+
+    name: str
+    status: str
+    ready: str = ""
+    restarts: str = ""
+    since: float | None = None
+    addresses: Sequence[str] = ()
+    problems: Sequence[str] = ()
+    has_fault: bool = False
+
+
+def overview_lines(status: LabStatus, now: float, style: Style, width: int | None) -> list[str]:
+    """Format a lab. *now* is in Unix seconds, and *width* is None where nothing wraps, as in a pipe."""
+    if not status.rows:
+        return [_headline(status, [], style), "The lab is not up, and forge.yaml defines no resources."]
+    rows = list(_rows(status))
+    problems = []
+    for row in rows:
+        problems += [f"{row.name.strip()}: {text}" for text in row.problems]
+    lines = [_headline(status, rows, style)]
+    for part in (_table(rows, now, style, width), note_lines(status, problems, now, style)):
+        if part:
+            lines += ["", *part]
+    return lines
+
+
+def _headline(status: LabStatus, rows: Sequence[_Row], style: Style) -> str:
+    problems = sum(bool(row.problems) for row in rows) + len(status.overdue) + len(status.lapsed)
+    problems += status.config_error is not None
+    states = {"not up": not status.is_up, "stopped": status.is_stopped, "suspended": status.is_suspended}
+    parts = [style.paint(state, "yellow") for state, holds in states.items() if holds]
+    if problems:
+        parts.append(style.paint(_count(problems, "problem"), "red"))
+    if status.faults:
+        parts.append(style.paint(_count(len(status.faults), "fault"), "yellow"))
+    summary = ", ".join(parts) or style.paint("no problems", "green")
+    return f"{style.paint(status.environment, 'bold')} ({status.runtime or 'no runtime yet'}): {summary}"
+
+
+def _count(number: int, noun: str) -> str:
+    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
+
+
+def _rows(status: LabStatus) -> Iterator[_Row]:
+    faults = {fault.name: fault for fault in status.faults}
+    clusters = [row.key.name for row in status.rows if row.key.traits.is_cluster]
+    for row in status.rows:
+        if row.key.cluster in clusters or (row.ok and row.key.kind not in _ALWAYS_SHOWN):
+            continue
+        yield _with_fault(_resource_row(row), faults.get(str(row.key)))
+        if row.key.traits.is_cluster and row.live is not None:  # all contents of a missing one are missing
+            contents = [inner for inner in status.rows if inner.key.cluster == row.key.name]
+            yield from (replace(inner, name=f"  {inner.name}") for inner in _contents(contents, faults))
+
+
+def _contents(resources: Sequence[ResourceStatus], faults: dict[str, Fault]) -> Iterator[_Row]:
+    """Yield a cluster's workloads, and the steps with a problem that no workload's row shows."""
+    workloads: dict[FaultTarget, WorkloadStatus] = {}
+    for resource in resources:
+        for one in resource.workloads:
+            ref = one.ref
+            workloads[FaultTarget(TargetType.WORKLOAD, ref.name, one.cluster, ref.kind, ref.namespace)] = one
+    namesakes = Counter(replace(target, namespace=None) for target in workloads)
+    for target, workload in workloads.items():
+        short = replace(target, namespace=None)
+        name = str(short if namesakes[short] == 1 else target)
+        yield _workload_row(name, workload, faults.get(str(target)))
+    for resource in resources:
+        rest = _without_workloads(resource)
+        if not rest.ok:
+            yield _resource_row(rest)
+
+
+def _without_workloads(step: ResourceStatus) -> ResourceStatus:
+    failing = [one for one in step.workloads if one.verdict.cause is not Cause.NONE]
+    if failing and step.health_detail == "; ".join(f"{one.ref}: {one.verdict.reason}" for one in failing):
+        return replace(step, health=Health.NONE)
+    return step
+
+
+def _workload_row(name: str, workload: WorkloadStatus, fault: Fault | None) -> _Row:
+    verdict = workload.verdict
+    is_completed = workload.ref.is_job and verdict.state is State.READY and workload.ready >= workload.wanted
+    wanted = workload.wanted or (fault.replicas if fault else 0)  # a kill has scaled it down
+    row = _Row(
+        name,
+        "completed" if is_completed else verdict.state.value,
+        ready=f"{workload.ready}/{wanted}",
+        restarts=str(workload.restarts),
+        since=workload.created_at,
+        problems=() if verdict.cause is Cause.NONE else (verdict.reason,),
+    )
+    return _with_fault(row, fault)
+
+
+def _with_fault(row: _Row, fault: Fault | None) -> _Row:
+    if fault is None:
+        return row
+    outcome = "killed" if fault.mode is FaultMode.KILL else fault.mode.outcome
+    subject = "one pod " if fault.pod else ""
+    return replace(row, status=f"{subject}{outcome} (fault)", has_fault=True)
+
+
+def _resource_row(resource: ResourceStatus) -> _Row:
+    row = _Row(str(resource.key), _state(resource), problems=problems_of(resource))
+    live = resource.live
+    if live is not None and resource.key.kind == "service":
+        row = replace(row, restarts=str(live.restarts))
+    if live is None or live.phase is not Phase.RUNNING:
+        return row
+    since = live.started_at or (resource.recorded.at if resource.recorded else None)
+    return replace(row, since=since, addresses=_addresses(resource))
+
+
+def _state(resource: ResourceStatus) -> str:
+    live = resource.live
+    if live is None:
+        return "not created" if resource.recorded is None else "missing"
+    if live.phase is Phase.FAILED and live.exit_code is not None:
+        return f"exited with {live.exit_code}"
+    if resource.health is not Health.NONE and (resource.ok or resource.health is Health.UNHEALTHY):
+        return resource.health.value
+    if live.phase is Phase.PRESENT or resource.key.traits.in_sequence:
+        return "out of date"
+    if live.detail == PAUSED:
+        return PAUSED
+    return "restarting" if live.phase is Phase.STARTING else live.phase.value
+
+
+def _addresses(resource: ResourceStatus) -> Sequence[str]:
+    """Return where this machine reaches it."""
+    wanted = resource.desired.resource if resource.desired else None
+    if resource.key.kind == "forward" and resource.live is not None and resource.live.address:
+        return [resource.live.address]
+    if resource.endpoints or not isinstance(wanted, ServiceResource):
+        return resource.endpoints
+    is_as_declared = (
+        resource.desired and resource.live and resource.desired.fingerprint == resource.live.fingerprint
+    )
+    return [port.endpoint for port in wanted.ports] if is_as_declared else ()
+
+
+def _table(rows: Sequence[_Row], now: float, style: Style, width: int | None) -> list[str]:
+    """Leave out empty columns, and in a narrow terminal those that say least."""
+    if not rows:
+        return []
+    columns = dict(zip(_HEADING, zip(*(_cells(row, now) for row in rows), strict=True), strict=True))
+    columns = {name: cells for name, cells in columns.items() if any(cells)}
+
+    def lines() -> tuple[str, ...]:
+        return table([tuple(columns), *zip(*columns.values(), strict=True)], Style())
+
+    has_restarts = not set(columns.get("RESTARTS", ())) <= {"", "0"}
+    for name in ("AGE",) if has_restarts else ("RESTARTS", "AGE"):
+        if width is not None and max(map(len, lines())) > width:
+            columns.pop(name, None)
+    heading, *body = lines()
+    painted = [style.paint(heading, "dim")]
+    for row, line in zip(rows, body, strict=True):
+        colours = ["red"] if row.problems else ["yellow"] if row.has_fault else []
+        painted.append(style.paint(line, *colours))
+    return painted
+
+
+def _cells(row: _Row, now: float) -> tuple[str, ...]:
+    age = _age(now - row.since) if row.since else ""
+    return row.name, row.status, row.ready, row.restarts, age, ", ".join(row.addresses)
+
+
+def _age(seconds: float) -> str:
+    for unit, length in _UNITS:
+        if seconds >= 2 * length:
+            return f"{seconds // length:.0f}{unit}"
+    return f"{max(seconds, 0):.0f}s"

@@ -1,0 +1,30 @@
+"""Say in a few words what a step applies, for the reader of a plan."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+
+from forge.spec.redaction.values import MASK
+from forge.spec.stacks import Step
+
+_LOGIN_OR_QUERY = re.compile(r"(?<=://).*@|[?#].*")
+
+
+def summary(step: Step, private: Collection[str]) -> str:
+    """List the fields that the step's type names in `SHOWN`, without the *private* inputs."""
+    parts = []
+    for leaf in step.leaves():
+        values = [getattr(leaf, name) for name in leaf.SHOWN]
+        parts.append(" ".join(_shown(value, private) for value in values if value))
+    return ", ".join(dict.fromkeys(filter(None, parts)))
+
+
+def _shown(value: object, private: Collection[str]) -> str:
+    text = str(value[0] if isinstance(value, tuple | list) else value)  # an argument may be a password
+    for secret in sorted(filter(None, private), key=len, reverse=True):
+        text = text.replace(secret, MASK)
+    if "://" in text:  # so may a part of a URL
+        host, *path = _LOGIN_OR_QUERY.sub("", text).partition("://")[2].split("/")
+        text = "/".join([host, "...", path[-1]] if len(path) > 1 else [host, *path])
+    return " ".join(text.split())

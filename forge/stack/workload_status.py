@@ -1,0 +1,36 @@
+"""Count a workload's pods as `kubectl get` does."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from forge.plan.objects import Object, ObjectRef
+from forge.plan.readiness import Verdict
+from forge.plan.reports.status import WorkloadStatus
+
+
+def workload_status(cluster: str, live: Object, pods: Sequence[Object], verdict: Verdict) -> WorkloadStatus:
+    restarts = 0
+    for pod in pods:
+        containers = (pod.get("status") or {}).get("containerStatuses") or ()
+        restarts += sum(container.get("restartCount", 0) for container in containers)
+    created = live["metadata"].get("creationTimestamp")
+    created_at = datetime.fromisoformat(created).timestamp() if created else 0.0
+    ready, wanted = _counts(live)
+    return WorkloadStatus(cluster, ObjectRef.of(live), verdict, ready, wanted, restarts, created_at)
+
+
+def _counts(live: Object) -> tuple[int, int]:
+    spec = live.get("spec") or {}
+    status = live.get("status") or {}
+    match live["kind"]:
+        case "DaemonSet":
+            return status.get("numberReady", 0), status.get("desiredNumberScheduled", 0)
+        case "Job":
+            return status.get("succeeded", 0), spec.get("completions") or 1
+        case "Pod":
+            ready = [one for one in status.get("containerStatuses") or () if one.get("ready")]
+            return len(ready), len(spec.get("containers") or ())
+        case _:
+            return status.get("readyReplicas", 0), spec.get("replicas", 1)
