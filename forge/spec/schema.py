@@ -21,10 +21,16 @@ _COMPOSE_PROJECT = {
     "required": ["path"],
     "additionalProperties": False,
 }
+_PROCFILE = {
+    "type": "object",
+    "properties": {"procfile": {"type": "string", "description": "A Procfile with another name."}},
+    "required": ["procfile"],
+    "additionalProperties": False,
+}
 _INCLUDE = {
     "type": "array",
-    "items": {"anyOf": [{"type": "string"}, _COMPOSE_PROJECT]},
-    "description": "Lab files and Compose files to merge, relative to this one. "
+    "items": {"anyOf": [{"type": "string"}, _COMPOSE_PROJECT, _PROCFILE]},
+    "description": "Lab files, Compose files and Procfiles to merge, relative to this one. "
     "Later files win, and this one wins over all.",
 }
 _LISTS = {

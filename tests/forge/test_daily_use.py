@@ -79,7 +79,7 @@ def ask(endpoint):
 def test_two_copies_run_side_by_side_and_export_masked_logs(forge):
     with ThreadPoolExecutor() as pool:
         started = list(pool.map(lambda n: forge("up", "--name", n, "--set", f"COLOR=canary-{n}"), "ab"))
-    assert "--name a " in started[0].stdout
+    assert "-> 5353/udp" in started[0].stdout
     endpoints = [forge("service", "port", "--name", name, "echo", "5353/udp").stdout for name in "ab"]
     a, b = map(ask, endpoints)
     assert (a["COLOR"], b["COLOR"], a["WORD"]) == ("canary-a", "canary-b", "canary-in-file")

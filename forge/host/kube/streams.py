@@ -104,4 +104,4 @@ def _lines(
     except (HTTPError, OSError) as error:
         is_resumed = "follow" in query or "watch" in query  # the caller asks again for what it has missed
         if not is_resumed:
-            raise OperationFailed("FG0309", f"cannot {action} to its end", why=str(error)) from None
+            raise OperationFailed("FG0730", f"cannot {action} to its end", why=str(error)) from None

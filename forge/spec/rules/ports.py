@@ -37,24 +37,28 @@ def ports_do_not_conflict(environment: Environment, source: Source) -> Iterator[
     for service in environment.spec.services:
         if service.auto_start and not service.compose_defaults:
             always.add(service.name)
-    return port_conflicts(environment, source, always)
+    yield from port_conflicts(environment, source, always)
 
 
-def port_conflicts(environment: Environment, source: Source, starting: Collection[str]) -> Iterator[Problem]:
+def port_conflicts(environment: Environment, source: Source, starting: Collection[str]) -> list[Problem]:
     """Check the clusters, the forwards and the *starting* services."""
+    problems = []
     taken: dict[tuple[int, str, str], _Listener] = {}
     for listener in _listeners(environment, starting):
         if not listener.port:
             if "clusters" in listener.path:
                 message = "a cluster's port needs a host port"
-                yield source.problem("FG0105", message, listener.path[:-1], help='write "8080:30080"')
+                problems.append(
+                    source.problem("FG0105", message, listener.path[:-1], help='write "8080:30080"')
+                )
             continue
         asked = [(listener.port, listener.protocol, group) for group in _groups(listener.bind)]
         other = next((taken[key] for key in asked if key in taken), None)
         if other is not None:
-            yield _conflict(listener, other, source)
+            problems.append(_conflict(listener, other, source))
         for group in _claims(listener.bind):
             taken.setdefault((listener.port, listener.protocol, group), listener)
+    return problems
 
 
 def _listeners(environment: Environment, starting: Collection[str]) -> Iterator[_Listener]:

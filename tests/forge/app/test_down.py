@@ -72,7 +72,7 @@ def test_a_password_from_set_stays_with_its_data_and_out_of_git(tmp_path, has_ke
     lab.write(file("name: web, args: [serve]"))
     lab.up()
     store = lab.lab.store
-    write_files(store.directory, {OVERRIDES_FILE: "{}"})
+    write_files(store.directory, {OVERRIDES_FILE: '{"inputs": {"PASSWORD": "x"}}'})
     delete_state(store, (), has_kept_data=has_kept_data)
     assert [(store.directory / name).exists() for name in (OVERRIDES_FILE, ".gitignore")] == [
         has_kept_data

@@ -6,7 +6,17 @@ from forge.app.lab import LabOptions, find
 from forge.app.procfile import lab_from_procfile
 from forge.cli.main import run
 from forge.errors import UsageError
+from forge.spec.files import FolderFiles
 from forge.spec.load import load_text
+from forge.spec.problems import ConfigErrors
+
+
+def loaded_in(folder, text):
+    return load_text(text, files=FolderFiles(folder))
+
+
+def names_in(folder):
+    return [service.name for service in find(LabOptions(folder)).load().environment.spec.services]
 
 
 def written(folder, procfile, encoding="utf-8"):
@@ -17,7 +27,7 @@ def written(folder, procfile, encoding="utf-8"):
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_each_entry_is_a_shell_line_with_its_own_port(tmp_path, encoding):
     text = "web: a 'b: c' && d\r\n\r\n# old: x\r\nMail_Worker:e\r\nrelease: f\r\napi: g ${PORT} ${N:-2}"
-    loaded = load_text(written(tmp_path, text, encoding))
+    loaded = loaded_in(tmp_path, written(tmp_path, text, encoding))
     web, worker, release, api = services = loaded.environment.spec.services
     assert web.command[1:] == ("-c", "a 'b: c' && d")
     assert (worker.name, worker.env, worker.ports) == ("mail-worker", {"PORT": "5100"}, ())
@@ -35,7 +45,7 @@ def test_each_entry_is_a_shell_line_with_its_own_port(tmp_path, encoding):
 
 
 def test_a_release_that_can_need_no_other_line_gets_one_attempt(tmp_path):
-    release, _ = load_text(written(tmp_path, "release: a\nweb: b")).environment.spec.services
+    release, _ = loaded_in(tmp_path, written(tmp_path, "release: a\nweb: b")).environment.spec.services
     assert (release.restart, release.depends_on) == ("no", ())
 
 
@@ -48,7 +58,7 @@ def test_init_never_overwrites_its_input(tmp_path, monkeypatch, file, flags):
     (tmp_path / file).write_text("css: watch\n")
     assert run(["config", "init", "--force", *flags]) == 0
     assert (tmp_path / file).read_text() == "css: watch\n"
-    assert "name: css" in (tmp_path / "forge.yaml").read_text()
+    assert names_in(tmp_path) == ["css"]
 
 
 def test_init_names_the_lines_that_start_before_the_release(tmp_path, monkeypatch, capsys):
@@ -72,13 +82,13 @@ def test_init_names_the_lines_that_start_before_the_release(tmp_path, monkeypatc
     ],
 )
 def test_only_a_known_server_holds_up_the_release(tmp_path, line, release_needs, line_needs, retried):
-    services = load_text(written(tmp_path, f"release: a\n{line}")).environment.spec.services
+    services = loaded_in(tmp_path, written(tmp_path, f"release: a\n{line}")).environment.spec.services
     assert [[need.name for need in one.depends_on] for one in services] == [release_needs, line_needs]
     assert [one.name for one in services if one.restart == "on-failure"] == retried
 
 
 def test_without_a_release_every_line_ends_before_the_servers(tmp_path):
-    services = load_text(written(tmp_path, "web: a\ncss: b\nredis: c")).environment.spec.services
+    services = loaded_in(tmp_path, written(tmp_path, "web: a\ncss: b\nredis: c")).environment.spec.services
     assert [[need.name for need in one.depends_on] for one in services] == [["redis"], ["redis"], []]
 
 
@@ -88,13 +98,13 @@ def test_init_prefers_the_file_for_development(tmp_path, monkeypatch, capsys):
     (tmp_path / "Procfile.dev").write_text("css: b\n")
     assert run(["config", "init"]) == 0
     assert "reading Procfile.dev, and not Procfile" in capsys.readouterr().err
-    assert "name: css" in (tmp_path / "forge.yaml").read_text()
+    assert names_in(tmp_path) == ["css"]
 
 
 def test_only_the_port_is_copied_from_the_env_file(tmp_path):
     (tmp_path / ".env").write_text("export PORT=3000\nKEY=hunter2\n")
     text = written(tmp_path, "web: a")
-    (web,) = load_text(text).environment.spec.services
+    (web,) = loaded_in(tmp_path, text).environment.spec.services
     assert (web.env, web.env_file) == ({"PORT": "3000"}, (".env",))
     assert "hunter2" not in text
 
@@ -106,3 +116,13 @@ def test_only_the_port_is_copied_from_the_env_file(tmp_path):
 def test_no_process_is_lost_silently(tmp_path, text, words):
     with pytest.raises(UsageError, match=words):
         written(tmp_path, text)
+
+
+def test_an_edit_takes_effect_and_a_mistake_names_its_line(tmp_path):
+    (tmp_path / "forge.yaml").write_text(written(tmp_path, "web: a"))
+    (tmp_path / "Procfile").write_text("web: a\nworker: b\n")
+    assert names_in(tmp_path) == ["web", "worker"]
+    (tmp_path / "Procfile").write_text("web: a\nworker b\n")
+    with pytest.raises(ConfigErrors) as raised:
+        names_in(tmp_path)
+    assert "Procfile:2" in str(raised.value.problems[0].place)

@@ -16,5 +16,5 @@ def test_the_critical_path_names_each_stack_once():
     )
     keys = tuple(map(Key.parse, names))
     timings = {key: ActionTiming(n, n + 1, n + 1, keys[n - 1] if n else None) for n, key in enumerate(keys)}
-    lines = summary_lines("up", RunOutcome(keys, {}, {}, timings), 5, Style())
+    lines = summary_lines("up", RunOutcome(keys, {}, {}, timings), 5, Style(), verbose=True)
     assert "  critical path: cluster/a -> stack/a/base -> stack/a/app -> service/web" in lines

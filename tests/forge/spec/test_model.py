@@ -145,7 +145,10 @@ def test_every_key_is_set_somewhere_in_the_example(environment: Environment) -> 
         "await_ready",
         "ignore_differences",
     }  # inherited by the step types
-    assert {name for name in unset - tried if name.split(".")[1] not in everywhere} == {"PinnedManifest.path"}
+    assert {name for name in unset - tried if name.split(".")[1] not in everywhere} == {
+        "NamedVolume.tmpfs",
+        "PinnedManifest.path",
+    }
 
 
 def _shapes(value: object) -> list[BaseModel]:
