@@ -42,12 +42,14 @@ nav:
   - Forge:
       - Guides:
           - guides/forge/tutorial.md
+          - guides/forge/compose.md
           - guides/forge/services.md
           - guides/forge/clusters.md
           - guides/forge/stacks.md
           - guides/forge/configuration.md
           - guides/forge/cli.md
           - guides/forge/images.md
+          - guides/forge/ci.md
           - guides/forge/faults.md
           - guides/forge/sweep.md
           - guides/forge/failover-tests.md
@@ -56,6 +58,7 @@ nav:
           - reference/forge-yaml.md
           - reference/python.md
           - reference/lifecycle.md
+          - reference/compose.md
           - reference/clusters.md
           - reference/templates.md
           - reference/runtimes.md

@@ -74,7 +74,7 @@ VARIABLES = {
         "GITHUB_ACTIONS": "`true` also prints configuration problems as file annotations.",
         "FORGE_SEED": "The seed of `lab.fault.random`, to replay a schedule.",
         "FORGE_DIRECT_NETWORK": "`1` in the `env` of an embedded service exempts it from the relays between services.",
-        "PORT": "In the `.env` beside a Procfile, the first port that `config init` gives its processes.",
+        "PORT": "In the `.env` beside a Procfile, the first port of its processes.",
         "RES_OPTIONS": "Set by Forge for embedded programs, so that the lab's names come before search domains.",
         "FORGE_CLUSTER": "Set by Forge for an `exec` step: the name of its cluster.",
         "FORGE_NODE": "Set by Forge for an `exec` step with `nodes`: the name of the node.",

@@ -1,12 +1,8 @@
 """What `up` waits for, gives up on and forgives, with real processes on the embedded runtime."""
 
 import json
-import os
 import shutil
-import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 
@@ -14,7 +10,6 @@ from tests.forge.kit import operands
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.kit.docker_engine import new_name
 from tests.kit.eventually import eventually
-from tests.kit.guides import blocks
 
 pytestmark = pytest.mark.slow
 
@@ -232,25 +227,3 @@ def test_an_operator_that_starts_late_gets_time_to_act(lab):
     lab.write({"type": "manifest", "path": "db.json"}, operator)
     lab.env["FORGE_MIN_UPTIME"] = "12"
     assert "no licence" in lab("up", check=6).stderr
-
-
-@pytest.mark.long
-@pytest.mark.needs("kubectl")
-@pytest.mark.parametrize(
-    ("ending", "code"),
-    [
-        pytest.param("true", 0, marks=pytest.mark.long, id="passes"),
-        pytest.param("exit 7", 7, marks=pytest.mark.long, id="fails"),
-        pytest.param(f"kill $PPID; {STAY}", 130, id="is cancelled"),
-    ],
-)
-def test_the_guides_script_cleans_up_after_a_job_that(lab, ending, code):
-    (script,) = blocks("docs/guides/forge/clusters.md#a-test-job-in-any-language", "bash")
-    lab.write({"type": "configmap", "name": "app", "data": {"a": "b"}})
-    (lab.folder / "lab-logs/of-an-earlier-run").mkdir(parents=True)
-    argv = ["bash", "-c", script, "with-lab.sh", "sh", "-c", f"kubectl get configmap/app && {{ {ending}; }}"]
-    env = os.environ | lab.env | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
-    done = subprocess.run(argv, cwd=lab.folder, env=env, capture_output=True, timeout=120, check=False)
-    assert done.returncode == code, done.stderr
-    assert (lab.folder / "lab-logs/clusters/dev/objects.json").exists() == bool(code)
-    assert {path.name for path in lab.folder.iterdir()} <= {"forge.yaml", "lab-logs"}

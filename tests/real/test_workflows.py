@@ -18,7 +18,7 @@ def test_workflows_are_valid():
     ours = [path.read_text() for path in (ROOT / ".github/workflows").iterdir()]
     assert ours
     (guide,) = (block for block in blocks("docs/guides/grid/labs.md", "yaml") if "runs-on" in block)
-    (job,) = blocks("docs/guides/forge/clusters.md#a-test-job-in-any-language", "yaml")
+    (job,) = blocks("docs/guides/forge/ci.md", "yaml")
     for text in (*ours, guide, job):
         assert (done := lint(text)).returncode == 0, done.stdout
         assert lint(text.replace("jobs:", "job:")).returncode == 1

@@ -238,9 +238,7 @@ def test_compose_runs_without_the_docker_command(make, monkeypatch):
     assert list(services(make({"compose.yaml": ONE}))) == ["a"]
 
 
-@pytest.mark.parametrize(
-    "text", blocks("docs/guides/forge/services.md#use-a-compose-file", "yaml"), ids=lambda _: ""
-)
+@pytest.mark.parametrize("text", blocks("docs/guides/forge/compose.md", "yaml"), ids=lambda _: "")
 def test_the_guides_examples_load(make, text):
     files = {
         "forge.yaml": json.dumps(yaml.safe_load(HEAD % "lab") | yaml.safe_load(text)),
@@ -255,9 +253,9 @@ def test_the_manual_decides_every_key_of_a_service_in_composes_own_schema(make):
     program = fetch.compose().read_bytes()
     start = program.rindex(b"{", 0, program.index(b'"compose_spec.json"'))
     schema, _ = json.JSONDecoder().raw_decode(program[start : start + 2**18].decode(errors="replace"))
-    page = (ROOT / "docs/guides/forge/services.md").read_text()
+    page = (ROOT / "docs/reference/compose.md").read_text()
     sections = {}
-    for text in page.split("\n### "):
+    for text in page.split("\n## "):
         code = " ".join(re.findall("`([^`]+)`", text))
         sections[text.split("\n")[0]] = set(re.findall(r"\w+", code))
     accepted = set()

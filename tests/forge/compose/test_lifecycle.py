@@ -17,11 +17,11 @@ from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.docker
 
-MANUAL = Path(__file__).parents[3] / "docs/guides/forge/services.md"
+MANUAL = Path(__file__).parents[3] / "docs/reference/compose.md"
 
 
 def is_documented(subject):
-    return f"\n| {subject} |" in MANUAL.read_text().partition("### Differences from Compose")[2]
+    return f"\n| {subject} |" in MANUAL.read_text().partition("## Differences from Compose")[2]
 
 
 def out_of_order(events, members):
